@@ -81,8 +81,3 @@ spec: {user: system:kube-proxy, readonly: true, apiGroup: "*", resource: "*", na
 apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {user: system:kube-proxy, apiGroup: "*", resource: events, namespace: "*"}
----
-# Controllers run as service accounts of kube-system, each under its own name.
-apiVersion: abac.authorization.kubernetes.io/v1beta1
-kind: Policy
-spec: {group: "system:serviceaccounts:kube-system", apiGroup: "*", resource: "*", namespace: "*"}

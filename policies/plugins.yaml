@@ -23,6 +23,7 @@ admission:
     - PersistentVolumeClaimResize
     - RuntimeClass
     - DefaultIngressClass
+    - NodeDeclaredFeatureValidator
     - PodResizeValidator
   # Whether admission plugins that are not listed are asked too, after the listed ones, by name.
   userPlugins: true

@@ -162,6 +162,7 @@ rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
   - {apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch, update]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
+  - {apiGroups: [networking.k8s.io], resources: [servicecidrs], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -361,3 +362,88 @@ kind: ClusterRoleBinding
 metadata: {name: "system:orlop:master-bootstrapper"}
 roleRef: {kind: ClusterRole, name: "system:orlop:master-bootstrapper"}
 subjects: [{kind: Group, name: "system:bootstrappers:orlop:masters"}]
+---
+# Whose requests for certificates are approved, and by whom.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:certificates.k8s.io:certificatesigningrequests:nodeclient"}
+rules:
+  - {apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests/nodeclient], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient"}
+rules:
+  - {apiGroups: [certificates.k8s.io], resources: [certificatesigningrequests/selfnodeclient], verbs: [create]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:certificates.k8s.io:kube-apiserver-client-approver"}
+rules:
+  - {apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve], resourceNames: [kubernetes.io/kube-apiserver-client]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:certificates.k8s.io:kube-apiserver-client-kubelet-approver"}
+rules:
+  - {apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve], resourceNames: [kubernetes.io/kube-apiserver-client-kubelet]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:certificates.k8s.io:kubelet-serving-approver"}
+rules:
+  - {apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve], resourceNames: [kubernetes.io/kubelet-serving]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: "system:certificates.k8s.io:legacy-unknown-approver"}
+rules:
+  - {apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve], resourceNames: [kubernetes.io/legacy-unknown]}
+---
+# Controllers: the built-in ones, which the host holds to their manifests, and the accounts of Kubernetes' own controller manager.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: "system:orlop:controllers"}
+roleRef: {kind: ClusterRole, name: "cluster-admin"}
+subjects:
+  - {kind: Group, name: "system:orlop:controllers"}
+  - {kind: ServiceAccount, namespace: kube-system, name: attachdetach-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: bootstrap-signer}
+  - {kind: ServiceAccount, namespace: kube-system, name: certificate-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: clusterrole-aggregation-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: cronjob-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: daemon-set-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: deployment-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: device-taint-eviction-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: disruption-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: endpoint-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: endpointslice-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: endpointslicemirroring-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: ephemeral-volume-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: expand-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: generic-garbage-collector}
+  - {kind: ServiceAccount, namespace: kube-system, name: horizontal-pod-autoscaler}
+  - {kind: ServiceAccount, namespace: kube-system, name: job-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: legacy-service-account-token-cleaner}
+  - {kind: ServiceAccount, namespace: kube-system, name: namespace-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: node-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: persistent-volume-binder}
+  - {kind: ServiceAccount, namespace: kube-system, name: pod-garbage-collector}
+  - {kind: ServiceAccount, namespace: kube-system, name: pv-protection-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: pvc-protection-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: replicaset-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: replication-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: resource-claim-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: resourcequota-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: root-ca-cert-publisher}
+  - {kind: ServiceAccount, namespace: kube-system, name: route-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: selinux-warning-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: service-account-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: service-cidrs-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: service-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: statefulset-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: token-cleaner}
+  - {kind: ServiceAccount, namespace: kube-system, name: ttl-after-finished-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: ttl-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: validatingadmissionpolicy-status-controller}
+  - {kind: ServiceAccount, namespace: kube-system, name: volumeattributesclass-protection-controller}

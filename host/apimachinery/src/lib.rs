@@ -7,6 +7,7 @@ pub mod apply;
 pub mod error_chain;
 pub mod field;
 pub mod gvk;
+pub mod local_path;
 pub mod managed_fields;
 pub mod names;
 pub mod object;

@@ -26,6 +26,20 @@ pub fn member<'t>(text: &'t [u8], name: &str) -> Option<&'t [u8]> {
     left.find(|(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
 }
 
+/// The items of an array; none of anything else.
+pub fn items(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        let before = if at == 0 { b'[' } else { b',' };
+        if *text.get(at)? != before {
+            return None;
+        }
+        let start = at + 1;
+        at = value_end(text, start)?;
+        text.get(start..at).filter(|item| !item.is_empty())
+    })
+}
+
 impl Members<'_> {
     /// Offset in the text just behind the member that came last.
     #[must_use]

@@ -18,6 +18,7 @@ pub mod decode;
 mod load;
 pub mod openapi;
 pub mod protobuf;
+mod zeros;
 
 pub use decode::{DecodeError, Decoded};
 pub use load::LoadError;
@@ -89,6 +90,8 @@ pub struct Wire {
     pub path: [u8; 3],
     /// Zero is not the same as absence: Go has a pointer here.
     pub optional: bool,
+    /// A struct that is never absent: Go has it in place.
+    pub in_place: bool,
 }
 
 /// A type in its place, with what the place says of merging and defaulting.

@@ -25,6 +25,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let config = Config { advertise_address: local, secure_port: port, ..Config::default() };
     let names = Names {
         node_name: "node".into(),
+        cluster_domain: "cluster.local".into(),
         addresses: vec![local],
         service_ip: config.service_network.first(),
     };

@@ -131,6 +131,11 @@ impl<'a> Change<'a> {
                 }
             }
         }
+        if self.is_guarded()
+            && let Some(id) = schema::of_kind(&row.gvk())
+        {
+            orlop_registry::constraints::check(id, new, self.old(), &mut faults);
+        }
         refuse(row, new, faults)
     }
 }

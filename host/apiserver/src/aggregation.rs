@@ -6,6 +6,7 @@
 //! Source: `kube-aggregator/pkg/apiserver`.
 
 mod availability;
+pub(crate) mod detour;
 mod documents;
 mod identity;
 mod priorities;
@@ -26,11 +27,13 @@ use orlop_registry::apiregistration::{GROUP, RESOURCE};
 use orlop_registry::find;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The APIServices for which others answer.
 pub(crate) struct Aggregation {
     known: Arc<Known>,
+    /// Where this server itself listens.
+    pub(crate) listening: OnceLock<std::net::SocketAddr>,
     /// Where tests have their servers: Services have no endpoints on this machine itself.
     #[cfg(test)]
     pub(crate) places: Mutex<Vec<std::net::SocketAddr>>,
@@ -62,6 +65,7 @@ impl Aggregation {
         }
         Self {
             known,
+            listening: OnceLock::new(),
             #[cfg(test)]
             places: Mutex::default(),
         }

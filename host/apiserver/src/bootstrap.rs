@@ -82,6 +82,35 @@ pub(crate) async fn run(core: &Arc<Core>, client_ca: &str) -> Result<(), Status>
     }
     ensure(core, &cx, maps, "kube-public", "cluster-info", info, true).await?;
     dns::start(core);
+    respell_templates(core).await
+}
+
+/// Release 0.1.0 stored zeros as they were written. A Deployment finds its ReplicaSet by their equal templates, so all of both
+/// get today's spelling before any controller looks.
+async fn respell_templates(core: &Core) -> Result<(), Status> {
+    for resource in ["replicasets", "deployments"] {
+        let row = row("apps", "v1", resource)?;
+        for entry in core.cacher(row)?.all() {
+            let object = entry.object();
+            let mut value = object.to_value();
+            let stored = value["spec"]["template"].clone();
+            crate::metadata::of(&mut value)?.remove("resourceVersion");
+            crate::schema::respell(row, &mut value);
+            let target =
+                Target { row, namespace: object.namespace(), name: object.name(), subresource: None };
+            // A server whose disk is full must start all the same.
+            if value["spec"]["template"] != stored
+                && let Err(status) = core.put_raw(&target, &value, object.meta().resource_version).await
+            {
+                tracing::warn!(
+                    resource,
+                    name = object.name(),
+                    error = status.message,
+                    "a template keeps its old spelling until the next start"
+                );
+            }
+        }
+    }
     Ok(())
 }
 

@@ -11,6 +11,7 @@
 mod cacher;
 mod drafts;
 mod entry;
+mod objects;
 mod watcher;
 
 pub(crate) use cacher::Cacher;

@@ -7,12 +7,51 @@ use crate::authz::{Attributes, Decision, GROUP, RoleRef, Rule, describe, missing
 use crate::core::{Core, RequestCx, Target};
 use crate::status;
 use orlop_apimachinery::user::GROUP_MASTERS;
-use orlop_apimachinery::{Gvr, Status};
+use orlop_apimachinery::{Gvr, Status, field};
 use orlop_registry::{Guard, find};
 use serde::Deserialize;
 use serde_json::Value;
 
 impl Core {
+    /// Devices that others use are only for claims of namespaces that an administrator has labelled.
+    async fn guard_admin_access(
+        &self,
+        target: &Target<'_>,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Result<(), Status> {
+        const LABEL: &str = "resource.kubernetes.io/admin-access";
+        let asked = |object: &Value| {
+            ["spec.devices.requests", "spec.spec.devices.requests", "status.allocation.devices.results"]
+                .into_iter()
+                .find_map(|path| {
+                    let list = orlop_registry::at_dotted(object, path)?.as_array()?;
+                    let at = list
+                        .iter()
+                        .position(|one| one.get("exactly").unwrap_or(one)["adminAccess"] == true)?;
+                    Some(field::Path::new(path).index(at).child("adminAccess"))
+                })
+        };
+        let Some(path) = asked(new).filter(|_| old.and_then(asked).is_none()) else { return Ok(()) };
+        let namespaces =
+            orlop_registry::find("", "v1", "namespaces").ok_or_else(crate::status::no_such_path)?;
+        if self
+            .fresh(namespaces, "", target.namespace)
+            .await?
+            .is_some_and(|own| own.object().label(LABEL) == Some("true"))
+        {
+            return Ok(());
+        }
+        let why =
+            format!("admin access to devices requires the `{LABEL}: true` label on the containing namespace");
+        Err(Status::invalid(
+            &target.row.gvr.group,
+            &target.row.kind,
+            target.name,
+            vec![field::forbidden(&path, &why)],
+        ))
+    }
+
     /// Refuses a write that gives away more than its author has.
     ///
     /// # Errors
@@ -27,6 +66,9 @@ impl Core {
         let guard = target.row.strategy.guard();
         if guard == Guard::CertificateRequest {
             return self.guard_certificate(cx, target, new, old).await;
+        }
+        if guard == Guard::AdminAccess {
+            return self.guard_admin_access(target, new, old).await;
         }
         if guard == Guard::None || cx.user.in_group(GROUP_MASTERS) {
             return Ok(());

@@ -129,6 +129,9 @@ impl HttpRequest {
 
 /// Serves connections until the server is cancelled.
 pub(crate) async fn serve(core: Arc<Core>, listener: TcpListener, tls: Arc<rustls::ServerConfig>) {
+    if let Ok(address) = listener.local_addr() {
+        core.aggregation.listening.get_or_init(|| address);
+    }
     let (tasks, cancel) = (core.tracker.clone(), core.cancel.clone());
     let others = TowerToHyperService::new(info::router(core.clone()));
     let service = move |peer: &Arc<orlop_serving::Peer>| {

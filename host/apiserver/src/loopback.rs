@@ -1,6 +1,7 @@
 //! The API without HTTP, for the parts of the same process: the whole pipeline with a given
 //! identity, on the very objects of the watch cache.
 
+use crate::aggregation::detour;
 use crate::audit::Record;
 use crate::authz::Attributes;
 use crate::binding::Binding;
@@ -16,13 +17,14 @@ use bytes::Bytes;
 use futures::StreamExt;
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_client::https::HttpsClient;
 use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchOptions, WatchStream, WriteOptions,
 };
 use orlop_registry::{Row, SubresourceKind};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// An [`ApiClient`] in the server's own process. Cheap to clone.
 #[derive(Clone)]
@@ -31,6 +33,8 @@ pub struct LoopbackClient {
     pub(crate) user: Arc<UserInfo>,
     /// Of the one request that this client is for, where it is audited.
     pub(crate) audit: Option<Arc<Record>>,
+    /// For the types of other servers.
+    pub(crate) detour: Arc<OnceLock<HttpsClient>>,
 }
 
 impl std::fmt::Debug for LoopbackClient {
@@ -62,7 +66,19 @@ fn write_query(options: &WriteOptions) -> WriteQuery {
 
 impl LoopbackClient {
     pub(crate) fn new(core: Arc<Core>, user: UserInfo) -> Self {
-        Self { core, user: Arc::new(user), audit: None }
+        Self { core, user: Arc::new(user), audit: None, detour: Arc::default() }
+    }
+
+    /// Whom to ask instead, where another server answers for a resource.
+    fn elsewhere(&self, gvr: &Gvr) -> Result<Option<&HttpsClient>, Status> {
+        if self.core.aggregation.remote(&gvr.group, &gvr.version).is_none() {
+            return Ok(None);
+        }
+        if self.detour.get().is_none() {
+            let client = detour::client(&self.core, &self.user)?;
+            self.detour.get_or_init(|| client);
+        }
+        Ok(self.detour.get())
     }
 
     pub(crate) fn cx(&self) -> RequestCx {
@@ -132,13 +148,23 @@ impl ApiClient for LoopbackClient {
             gvk: row.gvk(),
             namespaced: row.namespaced,
             verbs: row.verbs.iter().map(|verb| (*verb).to_owned()).collect(),
-            // The versions of a group stand in their order.
-            preferred: seen.insert((&row.gvr.group, &row.gvr.resource)),
+            preferred: false,
+            aggregated: false,
         });
-        Ok(described.collect())
+        let own =
+            described.filter(|one| self.core.aggregation.remote(&one.gvr.group, &one.gvr.version).is_none());
+        let mut all: Vec<ApiResource> = own.chain(detour::resources(&self.core)).collect();
+        // The versions of a group stand in their order.
+        for one in &mut all {
+            one.preferred = seen.insert((one.gvr.group.clone(), one.gvr.resource.clone()));
+        }
+        Ok(all)
     }
 
     async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError> {
+        if let Some(other) = self.elsewhere(at.gvr)? {
+            return other.get(at).await;
+        }
         self.may(&at, "get").await?;
         let row = &self.row(at.gvr)?;
         let target = target(row, &at)?;
@@ -152,6 +178,9 @@ impl ApiClient for LoopbackClient {
     }
 
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
+        if let Some(other) = self.elsewhere(gvr)? {
+            return other.list(gvr, options).await;
+        }
         let row = &self.row(gvr)?;
         let query = ListQuery {
             label_selector: options.label_selector.clone(),
@@ -169,6 +198,9 @@ impl ApiClient for LoopbackClient {
     }
 
     async fn watch(&self, gvr: &Gvr, options: &WatchOptions) -> Result<WatchStream, ApiError> {
+        if let Some(other) = self.elsewhere(gvr)? {
+            return other.watch(gvr, options).await;
+        }
         let row = &self.row(gvr)?;
         let query = ListQuery {
             label_selector: options.label_selector.clone(),
@@ -194,6 +226,9 @@ impl ApiClient for LoopbackClient {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
+        if let Some(other) = self.elsewhere(at.gvr)? {
+            return other.create(at, body, options).await;
+        }
         self.may(&at, "create").await?;
         let row = &self.row(at.gvr)?;
         let target = target(row, &at)?;
@@ -220,6 +255,9 @@ impl ApiClient for LoopbackClient {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
+        if let Some(other) = self.elsewhere(at.gvr)? {
+            return other.update(at, body, options).await;
+        }
         self.may(&at, "update").await?;
         let row = &self.row(at.gvr)?;
         let target = target(row, &at)?;
@@ -235,6 +273,9 @@ impl ApiClient for LoopbackClient {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
+        if let Some(other) = self.elsewhere(at.gvr)? {
+            return other.patch(at, patch, body, options).await;
+        }
         self.may(&at, "patch").await?;
         let row = &self.row(at.gvr)?;
         let target = target(row, &at)?;
@@ -244,6 +285,9 @@ impl ApiClient for LoopbackClient {
     }
 
     async fn delete(&self, at: ResourceRef<'_>, options: &DeleteOptions) -> Result<(), ApiError> {
+        if let Some(other) = self.elsewhere(at.gvr)? {
+            return other.delete(at, options).await;
+        }
         self.may(&at, "delete").await?;
         let row = &self.row(at.gvr)?;
         let target = target(row, &at)?;

@@ -1,8 +1,8 @@
 //! Get, list and watch: which state a reader is shown.
 //!
 //! Reads come from the watch cache. A reader that named no resourceVersion waits until the cache
-//! has everything that was acknowledged before he asked; one that asked for an exact past state is
-//! served by the store.
+//! has everything that was acknowledged before he asked; one that asked for a state that the cache has
+//! forgotten is served by the store.
 
 use crate::cache::{Delivery, Entry, Filter, Scope, Subscription};
 use crate::conversion;
@@ -186,7 +186,7 @@ impl Core {
         self.page(&look, snapshot.entries, snapshot.remaining, revision).await
     }
 
-    /// The state at one revision: from the cache where nothing changed since, else from the store.
+    /// The state at one revision: from the cache where it remembers what changed since, else from the store.
     async fn list_at(&self, look: &Look<'_>, revision: u64, after: &str) -> Result<Page, Status> {
         let (target, filter, limit) = (look.target, look.filter, look.limit());
         let continued = !after.is_empty();
@@ -194,8 +194,11 @@ impl Core {
             return Err(status::too_large_revision(revision, self.cache.revision()));
         }
         let cacher = self.cacher(target.row)?;
-        let snapshot = cacher.list(filter, after, limit);
-        if snapshot.changed <= revision {
+        // The cache may remember more than the store; a revision ends for all when it is compacted.
+        let probe = Range { start: crate::storage::ROOT.into(), revision, ..Range::default() };
+        if let Some(snapshot) = cacher.list_at(filter, after, limit, revision)
+            && (snapshot.changed <= revision || self.store.range(probe).await.is_ok())
+        {
             return self.page(look, snapshot.entries, snapshot.remaining, revision).await;
         }
         let stored = match self.stored_at(target.row, filter, revision, after).await {
@@ -206,6 +209,10 @@ impl Core {
         let mut entries = Vec::new();
         let mut remaining = 0;
         for kv in stored {
+            if remaining > 0 {
+                remaining += 1;
+                continue;
+            }
             let entry = Entry::decode(&kv.value, kv.mod_revision).map_err(|e| status::from_storage(&e))?;
             let entry = Arc::new(entry);
             if !filter.matches(&entry, cacher.fields()) {

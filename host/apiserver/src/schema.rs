@@ -109,7 +109,16 @@ pub(crate) fn defaults(row: &Resource, value: &mut Value) {
     if let Some(custom) = &row.custom {
         structural::defaults(&custom.schema, value);
     } else if let Some(id) = of_kind(&row.gvk()) {
+        schemas().settle_zeros(id, value);
         schemas().apply_defaults(id, value);
+    }
+}
+
+/// Spells a stored object as it would be stored today, so that only what differs in meaning counts as a change.
+pub(crate) fn respell(row: &Resource, value: &mut Value) {
+    if row.custom.is_none() {
+        defaults(row, value);
+        row.strategy.default(value);
     }
 }
 

@@ -48,6 +48,11 @@ impl FieldFilter {
         Ok(Self { requirements })
     }
 
+    /// Selects the objects that have this value in a field; `None` where the type declares no such field.
+    pub(crate) fn equal(row: &Resource, field: &str, value: &str) -> Option<Self> {
+        Some(Self { requirements: vec![(Field::Declared(declared(row, row, field)?), value.into(), false)] })
+    }
+
     /// Whether everything is selected.
     pub(crate) fn is_everything(&self) -> bool {
         self.requirements.is_empty()
@@ -61,6 +66,11 @@ impl FieldFilter {
     /// The namespace that every selected object must have.
     pub(crate) fn exact_namespace(&self) -> Option<&str> {
         self.exact(Field::Namespace)
+    }
+
+    /// The value that every selected object must have in a declared field.
+    pub(crate) fn exact_declared(&self, at: usize) -> Option<&str> {
+        self.exact(Field::Declared(at))
     }
 
     fn exact(&self, field: Field) -> Option<&str> {

@@ -31,6 +31,7 @@ mod watches;
 mod webhooks;
 mod websockets;
 mod writes;
+mod zeros;
 
 use crate::{ApiServer, Config, Parts};
 use bytes::Bytes;
@@ -112,8 +113,12 @@ async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
     let address = listener.local_addr().unwrap();
     let mut config = Config { advertise_address: local, secure_port: address.port(), ..Config::default() };
     adjust(&mut config);
-    let names =
-        Names { node_name: "n1".into(), addresses: vec![local], service_ip: config.service_network.first() };
+    let names = Names {
+        node_name: "n1".into(),
+        cluster_domain: "cluster.local".into(),
+        addresses: vec![local],
+        service_ip: config.service_network.first(),
+    };
     let pki = Pki::load_or_create(folder.path(), &names).unwrap();
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let store = MemoryStore::new(tracker.clone(), cancel.clone());

@@ -19,6 +19,7 @@ use crate::status;
 use orlop_apimachinery::{Object, Status};
 use orlop_registry::{Allocation, GenerationRule, Resource, Row, SubresourceKind};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How often an update is tried against a moving object.
@@ -193,7 +194,10 @@ impl Core {
     ) -> Result<Attempt, Status> {
         let row = target.row;
         let old_object = self.view(row, entry).await?;
-        let old = old_object.to_value();
+        let mut old = old_object.to_value();
+        if part == Part::Main {
+            crate::schema::respell(row, &mut old);
+        }
         let wish = match transform(Some(&old)) {
             Ok(wish) => wish,
             // What the cache has may be old: judge a refusal by the store's state.
@@ -317,23 +321,36 @@ pub(crate) fn modified(target: &Target<'_>) -> Status {
     )
 }
 
-/// Whether nothing was changed but the resourceVersion.
+/// Whether nothing was changed but the resourceVersion, and the times at which managers wrote: an apply that differs from the
+/// object only until it has its defaults is no change.
 fn same(new: &Value, old: &Value) -> bool {
     let (Value::Object(new), Value::Object(old)) = (new, old) else { return false };
     if new.len() != old.len() {
         return false;
     }
-    new.iter().all(|(key, value)| {
-        if key != "metadata" {
-            return old.get(key) == Some(value);
-        }
-        let (Some(new), Some(old)) = (value.as_object(), old.get(key).and_then(Value::as_object)) else {
-            return false;
-        };
-        let is_version = |k: &str| k == "resourceVersion";
-        new.iter().all(|(k, v)| is_version(k) || old.get(k) == Some(v))
-            && old.keys().all(|k| is_version(k) || new.contains_key(k))
-    })
+    if new.iter().any(|(key, value)| key != "metadata" && old.get(key) != Some(value)) {
+        return false;
+    }
+    let (Some(Value::Object(new)), Some(Value::Object(old))) = (new.get("metadata"), old.get("metadata"))
+    else {
+        return false;
+    };
+    let is_version = |k: &str| k == "resourceVersion";
+    new.iter().all(|(k, v)| {
+        is_version(k)
+            || old.get(k).is_some_and(|old| old == v || k == "managedFields" && untimed(old) == untimed(v))
+    }) && old.keys().all(|k| is_version(k) || new.contains_key(k))
+}
+
+fn untimed(managers: &Value) -> BTreeSet<String> {
+    let entries = managers.as_array().into_iter().flatten();
+    let untimed = entries.map(|entry| {
+        ["manager", "operation", "apiVersion", "subresource", "fieldsV1"]
+            .map(|key| entry[key].to_string())
+            .concat()
+    });
+    // They stand in the order of their times.
+    untimed.collect()
 }
 
 fn with_revision(mut object: Value, revision: u64) -> Value {

@@ -183,6 +183,8 @@ pub struct ApiResource {
     pub verbs: Vec<String>,
     /// Whether it is served in the version that the group prefers. The same objects may be served in others, too.
     pub preferred: bool,
+    /// Whether another server is known to answer for it. That may be away for long, and keeps its objects when it is.
+    pub aggregated: bool,
 }
 
 /// A running watch. An `Err` item ends it; `Expired` asks for a new list.

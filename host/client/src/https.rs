@@ -49,7 +49,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use connection::Tasks;
 use exchange::{JSON, Request};
-use http::{HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method};
 use orlop_apimachinery::{Gvr, Object};
 use paths::Target;
 use pool::Pool;
@@ -80,6 +80,8 @@ pub struct HttpsConfig {
     pub token: Option<TokenSource>,
     /// `program/version`
     pub user_agent: String,
+    /// What else each request says.
+    pub headers: HeaderMap,
     /// How long a request is tried again.
     pub patience: Duration,
     /// How long a server may take to begin an answer, and to go on with it.
@@ -101,6 +103,7 @@ impl HttpsConfig {
             server_name: None,
             token: None,
             user_agent: user_agent.to_owned(),
+            headers: HeaderMap::new(),
             patience: Duration::from_secs(10),
             deadline: Duration::from_secs(30),
             tracker: TaskTracker::new(),
@@ -128,6 +131,7 @@ struct Shared {
     pool: Pool,
     token: Option<TokenSource>,
     user_agent: HeaderValue,
+    headers: HeaderMap,
     patience: Duration,
     deadline: Duration,
 }
@@ -152,6 +156,7 @@ impl HttpsClient {
             pool: Pool::new(config.servers, config.server_name, &config.tls, tasks),
             token: config.token,
             user_agent,
+            headers: config.headers,
             patience: config.patience,
             deadline: config.deadline,
         })))

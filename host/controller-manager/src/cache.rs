@@ -3,6 +3,7 @@
 //! Invariant: when [`Shared::cache`] reports a revision as reached, indexes and subscribers have
 //! seen everything up to it, because the informer advances only after its handlers ran.
 
+use crate::names::{self, Name};
 use crate::paths;
 use crate::served::Served;
 use orlop_apimachinery::gvk::split_api_version;
@@ -35,11 +36,15 @@ pub(crate) enum IndexKind {
     Owners,
     /// `namespace/value` of a label.
     Label(String),
-    /// Text at a path.
-    Field(String),
+    /// What it names at a path; as `namespace/name` where `namespaced`.
+    Field { path: String, namespaced: bool },
 }
 
 impl IndexKind {
+    pub(crate) fn field(path: &str, namespaced: bool) -> Self {
+        Self::Field { path: path.to_owned(), namespaced }
+    }
+
     fn values<'o>(&self, object: &'o Object) -> Vec<Cow<'o, str>> {
         match self {
             Self::Namespace => vec![object.namespace().into()],
@@ -50,10 +55,9 @@ impl IndexKind {
             Self::Label(key) => {
                 object.label(key).map(|v| format!("{}/{v}", object.namespace()).into()).into_iter().collect()
             }
-            Self::Field(path) => Some(paths::text(object, path).into())
-                .filter(|v: &Cow<str>| !v.is_empty())
-                .into_iter()
-                .collect(),
+            Self::Field { path, namespaced } => {
+                names::at(object, path).into_iter().map(|name| name.indexed(*namespaced).into()).collect()
+            }
         }
     }
 }
@@ -97,7 +101,8 @@ impl Hub {
 }
 
 fn reindex(kind: &IndexKind, index: &mut Index, key: &ObjectKey, old: Option<&Object>, new: Option<&Object>) {
-    if let (IndexKind::Field(path), Some(old), Some(new)) = (kind, old, new)
+    if let (IndexKind::Field { path, .. }, Some(old), Some(new)) = (kind, old, new)
+        && names::is_plain(path)
         && paths::written(old, path) == paths::written(new, path)
     {
         return;
@@ -183,6 +188,28 @@ impl Shared {
             index.and_then(|i| i.get(value)).into_iter().flatten().cloned().collect()
         };
         keys.iter().filter_map(|(namespace, name)| self.cache.get(namespace, name)).collect()
+    }
+
+    /// The object of this name, whether the resource has namespaces or not.
+    pub(crate) fn named(&self, name: &Name) -> Option<Arc<Object>> {
+        self.cache.get("", &name.name).or_else(|| self.cache.get(&name.namespace, &name.name))
+    }
+
+    /// The objects that have one of `names` at `path`, each once.
+    pub(crate) fn referencing(
+        &self,
+        path: &str,
+        namespaced: bool,
+        names: impl IntoIterator<Item = Name>,
+    ) -> Vec<Arc<Object>> {
+        let index = IndexKind::field(path, namespaced);
+        let values: BTreeSet<String> = names.into_iter().map(|name| name.indexed(namespaced)).collect();
+        let mut found: Vec<_> = values.iter().flat_map(|value| self.by_index(&index, value)).collect();
+        if values.len() > 1 {
+            found.sort_by_cached_key(|object| object_key(object));
+            found.dedup_by_key(|object| object_key(object));
+        }
+        found
     }
 
     /// Number of objects that an index finds.

@@ -1,16 +1,20 @@
 //! Gathers what a key declared, and writes it as the JSON of a request.
 
-use crate::cache::{Caches, IndexKind, Shared};
+mod collectors;
+
+use crate::cache::{Caches, IndexKind, Shared, object_key};
 use crate::declaration::{Declaration, Input, InputRule};
 use crate::keys::Key;
 use crate::live::{self, Answers};
+use crate::names::{self, Name};
 use crate::paths::{self, Paths};
 use crate::plan::Failure;
-use orlop_apimachinery::{Object, Status};
-use orlop_client::{ApiError, ListOptions, ResourceRef};
+use collectors::{content, dependents, owners};
+use orlop_apimachinery::Object;
+use orlop_client::{ApiError, ResourceRef};
 use serde_json::{Value, json};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// What tells an object from others; handed over with whatever fields an input declares.
@@ -48,9 +52,10 @@ pub(crate) fn prepare(declaration: &Declaration, caches: &Caches) -> Vec<Arc<Sha
                 shared.ensure_index(&IndexKind::Namespace)
             }
             InputRule::Label { key } => shared.ensure_index(&IndexKind::Label(key.clone())),
-            InputRule::Referencing { path } | InputRule::FieldIs { path, .. } => {
-                shared.ensure_index(&IndexKind::Field(path.clone()));
+            InputRule::Referencing { path, namespaced, .. } => {
+                shared.ensure_index(&IndexKind::field(path, *namespaced))
             }
+            InputRule::FieldIs { path, .. } => shared.ensure_index(&IndexKind::field(path, false)),
             _ => {}
         }
         used.push(shared);
@@ -135,7 +140,7 @@ pub(crate) async fn gather(
             || (!input.for_key.is_empty() && *input.for_key != *key.name)
             || (input.on_demand && !wants(&asked.memo, &input.name))
             || (!input.having.is_empty()
-                && !object.as_ref().is_some_and(|o| Paths::new(&input.having).any(o)))
+                && !object.as_ref().is_some_and(|o| paths::has_any(o, &input.having)))
             || input.only_if.as_ref().is_some_and(|only| !holds(&only.path, &only.is));
         let too_large = || GatherError::TooLarge { key: key.to_string(), input: input.name.clone(), most };
         let list = if skipped {
@@ -167,11 +172,11 @@ pub(crate) async fn gather(
         lists.push((&input.name, list));
     }
     let idle = declaration.idle.as_ref().is_some_and(|idle| {
-        let (objects, lacks) = (earlier(&lists, &idle.input), Paths::new(&idle.lacks));
+        let objects = earlier(&lists, &idle.input);
         asked.memo.is_null()
             && asked.failure.is_none()
             && !objects.is_empty()
-            && !objects.iter().any(|o| lacks.any(o))
+            && !objects.iter().any(|o| paths::has_any(o, &idle.lacks))
     });
     if idle {
         return Ok(None);
@@ -195,50 +200,52 @@ fn earlier<'l>(lists: &'l [(&str, Vec<Arc<Object>>)], name: &str) -> &'l [Arc<Ob
     lists.iter().find(|(n, _)| *n == name).map(|(_, l)| l.as_slice()).unwrap_or_default()
 }
 
-/// The names that an input of cluster-scoped objects looks up; `None` for one with another rule.
+/// The names that an input looks up; `None` for one with another rule.
 fn named(
     input: &Input,
     object: &[Arc<Object>],
     lists: &[(&str, Vec<Arc<Object>>)],
     memo: &Value,
-) -> Option<BTreeSet<String>> {
+) -> Option<BTreeSet<Name>> {
     match &input.by {
         InputRule::FieldOf { input: from, path } => {
             let from = if from.is_empty() { object } else { earlier(lists, from) };
-            Some(from.iter().map(|o| paths::text(o, path)).collect())
+            Some(from.iter().flat_map(|o| names::at(o, path)).collect())
         }
         InputRule::Memo { path } => {
             let name = path.split('.').try_fold(memo, |value, key| value.get(key)).and_then(Value::as_str);
-            Some(name.into_iter().map(str::to_owned).collect())
+            Some(name.into_iter().map(|name| Name { name: name.to_owned(), ..Name::default() }).collect())
         }
         _ => None,
     }
 }
 
-/// The cluster-scoped objects of these names; with `live` those that the cache lacks are read from the API.
+/// The objects of these names, each once. With `live` those that the cache lacks, or has with another uid, are read from the API.
 async fn look_up(
     caches: &Caches,
     gvr: &orlop_apimachinery::Gvr,
-    names: &BTreeSet<String>,
+    names: &BTreeSet<Name>,
     live: bool,
 ) -> Result<Vec<Arc<Object>>, ApiError> {
     let shared = caches.resource(gvr);
-    let mut found = Vec::with_capacity(names.len());
-    for name in names.iter().filter(|n| !n.is_empty()) {
-        if let Some(cached) = shared.cache.get("", name) {
-            found.push(cached);
-            continue;
+    let mut found = BTreeMap::new();
+    for name in names.iter().filter(|n| !n.name.is_empty()) {
+        let mut object = shared.named(name);
+        if live && !object.as_ref().is_some_and(|o| name.uid.is_empty() || name.uid == o.uid()) {
+            let namespace = match caches.served().is_namespaced(gvr) {
+                true if name.namespace.is_empty() => continue,
+                true => &name.namespace,
+                false => "",
+            };
+            object = match caches.client.get(ResourceRef::new(gvr, namespace, &name.name)).await {
+                Ok(live) => Some(live),
+                Err(error) if error.is_not_found() => None,
+                Err(error) => return Err(error),
+            };
         }
-        if !live {
-            continue;
-        }
-        match caches.client.get(ResourceRef::new(gvr, "", name)).await {
-            Ok(live) => found.push(live),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error),
-        }
+        found.extend(object.map(|object| (object_key(&object), object)));
     }
-    Ok(found)
+    Ok(found.into_values().collect())
 }
 
 /// `None` where there would be more than `most` bytes.
@@ -299,9 +306,20 @@ fn cached(
         InputRule::Label { key: label } => {
             shared.by_index(&IndexKind::Label(label.clone()), &format!("{}/{}", key.namespace, key.name))
         }
-        InputRule::Referencing { path } => shared.by_index(&IndexKind::Field(path.clone()), &key.name),
+        InputRule::Referencing { path, input: from, of, namespaced } => {
+            let names = match (from.as_str(), of.as_str()) {
+                ("", "") => vec![Name {
+                    namespace: key.namespace.to_string(),
+                    name: key.name.to_string(),
+                    uid: String::new(),
+                }],
+                ("", of) => object.map(|o| names::at(o, of)).unwrap_or_default(),
+                (from, of) => earlier(lists, from).iter().flat_map(|o| names::at(o, of)).collect(),
+            };
+            shared.referencing(path, *namespaced, names)
+        }
         InputRule::FieldIs { path, values, more_than } => {
-            let index = IndexKind::Field(path.clone());
+            let index = IndexKind::field(path, false);
             let count: usize = values.iter().map(|v| shared.count(&index, v)).sum();
             if count <= *more_than {
                 return Vec::new();
@@ -349,102 +367,7 @@ async fn special(
             Some(object) => owners(caches, object).await,
             None => Ok(Vec::new()),
         },
-        InputRule::Dependents {} => {
-            let Some(object) = object else { return Ok(Vec::new()) };
-            let mut found = Vec::new();
-            for resource in caches.served().collectable() {
-                let Some(shared) = caches.existing(&resource.gvr) else { continue };
-                for dependent in shared.by_index(&IndexKind::Owners, object.uid()) {
-                    found.push(json!({
-                        "apiVersion": resource.gvr.api_version(),
-                        "resource": resource.gvr.resource,
-                        "metadata": metadata(&dependent),
-                    }));
-                }
-            }
-            Ok(found)
-        }
+        InputRule::Dependents {} => Ok(object.map(|object| dependents(caches, object)).unwrap_or_default()),
         _ => Ok(Vec::new()),
     }
-}
-
-/// `metadata` without what no collector reads and what may be large.
-fn metadata(object: &Object) -> Value {
-    let mut metadata = paths::field(object, "metadata").unwrap_or_else(|| json!({}));
-    if let Some(fields) = metadata.as_object_mut() {
-        fields.remove("managedFields");
-        fields.remove("annotations");
-    }
-    metadata
-}
-
-async fn content(caches: &Caches, namespace: &str) -> Result<Vec<Value>, ApiError> {
-    let mut found = Vec::new();
-    for resource in caches.served().deletable().filter(|r| r.namespaced) {
-        let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-        let list = match caches.client.list(&resource.gvr, &options).await {
-            Ok(list) => list,
-            // A resource that is served no more holds nothing.
-            Err(error) if error.is_not_found() => continue,
-            Err(error) => return Err(error),
-        };
-        if !list.items.is_empty() {
-            let items: Vec<Value> = list.items.iter().map(|o| json!({"metadata": metadata(o)})).collect();
-            found.push(json!({
-                "apiVersion": resource.gvr.api_version(),
-                "resource": resource.gvr.resource,
-                "kind": resource.gvk.kind,
-                "items": items,
-            }));
-        }
-    }
-    Ok(found)
-}
-
-/// Whether the server says that an object of this name is not there, and not that its type is not.
-fn is_about(error: &ApiError, name: &str) -> bool {
-    let named = |s: &Status| s.details.as_ref().is_some_and(|d| d.name == name);
-    error.is_not_found() && matches!(error, ApiError::Status(status) if named(status))
-}
-
-/// Each owner reference with its object: as cached, or read from the API where the cache lacks it.
-async fn owners(caches: &Caches, object: &Object) -> Result<Vec<Value>, ApiError> {
-    let mut found = Vec::new();
-    for owner in &object.meta().owner_references {
-        let reference = json!({
-            "apiVersion": owner.api_version, "kind": owner.kind, "name": owner.name, "uid": owner.uid,
-            "controller": owner.controller, "blockOwnerDeletion": owner.block_owner_deletion,
-        });
-        let unknown = || {
-            let elsewhere = caches.is_elsewhere(owner, object.namespace());
-            let state = if caches.is_gone(owner) && !elsewhere { "Absent" } else { "Unknown" };
-            json!({"reference": reference, "state": state, "elsewhere": elsewhere})
-        };
-        let Some((gvr, namespace)) = caches.locate(owner, object.namespace()) else {
-            found.push(unknown());
-            continue;
-        };
-        let cached = caches.cached_owner(owner, object.namespace());
-        let owner_object = match cached {
-            Some(cached) => Some(cached),
-            None => match caches.client.get(ResourceRef::new(&gvr, &namespace, &owner.name)).await {
-                Ok(live) => (live.uid() == owner.uid.as_ref()).then_some(live),
-                Err(error) if is_about(&error, &owner.name) => None,
-                // The type went meanwhile: whether its object is there is not known.
-                Err(error) if error.is_not_found() => {
-                    found.push(unknown());
-                    continue;
-                }
-                Err(error) => return Err(error),
-            },
-        };
-        found.push(match owner_object {
-            Some(o) => json!({"reference": reference, "state": "Present", "metadata": metadata(&o)}),
-            None => {
-                let elsewhere = caches.is_elsewhere(owner, object.namespace());
-                json!({"reference": reference, "state": "Absent", "elsewhere": elsewhere})
-            }
-        });
-    }
-    Ok(found)
 }

@@ -4,7 +4,8 @@
 //! deleted, or matches no longer, is told of too.
 
 use crate::cache::{Caches, IndexKind, Shared};
-use crate::declaration::{Declaration, KeyRule, Then, Watch};
+use crate::declaration::{Declaration, KeyRule, Link, Then, Watch};
+use crate::names;
 use crate::paths::{self, Paths};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{Delta, WorkQueue};
@@ -42,14 +43,6 @@ impl std::fmt::Display for Key {
     }
 }
 
-/// The paths of [`KeyRule::Own`]; none of any other rule.
-fn having(rule: &KeyRule) -> Paths {
-    match rule {
-        KeyRule::Own { having } => Paths::new(having),
-        _ => Paths::new(&[]),
-    }
-}
-
 /// One change, as the rules of one watch look at it.
 struct Change<'c> {
     delta: &'c Delta,
@@ -72,12 +65,11 @@ impl Change<'_> {
 /// The keys of one watched resource.
 pub(crate) struct Mapper {
     watched: Gvr,
-    /// Each with the paths of [`KeyRule::Own`].
-    rules: Vec<(KeyRule, Paths)>,
+    rules: Vec<KeyRule>,
     changed: Option<Paths>,
     namespace: String,
     primary: Option<Arc<Shared>>,
-    /// Of the first step of [`KeyRule::Controller`].
+    /// Of the first step of rules that have two.
     between: Vec<Arc<Shared>>,
     caches: Arc<Caches>,
     queue: WorkQueue<Key>,
@@ -95,10 +87,16 @@ impl Mapper {
         let primary = declaration.primary.as_ref().map(|p| caches.resource(&p.gvr()));
         let mut between = Vec::new();
         for rule in &watch.keys {
+            between.extend(rule.link().map(|link| caches.resource(&link.gvr())));
             match (rule, &primary) {
                 (KeyRule::Selectors { .. }, Some(primary)) => primary.ensure_index(&IndexKind::Namespace),
-                (KeyRule::References { path }, Some(primary)) => {
-                    primary.ensure_index(&IndexKind::Field(path.clone()));
+                (KeyRule::References { path, namespaced, then, .. }, Some(primary)) => {
+                    let naming =
+                        then.as_ref().map_or_else(|| primary.clone(), |link| caches.resource(&link.gvr()));
+                    naming.ensure_index(&IndexKind::field(path, *namespaced));
+                }
+                (KeyRule::Primaries { path, .. }, Some(primary)) if !path.is_empty() => {
+                    primary.ensure_index(&IndexKind::field(path, false));
                 }
                 (KeyRule::Controller { then: Some(then), .. }, _) => {
                     let shared = caches.resource(&Gvr::from_api_version(&then.api_version, &then.resource));
@@ -112,7 +110,7 @@ impl Mapper {
         let changed = (!watch.changed.is_empty()).then(|| Paths::new(&watch.changed));
         Self {
             watched,
-            rules: watch.keys.iter().map(|rule| (rule.clone(), having(rule))).collect(),
+            rules: watch.keys.clone(),
             changed,
             namespace: watch.namespace.clone(),
             primary,
@@ -128,18 +126,18 @@ impl Mapper {
             return;
         }
         let change = Change { delta, changed: self.changed.as_ref(), counts: OnceCell::new() };
-        for (rule, having) in &self.rules {
-            self.apply(rule, having, &change);
+        for rule in &self.rules {
+            self.apply(rule, &change);
         }
     }
 
-    fn apply(&self, rule: &KeyRule, having: &Paths, change: &Change<'_>) {
+    fn apply(&self, rule: &KeyRule, change: &Change<'_>) {
         let delta = change.delta;
         let Some(latest) = delta.latest() else { return };
         let states = || delta.old.iter().chain(&delta.new);
         match rule {
-            KeyRule::Own { having: paths } => {
-                if change.counts() && (paths.is_empty() || states().any(|o| having.any(o))) {
+            KeyRule::Own { having } => {
+                if (having.is_empty() || states().any(|o| paths::has_any(o, having))) && change.counts() {
                     self.queue.add(Key::new(latest.namespace(), latest.name()));
                 }
             }
@@ -195,21 +193,42 @@ impl Mapper {
                     self.queue.add(Key::new(namespace, latest.name()));
                 }
             }
-            KeyRule::References { path } => {
-                let Some(primary) = &self.primary else { return };
-                if !change.counts() {
+            KeyRule::References { path, of, namespaced, then } => {
+                let naming = then.as_ref().map_or(self.primary.as_ref(), |link| self.between(link));
+                let Some(naming) = naming.filter(|naming| !naming.cache.is_empty() && change.counts()) else {
                     return;
-                }
-                for object in primary.by_index(&IndexKind::Field(path.clone()), latest.name()) {
-                    self.queue.add(Key::new(object.namespace(), object.name()));
+                };
+                for object in naming.referencing(path, *namespaced, states().flat_map(|o| names::at(o, of))) {
+                    for key in names::at(&object, then.as_ref().map_or("", |link| &link.path)) {
+                        self.queue.add(Key::new(&key.namespace, &key.name));
+                    }
                 }
             }
-            KeyRule::Primaries {} => {
-                let Some(primary) = &self.primary else { return };
-                if !change.counts() {
+            KeyRule::Field { path, cluster, then } => {
+                let mut named: Vec<_> = states().flat_map(|o| names::at(o, path)).collect();
+                if named.is_empty() || !change.counts() {
                     return;
                 }
-                for object in primary.cache.list() {
+                if let Some(link) = then {
+                    let objects = named.iter().filter_map(|name| self.between(link)?.named(name));
+                    named = objects.flat_map(|o| names::at(&o, &link.path)).collect();
+                }
+                for key in named {
+                    self.queue.add(Key::new(if *cluster { "" } else { &key.namespace }, &key.name));
+                }
+            }
+            KeyRule::Primaries { path, values, when } => {
+                if when.as_ref().is_some_and(|when| !states().any(|o| paths::text(o, &when.path) == when.is))
+                {
+                    return;
+                }
+                let Some(primary) = self.primary.as_ref().filter(|_| change.counts()) else { return };
+                let objects = if path.is_empty() {
+                    primary.cache.list()
+                } else {
+                    values.iter().flat_map(|v| primary.by_index(&IndexKind::field(path, false), v)).collect()
+                };
+                for object in objects {
                     self.queue.add(Key::new(object.namespace(), object.name()));
                 }
             }
@@ -225,6 +244,11 @@ impl Mapper {
                 }
             }
         }
+    }
+
+    fn between(&self, link: &Link) -> Option<&Arc<Shared>> {
+        let gvr = link.gvr();
+        self.between.iter().find(|shared| shared.gvr == gvr)
     }
 
     /// The key of an object's managing owner, or of that one's.

@@ -27,6 +27,7 @@ mod inputs;
 mod keys;
 mod live;
 mod manager;
+mod names;
 mod notes;
 mod paths;
 mod served;

@@ -295,28 +295,32 @@ async fn discover(client: &dyn ApiClient) -> Vec<ApiResource> {
     }
 }
 
-/// Discovers again after every change of a CustomResourceDefinition, where the API serves them.
+/// Discovers again after every change of a CustomResourceDefinition or an APIService, and twice a minute: other servers do not
+/// say when they get new types.
 fn definitions(
     caches: &Arc<Caches>,
     client: Arc<dyn ApiClient>,
     tasks: &TaskTracker,
     cancel: &CancellationToken,
-) -> Option<(Arc<Shared>, Subscription)> {
-    static DEFINITIONS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
-    let shared = caches.served().serves(&DEFINITIONS).then(|| caches.resource(&DEFINITIONS))?;
+) -> Vec<(Subscription, Arc<Shared>)> {
+    static DEFINITIONS: [Gvr; 2] = [
+        Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions"),
+        Gvr::new("apiregistration.k8s.io", "v1", "apiservices"),
+    ];
     let defined = Arc::new(Notify::new());
-    let subscription = shared.subscribe({
-        let defined = defined.clone();
-        move |_| defined.notify_one()
+    let watched = DEFINITIONS.iter().filter(|gvr| caches.served().serves(gvr)).map(|gvr| {
+        let (shared, defined) = (caches.resource(gvr), defined.clone());
+        (shared.subscribe(move |_| defined.notify_one()), shared)
     });
+    let watched = watched.collect();
     let caches = caches.clone();
     tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
         loop {
-            defined.notified().await;
+            let _either = tokio::time::timeout(Duration::from_secs(30), defined.notified()).await;
             caches.serve(discover(client.as_ref()).await);
         }
     }));
-    Some((shared, subscription))
+    watched
 }
 
 fn same(a: &ControllerSpec, b: &ControllerSpec) -> bool {

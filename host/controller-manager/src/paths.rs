@@ -53,11 +53,6 @@ impl Paths {
         out
     }
 
-    /// Whether an object has at least one of the fields.
-    pub(crate) fn any(&self, object: &Object) -> bool {
-        self.read(object).iter().any(Option::is_some)
-    }
-
     /// Whether at least one field differs between two objects.
     pub(crate) fn differ(&self, a: &Object, b: &Object) -> bool {
         self.read(a) != self.read(b)
@@ -125,6 +120,11 @@ impl Step {
             }
         }
     }
+}
+
+/// Whether an object has a field at one of the paths.
+pub(crate) fn has_any(object: &Object, paths: &[String]) -> bool {
+    paths.iter().any(|path| !crate::names::fields(object, path).is_empty())
 }
 
 /// One field of an object; `None` where it is absent.

@@ -54,6 +54,11 @@ impl Served {
         self.list.iter().any(|r| r.gvr.group == gvr.group && r.gvr.resource == gvr.resource)
     }
 
+    /// Whether the objects of a served resource are in namespaces.
+    pub(crate) fn is_namespaced(&self, gvr: &Gvr) -> bool {
+        self.list.iter().any(|r| r.gvr == *gvr && r.namespaced)
+    }
+
     /// The kind of a served resource.
     pub(crate) fn kind_of(&self, gvr: &Gvr) -> Option<&str> {
         self.list.iter().find(|r| r.gvr == *gvr).map(|r| r.gvk.kind.as_ref())

@@ -33,7 +33,8 @@ pub(crate) struct Watches {
     queue: WorkQueue<Key>,
     changes: watch::Receiver<Arc<Served>>,
     named: Vec<Watched>,
-    everything: HashMap<Gvr, Watched>,
+    /// With whether another server answers for it.
+    everything: HashMap<Gvr, (Watched, bool)>,
 }
 
 impl Watches {
@@ -96,9 +97,9 @@ impl Watches {
         }
         loop {
             let served = self.changes.borrow_and_update().clone();
-            for (gvr, watched) in self.everything.extract_if(|gvr, _| !served.collects(gvr)) {
+            for (gvr, (watched, aggregated)) in self.everything.extract_if(|gvr, _| !served.collects(gvr)) {
                 // Another version may be the preferred one now.
-                if !served.serves_any_version(&gvr) {
+                if !aggregated && !served.serves_any_version(&gvr) {
                     watched.shared.type_went();
                 }
             }
@@ -113,6 +114,11 @@ impl Watches {
                 }
                 let watches = self.plugin.declaration().watches.iter().filter(|w| w.resource.is_empty());
                 let mappers: Vec<Mapper> = watches.map(|w| self.mapper(w, resource.gvr.clone())).collect();
+                if resource.aggregated {
+                    // A server that is away does not stop the work on all other types.
+                    self.everything.insert(resource.gvr.clone(), (subscribe(shared, mappers), true));
+                    continue;
+                }
                 fresh.push((resource.gvr.clone(), shared, mappers));
             }
             let mut changes = self.changes.clone();
@@ -130,7 +136,7 @@ impl Watches {
                 Ok(()) = changes.changed() => continue,
             }
             for (gvr, shared, mappers) in fresh {
-                self.everything.insert(gvr, subscribe(shared, mappers));
+                self.everything.insert(gvr, (subscribe(shared, mappers), false));
             }
             self.caches.sweep();
             return true;

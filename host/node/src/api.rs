@@ -11,6 +11,12 @@ pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
 /// `nodes`
 pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
+/// `persistentvolumeclaims`
+pub(crate) static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
+
+/// `persistentvolumes`
+pub(crate) static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
+
 /// Whether an error says that the same request would fail again. Others come from an API server that cannot be reached, or
 /// cannot answer now.
 pub(crate) fn is_for_good(error: &ApiError) -> bool {

@@ -25,6 +25,8 @@ pub struct NodeConfig {
     pub root_dir: PathBuf,
     /// Root of container logs: `<ns>_<name>_<uid>/<container>/<attempt>.log` below it.
     pub log_dir: PathBuf,
+    /// Where the volumes of the class `local-path` are; absolute.
+    pub local_path_dir: PathBuf,
     /// Folder of static pod manifests; `None` for no static pods.
     pub static_pod_dir: Option<PathBuf>,
     /// How often the static pod folder is read again even where inotify said nothing.
@@ -106,6 +108,7 @@ impl NodeConfig {
         Self {
             node_name: node_name.into(),
             node_ip,
+            local_path_dir: root_dir.join("volumes"),
             log_dir: root_dir.join("logs"),
             root_dir,
             static_pod_dir: None,

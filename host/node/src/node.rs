@@ -13,9 +13,8 @@ use crate::pod::actions::Shared;
 use crate::pods::{Pods, Queue, Registry, follow_runtime};
 use crate::server::{Access, Server};
 use crate::static_pods;
-use crate::tokens::Tokens;
 use crate::usage::{self, Usage};
-use crate::volumes::VolumeSet;
+use crate::volumes::{VolumeSet, local_path};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, Informer, ListOptions};
 use orlop_container::{Runtime, RuntimeError};
@@ -111,12 +110,12 @@ impl Node {
             tasks.clone(),
             cancel.clone(),
         ));
-        let tokens = Tokens::new(self.client.clone());
+        tasks.spawn(local_path::run(config.clone(), self.client.clone(), cancel.clone()));
         let checkpoint = Checkpoint::new(&config);
         tasks.spawn(checkpoint.clone().run(cancel.clone()));
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let shared = Arc::new(Shared {
-            volumes: VolumeSet::new(config.clone(), objects.clone(), tokens),
+            volumes: VolumeSet::new(config.clone(), objects.clone(), self.client.clone()),
             runtime: self.runtime.clone(),
             client: self.client.clone(),
             recorder: recorder.clone(),

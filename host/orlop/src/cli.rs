@@ -113,6 +113,9 @@ pub(crate) struct NodeArgs {
     /// Static pods: every manifest in this folder is run [default: DATA_DIR/manifests]
     #[arg(long, value_name = "DIR")]
     pub(crate) manifests: Option<PathBuf>,
+    /// Where the volumes of the StorageClass `local-path` are made [default: DATA_DIR/volumes]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) local_path_dir: Option<PathBuf>,
     /// Kernel settings that pods may have beside the safe ones: names, or beginnings with a `*`
     /// (`net.core.*`), separated by commas; only those with a namespace of the pod's own
     #[arg(long, value_name = "SYSCTL", value_delimiter = ',')]
@@ -176,6 +179,9 @@ pub(crate) struct ServerArgs {
     pub(crate) audit: audit::AuditArgs,
     #[command(flatten)]
     pub(crate) authentication: authentication::AuthenticationArgs,
+    /// Parts that this master leaves to others, such as Kubernetes' own; separated by commas
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    pub(crate) disable: Vec<Part>,
     /// After which time without a word from the master that schedules another one takes over
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = disk::duration)]
     pub(crate) leader_elect_lease_duration: Duration,
@@ -185,6 +191,13 @@ pub(crate) struct ServerArgs {
     /// Time between two tries
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = disk::duration)]
     pub(crate) leader_elect_retry_period: Duration,
+}
+
+/// What a master can do without.
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Scheduler,
+    ControllerManager,
 }
 
 #[derive(clap::Args, Clone, Debug)]

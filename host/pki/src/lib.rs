@@ -99,6 +99,8 @@ pub struct Names {
     pub addresses: Vec<IpAddr>,
     /// The address of `default/kubernetes`.
     pub service_ip: IpAddr,
+    /// The domain of Services.
+    pub cluster_domain: String,
 }
 
 /// The certificates that the CA signs.
@@ -258,7 +260,7 @@ impl Leaves {
             "kubernetes",
             "kubernetes.default",
             "kubernetes.default.svc",
-            "kubernetes.default.svc.cluster.local",
+            &format!("kubernetes.default.svc.{}", names.cluster_domain),
         ]
         .map(str::to_owned)
         .to_vec();

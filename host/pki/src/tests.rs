@@ -14,6 +14,7 @@ const OLD: (&str, &str) =
 fn names(address: [u8; 4]) -> Names {
     Names {
         node_name: "box".to_owned(),
+        cluster_domain: "cluster.local".into(),
         addresses: vec![IpAddr::from(address)],
         service_ip: IpAddr::from([10, 96, 0, 1]),
     }

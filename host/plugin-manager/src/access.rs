@@ -35,7 +35,12 @@ pub fn user_info(name: &str) -> UserInfo {
         return UserInfo::plugin(object);
     }
     match name.strip_prefix(SERVICE_ACCOUNT_PREFIX).and_then(|rest| rest.split_once(':')) {
-        Some((namespace, account)) => UserInfo::service_account(namespace, account, ""),
+        Some((namespace, account)) => {
+            // Only built-in controllers act as service accounts here; no token has this group.
+            let mut user = UserInfo::service_account(namespace, account, "");
+            user.groups.push("system:orlop:controllers".to_owned());
+            user
+        }
         None => UserInfo::master(name),
     }
 }

@@ -7,7 +7,7 @@ use super::vocabulary::{self, Known, Lists};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::schema::TypeId;
 use orlop_controller_manager::Declaration;
-use orlop_controller_manager::declaration::{Input, InputRule, KeyRule, Watch};
+use orlop_controller_manager::declaration::{Input, InputRule, KeyRule, REQUESTED_CLAIMS, Watch};
 use orlop_controller_manager::rehearsal::named_resources;
 use orlop_plugin::manifest::admission::Rule;
 use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
@@ -97,6 +97,13 @@ impl Found {
         }
     }
 
+    /// A path at which objects name others.
+    fn names(&mut self, at: &str, of: Option<TypeId>, path: &str) {
+        if path != REQUESTED_CLAIMS || of != type_of("v1", "pods") {
+            self.path(at, of, path, Lists::Entered);
+        }
+    }
+
     fn permission(&mut self, at: &str, permission: &Permission) {
         for (k, resource) in permission.resources.iter().enumerate() {
             self.resource(&format!("{at}.resources[{k}]"), &permission.api_groups, resource);
@@ -172,7 +179,7 @@ impl Found {
         if let Some(idle) = &declaration.idle {
             let of = type_of_input(&idle.input);
             for (i, path) in idle.lacks.iter().enumerate() {
-                self.path(&format!("controller.idle.lacks[{i}]"), of, path, Lists::Closed);
+                self.path(&format!("controller.idle.lacks[{i}]"), of, path, Lists::Entered);
             }
         }
     }
@@ -189,10 +196,14 @@ impl Found {
         for (k, rule) in watch.keys.iter().enumerate() {
             let at = format!("{at}.keys[{k}]");
             let path_at = format!("{at}.path");
+            let between = rule.link().and_then(|link| type_of(&link.api_version, &link.resource));
+            if let Some(link) = rule.link() {
+                self.names(&format!("{at}.then.path"), between, &link.path);
+            }
             match rule {
                 KeyRule::Own { having } => {
                     for (n, path) in having.iter().enumerate() {
-                        self.path(&format!("{at}.having[{n}]"), of, path, Lists::Closed);
+                        self.path(&format!("{at}.having[{n}]"), of, path, Lists::Entered);
                     }
                 }
                 KeyRule::Controller { group, kind, then } => {
@@ -202,14 +213,18 @@ impl Found {
                         self.note(&format!("{at}.then.resource"), resource);
                     }
                 }
-                KeyRule::Selectors { path, .. } | KeyRule::References { path } => {
+                KeyRule::References { path, of: named, then, .. } => {
+                    self.names(&path_at, if then.is_some() { between } else { primary }, path);
+                    self.names(&format!("{at}.of"), of, named);
+                }
+                KeyRule::Field { path, .. } => self.names(&path_at, of, path),
+                KeyRule::Selectors { path, .. } | KeyRule::Primaries { path, .. } => {
                     self.path(&path_at, primary, path, Lists::Closed);
                 }
                 KeyRule::Fixed { path, .. } => self.path(&path_at, of, path, Lists::Closed),
                 KeyRule::Namespace { .. }
                 | KeyRule::Label { .. }
                 | KeyRule::SameName { .. }
-                | KeyRule::Primaries {}
                 | KeyRule::Ownership {} => {}
             }
         }
@@ -230,18 +245,22 @@ impl Found {
             self.path(&format!("{at}.onlyIf.path"), primary, &only.path, Lists::Closed);
         }
         for (i, path) in input.having.iter().enumerate() {
-            self.path(&format!("{at}.having[{i}]"), primary, path, Lists::Closed);
+            self.path(&format!("{at}.having[{i}]"), primary, path, Lists::Entered);
         }
         for (i, path) in input.fields.iter().enumerate() {
             self.path(&format!("{at}.fields[{i}]"), of, path, Lists::Closed);
+        }
+        if let InputRule::Referencing { input, of, .. } = &input.by {
+            self.names(&format!("{at}.of"), named(input), of);
         }
         let at = format!("{at}.path");
         match &input.by {
             InputRule::Orphans { path } | InputRule::Selected { path } => {
                 self.path(&at, primary, path, Lists::Closed);
             }
-            InputRule::FieldOf { input, path } => self.path(&at, named(input), path, Lists::Closed),
-            InputRule::Referencing { path } | InputRule::FieldIs { path, .. } => {
+            InputRule::FieldOf { input, path } => self.names(&at, named(input), path),
+            InputRule::Referencing { path, .. } => self.names(&at, of, path),
+            InputRule::FieldIs { path, .. } => {
                 self.path(&at, of, path, Lists::Closed);
             }
             _ => {}

@@ -257,6 +257,7 @@ mod tests {
             "PersistentVolumeClaimResize",
             "RuntimeClass",
             "DefaultIngressClass",
+            "NodeDeclaredFeatureValidator",
             "PodResizeValidator",
         ];
         assert_eq!(policy.admission, expected);

@@ -50,6 +50,10 @@ pub struct Options {
     pub cluster_cidr: String,
     /// Identity and times in elections. The names of the Leases are upstream's, whatever it says.
     pub election: LeaderConfig,
+    /// Whether this master stands for election as the scheduler.
+    pub schedules: bool,
+    /// The same for the controllers.
+    pub controls: bool,
     /// The API as a given user; see [`crate::access::user_info`].
     pub clients: Clients,
     /// What runs is tracked here.
@@ -155,7 +159,7 @@ impl PluginSystem {
     /// Loads all plugins and lets them decide.
     pub fn run(self) {
         let Self { options, runtime, monitor, manager, policy_file, policy, .. } = self;
-        let Options { clients, tasks, cancel, scheduler_file, election, .. } = options;
+        let Options { clients, tasks, cancel, scheduler_file, election, schedules, controls, .. } = options;
         let lease = |name: &str| LeaderConfig {
             namespace: "kube-system".into(),
             name: name.into(),
@@ -183,7 +187,9 @@ impl PluginSystem {
                     _ = complete.wait_for(|c| *c) => {}
                     () = newcomer => {}
                 }
-                controllers.run(cancel).await;
+                if controls {
+                    controllers.run(cancel).await;
+                }
             }
         });
 
@@ -197,7 +203,9 @@ impl PluginSystem {
             lease: lease("kube-scheduler"),
             tasks: tasks.clone(),
         };
-        tasks.spawn(scheduling.run(cancel));
+        if schedules {
+            tasks.spawn(scheduling.run(cancel));
+        }
     }
 }
 

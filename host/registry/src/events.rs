@@ -112,7 +112,17 @@ impl Strategy for Events {
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
         let mut faults = namespace_faults(new, "regarding");
-        for key in ["regarding", "reason", "type", "action", "reportingController", "reportingInstance"] {
+        let fixed = [
+            "regarding",
+            "related",
+            "reason",
+            "type",
+            "action",
+            "reportingController",
+            "reportingInstance",
+            "eventTime",
+        ];
+        for key in fixed {
             if new.get(key) != old.get(key) {
                 let value = new.get(key).cloned().unwrap_or_default();
                 faults.push(invalid(&Path::new(key), value, "field is immutable"));
@@ -221,9 +231,11 @@ mod tests {
         );
         let mut elsewhere = event();
         elsewhere["metadata"]["namespace"] = "other".into();
+        assert!(with(|cx| Events.validate(cx, &elsewhere)).is_empty());
+        elsewhere["regarding"]["namespace"] = "".into();
         assert_eq!(
             with(|cx| Events.validate(cx, &elsewhere))[0].message,
-            "Invalid value: \"default\": does not match event.namespace"
+            "Invalid value: \"\": does not match event.namespace"
         );
     }
 }

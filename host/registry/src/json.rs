@@ -121,3 +121,14 @@ pub(crate) fn number(value: &Value, path: &[&str]) -> i64 {
 pub(crate) fn or_none(text: String) -> String {
     if text.is_empty() { "<none>".to_owned() } else { text }
 }
+
+/// Makes a field agree with the list that came for two IP families. The field wins, for old clients know only it. `key` is where
+/// an item of the list has its text, unless it is one.
+pub(crate) fn agree_with_list(object: &mut Value, one: &str, list: &str, key: Option<&str>) {
+    let first = items(object, &[list]).first().map_or("", |first| text(first, key.as_slice()));
+    match text(object, &[one]) {
+        same if same == first => {}
+        "" => object[one] = first.into(),
+        other => object[list] = key.map_or_else(|| json!([other]), |key| json!([{key: other}])),
+    }
+}

@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod columns;
+pub mod constraints;
 mod json;
 mod row;
 mod schema;

@@ -59,6 +59,8 @@ pub enum Guard {
     Grants,
     /// The certificate that somebody approves or signs.
     CertificateRequest,
+    /// A claim, or its template, may ask for devices that others use.
+    AdminAccess,
 }
 
 /// When `metadata.generation` grows.

@@ -120,6 +120,7 @@ impl MemoryApi {
             namespaced,
             verbs: verbs.map(str::to_owned).to_vec(),
             preferred: true,
+            aggregated: false,
         }
     }
 

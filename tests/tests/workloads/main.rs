@@ -3,6 +3,7 @@
 mod jobs;
 mod quotas;
 mod sets;
+mod volumes;
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, eventually, repository};

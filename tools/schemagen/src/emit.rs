@@ -153,13 +153,13 @@ fn one(
             }
         }
         used.insert(key);
-        match golang.attribute(&member.name, name) {
+        match golang.attribute(&member.name, name, expression.starts_with('#')) {
             // Zeros of required fields are kept anyway, and lists and objects have none, but for what may be `false`.
             Some(attribute)
                 if is_required
                     || expression.starts_with(['#', '[', '{']) && !expression.ends_with("OrBool") =>
             {
-                write!(schema, " pb={}", attribute.trim_end_matches('?'))?;
+                write!(schema, " pb={}", attribute.replace('?', ""))?;
             }
             Some(attribute) => write!(schema, " pb={attribute}")?,
             None if matches!(name.as_str(), "apiVersion" | "kind") => {}

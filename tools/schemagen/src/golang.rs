@@ -34,8 +34,9 @@ impl Types {
         Ok(Self(types))
     }
 
-    /// The attribute `pb` of a field: numbers, outer ones first, and `?` where zero is kept.
-    pub fn attribute(&self, owner: &str, field: &str) -> Option<String> {
+    /// The attribute `pb` of a field: numbers, outer ones first, `?` where zero is kept, and `!` for a struct that
+    /// is no pointer.
+    pub fn attribute(&self, owner: &str, field: &str, is_struct: bool) -> Option<String> {
         let fields = self.0.get(owner)?;
         for one in fields.iter().filter(|f| f.number != 0) {
             if one.name == field {
@@ -44,7 +45,8 @@ impl Types {
                 let kept = one.kind.starts_with('*') || !(one.omitted || is_list);
                 // A list with a name of its own is a message, whose items are its field 1.
                 let inner = if one.kind == "Verbs" { "/1" } else { "" };
-                return Some(format!("{}{inner}{}", one.number, if kept { "?" } else { "" }));
+                let in_place = if is_struct && !one.kind.starts_with('*') { "!" } else { "" };
+                return Some(format!("{}{inner}{}{in_place}", one.number, if kept { "?" } else { "" }));
             }
             if one.name.is_empty() {
                 let inner = match one.kind.trim_start_matches('*').split_once('.') {
@@ -52,7 +54,7 @@ impl Types {
                     Some((_, name)) => format!("api.core.v1.{name}"),
                     None => format!("{}.{}", owner.rsplit_once('.')?.0, one.kind),
                 };
-                if let Some(rest) = self.attribute(&inner, field) {
+                if let Some(rest) = self.attribute(&inner, field, is_struct) {
                     return Some(format!("{}/{rest}", one.number));
                 }
             }

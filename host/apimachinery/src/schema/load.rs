@@ -131,12 +131,13 @@ fn gvk_of(package: &'static str, kind: &'static str) -> Option<Gvk> {
 }
 
 fn wire(text: &str) -> Option<Wire> {
+    let (text, in_place) = text.strip_suffix('!').map_or((text, false), |rest| (rest, true));
     let (numbers, optional) = text.strip_suffix('?').map_or((text, false), |numbers| (numbers, true));
     let mut path = [0; 3];
     for (at, number) in numbers.split('/').enumerate() {
         *path.get_mut(at)? = number.parse().ok()?;
     }
-    Some(Wire { path, optional })
+    Some(Wire { path, optional, in_place })
 }
 
 impl Types {

@@ -4,7 +4,9 @@
 
 use super::{Attributes, Decision};
 use crate::cache::{Filter, Scope, WatchCache};
+use crate::selectors::FieldFilter;
 use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::local_path::REMOVE_ON;
 use orlop_apimachinery::selector::Selector;
 use orlop_registry::find;
 use serde_json::Value;
@@ -53,7 +55,9 @@ impl NodeAuthorizer {
                 a.namespace == "kube-node-lease" && own && (a.verb == "get" || write || a.verb == "delete")
             }
             ("", "secrets" | "configmaps", "") => {
-                read && !a.name.is_empty() && self.refers(node, a.namespace, a.resource, a.name)
+                read && !a.name.is_empty()
+                    && (self.refers(node, a.namespace, a.resource, a.name)
+                        || a.resource == "secrets" && self.mounts_with(node, a.namespace, a.name))
             }
             ("", "serviceaccounts", "token") => {
                 a.verb == "create" && self.refers(node, a.namespace, a.resource, a.name)
@@ -64,7 +68,20 @@ impl NodeAuthorizer {
             ("", "persistentvolumeclaims", "") => {
                 a.verb == "get" && self.refers(node, a.namespace, a.resource, a.name)
             }
-            ("", "persistentvolumes", "") | ("storage.k8s.io", "volumeattachments", "") => a.verb == "get",
+            ("", "persistentvolumeclaims", "status") => {
+                write && self.refers(node, a.namespace, a.resource, a.name)
+            }
+            // NodeRestriction keeps it to those of its own devices.
+            ("resource.k8s.io", "resourceslices", "") => true,
+            // Beyond upstream's: a node learns which of its folders to remove, and says that it has.
+            ("", "persistentvolumes", "") => read,
+            ("", "persistentvolumes", "status") => {
+                write
+                    && self
+                        .get(a.resource, a.name)
+                        .is_some_and(|volume| volume["metadata"]["labels"][REMOVE_ON] == node)
+            }
+            ("storage.k8s.io", "volumeattachments", "") => a.verb == "get",
             ("storage.k8s.io", "csidrivers", "") | ("node.k8s.io", "runtimeclasses", "") => read,
             ("storage.k8s.io", "csinodes", "") => own && (a.verb == "get" || write || a.verb == "delete"),
             ("resource.k8s.io", "resourceclaims", "") => {
@@ -79,6 +96,10 @@ impl NodeAuthorizer {
         }
     }
 
+    fn get(&self, resource: &str, key: &str) -> Option<Value> {
+        Some(self.cache.cacher(find("", "v1", resource)?)?.get(key)?.object().to_value())
+    }
+
     /// Whether a pod is bound to the node.
     fn runs(&self, node: &str, namespace: &str, pod: &str) -> bool {
         self.pods(Scope::Key(format!("{namespace}/{pod}").into()), node, |_| true)
@@ -89,25 +110,46 @@ impl NodeAuthorizer {
         self.pods(Scope::Namespace(namespace.into()), node, |pod| refers(pod, resource, name))
     }
 
+    /// Whether the driver of a volume needs the Secret to mount it for a pod of the node.
+    fn mounts_with(&self, node: &str, namespace: &str, secret: &str) -> bool {
+        let volume = |pod: &Value, claim: &str| {
+            let claim = self.get(
+                "persistentvolumeclaims",
+                &format!("{}/{claim}", pod["metadata"]["namespace"].as_str()?),
+            )?;
+            // Anybody may name a volume in a claim.
+            self.get("persistentvolumes", claim["spec"]["volumeName"].as_str()?)
+                .filter(|volume| volume["spec"]["claimRef"]["uid"] == claim["metadata"]["uid"])
+        };
+        let needs = |volume: Value| {
+            let sources = volume["spec"].as_object().into_iter().flat_map(|spec| spec.values());
+            let keys = ["nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef", "secretRef"];
+            sources
+                .flat_map(|source| keys.map(|key| &source[key]))
+                .any(|to| to["namespace"] == namespace && to["name"] == secret)
+        };
+        self.pods(Scope::All, node, |pod| claims(pod).filter_map(|claim| volume(pod, &claim)).any(needs))
+    }
+
     fn pods(&self, scope: Scope, node: &str, holds: impl Fn(&Value) -> bool) -> bool {
         let Some(cacher) = find("", "v1", "pods").and_then(|row| self.cache.cacher(row)) else {
             return false;
         };
-        let filter = Filter { scope, labels: Selector::everything(), fields: Default::default() };
-        cacher.list(&filter, "", 0).entries.iter().any(|entry| {
-            // A substring check first: parsing every pod of a namespace would be dear.
-            let bytes = entry.object().bytes();
-            if !contains(bytes, node.as_bytes()) {
-                return false;
-            }
-            let pod = entry.object().to_value();
-            pod.pointer("/spec/nodeName").and_then(Value::as_str) == Some(node) && holds(&pod)
-        })
+        let Some(fields) = FieldFilter::equal(cacher.row(), "spec.nodeName", node) else { return false };
+        let filter = Filter { scope, labels: Selector::everything(), fields };
+        cacher.list(&filter, "", 0).entries.iter().any(|entry| holds(&entry.object().to_value()))
     }
 }
 
-fn contains(haystack: &[u8], needle: &[u8]) -> bool {
-    haystack.windows(needle.len().max(1)).any(|w| w == needle)
+/// The PersistentVolumeClaims of a pod.
+fn claims(pod: &Value) -> impl Iterator<Item = String> {
+    pod["spec"]["volumes"].as_array().into_iter().flatten().filter_map(|volume| {
+        match volume.get("ephemeral") {
+            // A volume that the pod brings along becomes a claim of this name.
+            Some(_) => Some(format!("{}-{}", pod["metadata"]["name"].as_str()?, volume["name"].as_str()?)),
+            None => volume["persistentVolumeClaim"]["claimName"].as_str().map(str::to_owned),
+        }
+    })
 }
 
 fn refers(pod: &Value, resource: &str, name: &str) -> bool {
@@ -116,16 +158,7 @@ fn refers(pod: &Value, resource: &str, name: &str) -> bool {
         "serviceaccounts" => {
             spec.get("serviceAccountName").and_then(Value::as_str).unwrap_or("default") == name
         }
-        "persistentvolumeclaims" => {
-            let pod_name = pod.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default();
-            let volumes = spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
-            volumes.into_iter().any(|volume| {
-                let own = |v: &Value| v.as_str().is_some_and(|v| format!("{pod_name}-{v}") == name);
-                // A volume that the pod brings along becomes a claim of this name.
-                volume.pointer("/persistentVolumeClaim/claimName").and_then(Value::as_str) == Some(name)
-                    || (volume.get("ephemeral").is_some() && volume.get("name").is_some_and(own))
-            })
-        }
+        "persistentvolumeclaims" => claims(pod).any(|claim| claim == name),
         "resourceclaims" => {
             let named = |list: &str, key: &str| {
                 let items = pod.pointer(list).and_then(Value::as_array).into_iter().flatten();
@@ -134,9 +167,12 @@ fn refers(pod: &Value, resource: &str, name: &str) -> bool {
             named("/spec/resourceClaims", "resourceClaimName")
                 || named("/status/resourceClaimStatuses", "resourceClaimName")
         }
-        "secrets" => {
-            mentions(spec, name, &["secretRef", "secretKeyRef", "secret", "imagePullSecrets"], "secretName")
-        }
+        "secrets" => mentions(
+            spec,
+            name,
+            &["secretRef", "secretKeyRef", "secret", "imagePullSecrets", "nodePublishSecretRef"],
+            "secretName",
+        ),
         _ => mentions(spec, name, &["configMapRef", "configMapKeyRef", "configMap"], "name"),
     }
 }

@@ -1,11 +1,11 @@
 //! The cached objects of one storage prefix.
 
 use super::entry::{Change, Entry};
+use super::objects::{Earlier, Objects, rewound};
 use super::watcher::{Delivery, Filter, Scope, Subscription, Watchers};
 use orlop_registry::{Row, SelectableField};
 use parking_lot::RwLock;
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -32,7 +32,7 @@ pub(crate) struct Cacher {
 }
 
 struct State {
-    objects: BTreeMap<Box<str>, Arc<Entry>>,
+    objects: Objects,
     ring: VecDeque<(Instant, Arc<Change>)>,
     /// Sum of [`Change::weight`] over the ring.
     bytes: usize,
@@ -63,7 +63,7 @@ pub(crate) struct TooOld {
 impl Cacher {
     pub(crate) fn new(row: &Row) -> Self {
         let state = State {
-            objects: BTreeMap::new(),
+            objects: Objects::new(if row.custom.is_none() { row.strategy.selectable_fields() } else { &[] }),
             ring: VecDeque::new(),
             bytes: 0,
             floor: 0,
@@ -93,9 +93,12 @@ impl Cacher {
     /// Replaces everything; watchers are closed and must begin again.
     pub(crate) fn reset(&self, objects: Vec<(Box<str>, Arc<Entry>)>, revision: u64) {
         let mut state = self.state.write();
-        let mut before = std::mem::replace(&mut state.objects, objects.into_iter().collect());
+        let mut before = state.objects.take();
+        for (key, entry) in &objects {
+            state.objects.set(key, Some(entry));
+        }
         if let Some(observer) = self.observer.get() {
-            for (key, new) in &state.objects {
+            for (key, new) in state.objects.all() {
                 observer(key, before.remove(key).as_ref(), Some(new));
             }
             for (key, old) in &before {
@@ -105,14 +108,20 @@ impl Cacher {
         state.ring.clear();
         state.bytes = 0;
         state.floor = revision;
-        state.changed = state.objects.values().map(|e| e.object().meta().resource_version).max().unwrap_or(0);
+        state.changed =
+            state.objects.all().values().map(|e| e.object().meta().resource_version).max().unwrap_or(0);
         state.watchers.clear();
     }
 
     /// The entries as another row may look at them.
     pub(crate) fn renewed(&self) -> Vec<(Box<str>, Arc<Entry>)> {
         let state = self.state.read();
-        state.objects.iter().map(|(key, entry)| (key.clone(), Arc::new(entry.renewed()))).collect()
+        state
+            .objects
+            .all()
+            .iter()
+            .map(|(key, entry)| (key.as_ref().into(), Arc::new(entry.renewed())))
+            .collect()
     }
 
     /// Ends all watches.
@@ -126,13 +135,7 @@ impl Cacher {
         let now = Instant::now();
         let mut state = self.state.write();
         for (key, revision, new) in events {
-            let old = match &new {
-                Some(entry) => match state.objects.get_mut(key) {
-                    Some(slot) => Some(std::mem::replace(slot, entry.clone())),
-                    None => state.objects.insert(key.into(), entry.clone()),
-                },
-                None => state.objects.remove(key),
-            };
+            let old = state.objects.set(key, new.as_ref());
             if old.is_none() && new.is_none() {
                 continue;
             }
@@ -150,35 +153,48 @@ impl Cacher {
 
     /// One object as the cache has it.
     pub(crate) fn get(&self, key: &str) -> Option<Arc<Entry>> {
-        self.state.read().objects.get(key).cloned()
+        self.state.read().objects.all().get(key).cloned()
     }
 
     /// Matching entries whose key is greater than `after` (all, where empty), at most `limit`
     /// (all, where 0).
     pub(crate) fn list(&self, filter: &Filter, after: &str, limit: usize) -> Snapshot {
+        self.page(&self.state.read(), filter, after, limit, u64::MAX)
+    }
+
+    /// The same as it was at a revision that the cache has reached; `None` where the changes since are forgotten.
+    pub(crate) fn list_at(
+        &self,
+        filter: &Filter,
+        after: &str,
+        limit: usize,
+        revision: u64,
+    ) -> Option<Snapshot> {
         let state = self.state.read();
-        let mut entries = Vec::new();
-        let mut remaining = 0;
+        (revision >= state.floor).then(|| self.page(&state, filter, after, limit, revision))
+    }
+
+    fn page(&self, state: &State, filter: &Filter, after: &str, limit: usize, revision: u64) -> Snapshot {
+        let since =
+            state.ring.iter().rev().map(|(_, change)| change).take_while(|change| change.revision > revision);
+        let mut earlier = Earlier::new();
+        for change in since.filter(|change| *change.key > *after && filter.scope.contains(&change.key)) {
+            earlier.insert(&change.key, change.old.as_ref());
+        }
+        let is_whole = matches!(filter.scope, Scope::All) && after.is_empty() && earlier.is_empty();
+        let selects_all = filter.labels.is_everything() && filter.fields.is_everything();
+        let found = rewound(state.objects.candidates(filter, after), earlier).map(|(_, entry)| entry);
+        let mut found = found.filter(|entry| selects_all || filter.matches(entry, self.fields()));
+        let entries: Vec<_> =
+            found.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
         // What lies behind the page is only counted, which takes no look at it. Where a selector filters, nobody is told
         // the number.
-        let selects_all = filter.labels.is_everything() && filter.fields.is_everything();
-        let is_first = matches!(filter.scope, Scope::All) && after.is_empty();
-        state.visit(&filter.scope, after, |entry| {
-            if !selects_all && !filter.matches(entry, self.fields()) {
-                return true;
-            }
-            if limit == 0 || entries.len() < limit {
-                entries.push(entry.clone());
-                return true;
-            }
-            if selects_all && is_first {
-                remaining = (state.objects.len() - limit) as u64;
-                return false;
-            }
-            remaining += 1;
-            selects_all
-        });
-        Snapshot { entries, changed: state.changed, remaining: (remaining > 0).then_some(remaining) }
+        let remaining = match (selects_all, is_whole) {
+            (true, true) => state.objects.all().len() - entries.len(),
+            (true, false) => found.count(),
+            (false, _) => found.take(1).count(),
+        };
+        Snapshot { entries, changed: state.changed, remaining: (remaining > 0).then_some(remaining as u64) }
     }
 
     /// Begins a watch after `since`. Missed changes are in the queue already.
@@ -209,28 +225,20 @@ impl Cacher {
 
     /// Begins a watch with a look at the current state.
     pub(crate) fn watch_now(&self, filter: Filter) -> (Snapshot, Subscription) {
-        let declared = self.fields();
         let mut state = self.state.write();
-        let mut entries = Vec::new();
-        state.visit(&filter.scope, "", |entry| {
-            if filter.matches(entry, declared) {
-                entries.push(entry.clone());
-            }
-            true
-        });
-        let changed = state.changed;
-        let (_, subscription) = state.watchers.add(filter, changed);
-        (Snapshot { entries, changed, remaining: None }, subscription)
+        let snapshot = self.page(&state, &filter, "", 0, u64::MAX);
+        let (_, subscription) = state.watchers.add(filter, snapshot.changed);
+        (snapshot, subscription)
     }
 
     /// All entries.
     pub(crate) fn all(&self) -> Vec<Arc<Entry>> {
-        self.state.read().objects.values().cloned().collect()
+        self.state.read().objects.all().values().cloned().collect()
     }
 
     /// Number of objects.
     pub(crate) fn len(&self) -> usize {
-        self.state.read().objects.len()
+        self.state.read().objects.all().len()
     }
 
     /// Number of watches.
@@ -249,7 +257,7 @@ impl Cacher {
 impl State {
     /// Changes that the ring holds at most.
     fn capacity(&self) -> usize {
-        (self.objects.len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MOST)
+        (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MOST)
     }
 
     fn trim(&mut self, now: Instant) {
@@ -262,33 +270,6 @@ impl State {
             if let Some((_, change)) = self.ring.pop_front() {
                 self.floor = change.revision;
                 self.bytes = self.bytes.saturating_sub(change.weight());
-            }
-        }
-    }
-
-    /// Shows `f` the entries behind `after` for as long as it says true.
-    fn visit<'s>(&'s self, scope: &Scope, after: &str, mut f: impl FnMut(&'s Arc<Entry>) -> bool) {
-        match scope {
-            Scope::Key(key) => {
-                if after.is_empty() || key.as_ref() > after {
-                    self.objects.get(key.as_ref()).into_iter().for_each(|entry| _ = f(entry));
-                }
-            }
-            Scope::All | Scope::Namespace(_) => {
-                let prefix = match scope {
-                    Scope::Namespace(ns) => format!("{ns}/"),
-                    _ => String::new(),
-                };
-                let from = if after > prefix.as_str() {
-                    Bound::Excluded(after)
-                } else {
-                    Bound::Included(prefix.as_str())
-                };
-                for (key, entry) in self.objects.range::<str, _>((from, Bound::Unbounded)) {
-                    if !key.starts_with(&prefix) || !f(entry) {
-                        break;
-                    }
-                }
             }
         }
     }

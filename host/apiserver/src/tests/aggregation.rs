@@ -52,7 +52,10 @@ fn answer(path: &str, is_watch: bool) -> http::Response<StreamBody<Pieces>> {
                 futures::StreamExt::chain(futures::stream::iter(pieces), futures::stream::pending());
             return http::Response::new(StreamBody::new(Box::pin(endless)));
         }
-        FLUNDERS => json!({"kind": "FlunderList", "items": [flunder("a")]}),
+        FLUNDERS => {
+            json!({"kind": "FlunderList", "apiVersion": "wardle.example.com/v1alpha1", "metadata": {"resourceVersion": "1"},
+            "items": [flunder("a")]})
+        }
         _ => json!({"kind": "Status", "code": 404}),
     };
     let whole: Pieces = Box::pin(futures::stream::iter([Ok(Frame::data(Bytes::from(body.to_string())))]));
@@ -147,6 +150,16 @@ fn another_server_answers_for_its_types() {
         let mut events = f.watch(&format!("{FLUNDERS}?watch=true"), &[]).await;
         assert_eq!(events.brief().await, ("ADDED".into(), "a".into()));
         assert_eq!(events.brief().await, ("ADDED".into(), "b".into()));
+
+        // Those who collect garbage and empty namespaces find it, too.
+        let own = f.server.loopback(orlop_apimachinery::UserInfo::master("collector"));
+        let found = own.resources().await.unwrap().into_iter().find(|one| one.aggregated).unwrap();
+        assert!(found.gvk.kind == "Flunder" && found.namespaced && found.preferred);
+        let options = orlop_client::ListOptions { namespace: "default".into(), ..Default::default() };
+        assert_eq!(own.list(&found.gvr, &options).await.unwrap().items[0].name(), "a");
+        assert_eq!(server.asked.lock().pop().unwrap().1["x-remote-user"], "collector");
+        let jane = f.server.loopback(orlop_apimachinery::UserInfo::new("jane", ["devs"]));
+        assert!(jane.list(&found.gvr, &options).await.unwrap_err().to_string().contains("forbidden"));
     });
 }
 

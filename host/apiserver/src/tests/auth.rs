@@ -139,7 +139,9 @@ fn whoever_may_acts_as_somebody_else() {
         let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
         let me = f.call(Caller::Admin, "POST", path, &jane, "{}").await.ok();
         assert_eq!(me["status"]["userInfo"]["groups"], json!(["devs", "system:authenticated"]));
-        let account = [("impersonate-user", "system:serviceaccount:kube-system:replicaset")];
+        let account = [("impersonate-user", "system:serviceaccount:kube-system:coredns")];
+        f.call(Caller::Admin, "GET", PODS, &account, "").await.refused(403);
+        let account = [("impersonate-user", "system:serviceaccount:kube-system:replicaset-controller")];
         f.call(Caller::Admin, "GET", PODS, &account, "").await.ok();
         let master = [("impersonate-user", "root"), ("impersonate-group", "system:masters")];
         let refused = f.call(Caller::Node, "GET", PODS, &master, "").await.refused(403);

@@ -76,7 +76,8 @@ fn identities_are_authorized_in_process_too() {
         let refused = client.list(&POD, &ListOptions::default()).await.unwrap_err();
         assert!(refused.is(Reason::Forbidden));
         assert!(refused.to_string().contains("User \"jane\" cannot list resource \"pods\""), "{refused}");
-        let controller = f.server.loopback(UserInfo::service_account("kube-system", "replicaset", ""));
+        let controller =
+            f.server.loopback(UserInfo::service_account("kube-system", "replicaset-controller", ""));
         controller.list(&POD, &ListOptions::default()).await.unwrap();
     });
 }

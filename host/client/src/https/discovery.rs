@@ -124,6 +124,7 @@ impl Shared {
                     namespaced: resource.namespaced,
                     verbs: resource.verbs,
                     preferred: false,
+                    aggregated: false,
                 }));
             }
         }
@@ -158,6 +159,7 @@ fn aggregated(group: Group) -> impl Iterator<Item = ApiResource> {
                 namespaced: resource.scope == "Namespaced",
                 verbs: resource.verbs,
                 preferred: false,
+                aggregated: false,
             })
         })
     })

@@ -166,6 +166,9 @@ impl Shared {
             .uri(format!("{}{}", to.address, request.target))
             .header(header::USER_AGENT, self.user_agent.clone())
             .header(header::ACCEPT, HeaderValue::from_static(request.accept));
+        for (name, value) in &self.headers {
+            message = message.header(name, value);
+        }
         if !request.content_type.is_empty() {
             message = message.header(header::CONTENT_TYPE, HeaderValue::from_static(request.content_type));
         }

@@ -26,7 +26,12 @@ pub(crate) fn config_map(name: &str, value: &str) -> Value {
 /// Certificates for everything on this machine.
 pub(crate) fn pki(folder: &tempfile::TempDir) -> Pki {
     let service_ip = Config::default().service_network.first();
-    let names = Names { node_name: "n1".into(), addresses: vec![LOCAL], service_ip };
+    let names = Names {
+        node_name: "n1".into(),
+        cluster_domain: "cluster.local".into(),
+        addresses: vec![LOCAL],
+        service_ip,
+    };
     Pki::load_or_create(folder.path(), &names).unwrap()
 }
 

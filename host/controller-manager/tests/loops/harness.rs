@@ -81,6 +81,14 @@ pub(crate) fn resources() -> Vec<ApiResource> {
         resource("apps", "daemonsets", "DaemonSet", true),
         resource("apps", "controllerrevisions", "ControllerRevision", true),
         resource("", "persistentvolumeclaims", "PersistentVolumeClaim", true),
+        resource("", "persistentvolumes", "PersistentVolume", false),
+        resource("storage.k8s.io", "storageclasses", "StorageClass", false),
+        resource("storage.k8s.io", "csidrivers", "CSIDriver", false),
+        resource("storage.k8s.io", "volumeattachments", "VolumeAttachment", false),
+        resource("storage.k8s.io", "volumeattributesclasses", "VolumeAttributesClass", false),
+        resource("resource.k8s.io", "resourceclaims", "ResourceClaim", true),
+        resource("resource.k8s.io", "resourceclaimtemplates", "ResourceClaimTemplate", true),
+        resource("resource.k8s.io", "resourceslices", "ResourceSlice", false),
         resource("policy", "poddisruptionbudgets", "PodDisruptionBudget", true),
         resource("rbac.authorization.k8s.io", "clusterroles", "ClusterRole", false),
         resource("discovery.k8s.io", "endpointslices", "EndpointSlice", true),
@@ -154,10 +162,59 @@ impl Cluster {
         }
     }
 
+    /// Merges fields into the object `resource/name`, which is made where it is not there.
+    pub(crate) fn set(&self, at: &str, fields: Value) {
+        let (resource, namespace, name) = locate(at);
+        let merge = |object: &mut Value| orlop_apimachinery::patch::merge_patch(object, &fields);
+        if self.api.modify(&resource.gvr, namespace, name, merge).is_none() {
+            let mut object = json!({"apiVersion": resource.gvr.api_version(), "kind": resource.gvk.kind,
+                "metadata": {"namespace": namespace, "name": name}});
+            merge(&mut object);
+            self.api.put(&resource.gvr, object).unwrap();
+        }
+    }
+
+    /// A field of `resource/name`; null where there is none.
+    pub(crate) fn get(&self, at: &str, pointer: &str) -> Value {
+        let (resource, namespace, name) = locate(at);
+        value(self.api.peek(&resource.gvr, namespace, name)).pointer(pointer).cloned().unwrap_or_default()
+    }
+
+    pub(crate) async fn delete(&self, at: &str) {
+        let (resource, namespace, name) = locate(at);
+        let options = orlop_client::DeleteOptions { grace_period_seconds: Some(0), ..Default::default() };
+        self.api
+            .delete(orlop_client::ResourceRef::new(&resource.gvr, namespace, name), &options)
+            .await
+            .unwrap();
+    }
+
+    /// Waits until a field has a value.
+    pub(crate) async fn becomes(&self, at: &str, pointer: &str, wanted: impl Into<Value>) {
+        let wanted = wanted.into();
+        self.until(&format!("{at} has {wanted} at {pointer}"), || self.get(at, pointer) == wanted).await;
+    }
+
+    /// Waits for an Event.
+    pub(crate) async fn tells(&self, reason: &str, part: &str) {
+        self.until(part, || {
+            self.events(reason).iter().any(|e| e["message"].as_str().unwrap().contains(part))
+        })
+        .await;
+    }
+
     pub(crate) fn events(&self, reason: &str) -> Vec<Value> {
         let all = self.api.peek_all(&EVENTS);
         all.iter().map(|e| e.to_value()).filter(|e| e["reason"] == reason).collect()
     }
+}
+
+/// Resource, namespace and name of `resource/name`.
+fn locate(at: &str) -> (ApiResource, &'static str, &str) {
+    let (resource, name) = at.split_once('/').unwrap();
+    let resource = resources().into_iter().find(|one| one.gvr.resource == resource).unwrap();
+    let namespace = if resource.namespaced { "default" } else { "" };
+    (resource, namespace, name)
 }
 
 pub(crate) fn value(object: Option<Arc<Object>>) -> Value {

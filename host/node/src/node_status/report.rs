@@ -14,6 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::local_path::FOLDER;
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_container::Runtime;
 use orlop_container::cri::RuntimeStatus;
@@ -224,6 +225,7 @@ impl Reporter {
             spec.insert("podCIDR".into(), json!(cidr));
             spec.insert("podCIDRs".into(), json!([cidr]));
         }
+        let folder = json!(self.config.local_path_dir.to_string_lossy());
         match self.client.get(at).await {
             Ok(node) => {
                 let value = node.to_value();
@@ -234,6 +236,9 @@ impl Reporter {
                     .collect();
                 if !missing.is_empty() {
                     patch["metadata"]["labels"] = json!(missing);
+                }
+                if value["metadata"]["annotations"][FOLDER] != folder {
+                    patch["metadata"]["annotations"][FOLDER] = folder;
                 }
                 if !spec.is_empty() && value["spec"]["podCIDR"].as_str().is_none_or(str::is_empty) {
                     patch["spec"] = Value::Object(spec);
@@ -251,7 +256,8 @@ impl Reporter {
                 let mut labels = self.config.labels.clone();
                 labels.extend(own_labels(&self.config));
                 let body = json!({
-                    "apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels},
+                    "apiVersion": "v1", "kind": "Node",
+                    "metadata": {"name": name, "labels": labels, "annotations": {FOLDER: folder}},
                     "spec": spec,
                     "status": node_status(inputs, None)
                 });

@@ -192,11 +192,7 @@ fn shared_for_tests(c: &Cluster, cancel: &CancellationToken) -> Arc<Shared> {
         orlop_client::ListOptions::default(),
     );
     Arc::new(Shared {
-        volumes: crate::volumes::VolumeSet::new(
-            config.clone(),
-            objects.clone(),
-            crate::tokens::Tokens::new(c.client()),
-        ),
+        volumes: crate::volumes::VolumeSet::new(config.clone(), objects.clone(), c.client()),
         config,
         runtime: Arc::new(c.runtime.clone()),
         client: c.client(),

@@ -1,12 +1,24 @@
 //! `hostPath`: checks and makes what its type asks for.
 
+use super::kind::{Access, Context, Kind, Place, Prepared};
+use async_trait::async_trait;
+use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
+#[async_trait]
+impl Kind for HostPathVolumeSource {
+    async fn prepare(&self, _cx: &Context<'_>) -> Prepared {
+        let (path, kind) = (Path::new(&self.path).to_owned(), self.type_.clone().unwrap_or_default());
+        let place = Place { path: path.clone(), access: Access::Writable };
+        Ok((place, Box::new(move || prepare(&path, &kind).map_err(io::Error::other))))
+    }
+}
+
 /// Checks `path` against `kind` (`hostPath.type`), creating it for the `…OrCreate` types.
-pub(crate) fn prepare(path: &Path, kind: &str) -> Result<(), String> {
+fn prepare(path: &Path, kind: &str) -> Result<(), String> {
     let meta = match fs::metadata(path) {
         Ok(meta) => Some(meta),
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,

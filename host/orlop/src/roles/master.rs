@@ -6,7 +6,7 @@ use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
 use super::{Tasks, block_on, certificates, log, requirements, until_signalled};
-use crate::cli::ServerArgs;
+use crate::cli::{Part, ServerArgs};
 use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apimachinery::{ErrorChain, UserInfo};
@@ -180,7 +180,9 @@ async fn start(
     }
     // First what only one process may hold: whoever comes second is told so before anything is done.
     let machine = Machine::open(&settings.node, &settings.cluster, settings.pods, tasks).await?;
+    let dns = ClusterDns::new(&settings.node.args.dns, &settings.cluster);
     let names = Names {
+        cluster_domain: dns.domain.clone(),
         node_name: settings.node.name.clone(),
         addresses: vec![settings.node.ip],
         service_ip: settings.cluster.services()?.first(),
@@ -199,7 +201,6 @@ async fn start(
     tasks.tracker.spawn(removed(store.clone(), tasks.clone()));
 
     let url = format!("https://{}", SocketAddr::new(reached_at, listen.port()));
-    let dns = ClusterDns::new(&settings.node.args.dns, &settings.cluster);
     let config = Config {
         advertise_address: reached_at,
         secure_port: listen.port(),
@@ -363,6 +364,8 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
         ca_certificate: pki.ca.certificate.clone(),
         cluster_cidr: settings.cluster.cluster_cidr.clone(),
         election: settings.election(),
+        schedules: !settings.args.disable.contains(&Part::Scheduler),
+        controls: !settings.args.disable.contains(&Part::ControllerManager),
         clients: Arc::new(move |user: &str| -> Arc<dyn ApiClient> { loopback.loopback(user_info(user)) }),
         tasks: tasks.tracker.clone(),
         cancel: tasks.cancel.clone(),

@@ -16,7 +16,9 @@ use orlop_node::{Node, NodeConfig, NodeServer, SysctlAllowlist};
 use orlop_pki::Clients;
 use orlop_proxy::Proxy;
 use rustls::pki_types::UnixTime;
+use std::fs::DirBuilder;
 use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -164,6 +166,12 @@ fn node_config(settings: &NodeSettings) -> Result<NodeConfig> {
     config.resolv_conf = args.resolv_conf.clone().into();
     let manifests = args.manifests.clone().unwrap_or_else(|| settings.layout.manifests());
     std::fs::create_dir_all(&manifests).with_context(|| format!("cannot create {}", manifests.display()))?;
+    let volumes = args.local_path_dir.clone().unwrap_or_else(|| settings.layout.data().join("volumes"));
+    let made =
+        DirBuilder::new().recursive(true).mode(0o700).create(&volumes).and_then(|()| volumes.canonicalize());
+    config.local_path_dir = made.with_context(|| {
+        format!("cannot use {} for volumes; choose a folder by --local-path-dir", volumes.display())
+    })?;
     config.static_pod_dir = Some(manifests);
     config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)
         .context("cannot use --allowed-unsafe-sysctls")?;

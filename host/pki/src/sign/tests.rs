@@ -6,6 +6,7 @@ use std::net::IpAddr;
 fn pki(dir: &tempfile::TempDir) -> Pki {
     let names = Names {
         node_name: "box".to_owned(),
+        cluster_domain: "cluster.local".into(),
         addresses: vec![IpAddr::from([10, 0, 0, 1])],
         service_ip: IpAddr::from([10, 96, 0, 1]),
     };

@@ -81,7 +81,12 @@ mod tests {
     fn a_token_for_a_secret_is_no_other_token() {
         let folder = tempfile::tempdir().unwrap();
         let local = std::net::IpAddr::from([127, 0, 0, 1]);
-        let names = Names { node_name: "n".into(), addresses: vec![local], service_ip: local };
+        let names = Names {
+            node_name: "n".into(),
+            cluster_domain: "cluster.local".into(),
+            addresses: vec![local],
+            service_ip: local,
+        };
         let pki = Pki::load_or_create(folder.path(), &names).unwrap();
         let issuer = pki.token_issuer("https://issuer", &["api".to_owned()]).unwrap();
         let said = SecretToken {

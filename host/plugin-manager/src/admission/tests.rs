@@ -152,7 +152,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let begin = std::time::Instant::now();
     manager.load_builtins(Kind::Admission).await;
     println!("admission plugins compiled in {:?}", begin.elapsed());
-    assert_eq!(manager.sets().borrow().of_kind(Kind::Admission).count(), 13);
+    assert_eq!(manager.sets().borrow().of_kind(Kind::Admission).count(), 14);
 
     let api = Arc::new(MemoryApi::new());
     let put = |resource: &'static str, object: serde_json::Value| {

@@ -54,6 +54,7 @@ pub(super) fn wakes(
                     .map_or_else(|| !text("/metadata/namespace").is_empty(), |kind| kind.namespaced),
                 verbs: ["list", "watch", "delete"].map(str::to_owned).to_vec(),
                 preferred: true,
+                aggregated: false,
             });
         }
         Ok((gvr, Object::from_value(object).map_err(|e| format!("{at}: {e}"))?))

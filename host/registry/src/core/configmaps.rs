@@ -71,10 +71,6 @@ impl Strategy for ConfigMaps {
     }
 
     fn cells(&self, cx: &Context<'_>, object: &Value) -> Vec<Value> {
-        vec![
-            name_cell(object),
-            count(object, &["data", "binaryData"]).to_string().into(),
-            age_cell(cx, object),
-        ]
+        vec![name_cell(object), count(object, &["data", "binaryData"]).into(), age_cell(cx, object)]
     }
 }

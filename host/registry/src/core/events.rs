@@ -46,8 +46,11 @@ const FIELDS: &[SelectableField] = &[
 pub(crate) fn namespace_faults(object: &Value, regarding: &str) -> Vec<Cause> {
     let own = text(object, &["metadata", "namespace"]);
     let of_object = text(object, &[regarding, "namespace"]);
-    let fits =
-        if of_object.is_empty() { matches!(own, "" | "default" | "kube-system") } else { own == of_object };
+    let fits = if of_object.is_empty() {
+        matches!(own, "" | "default" | "kube-system")
+    } else {
+        own == of_object || !text(object, &["eventTime"]).is_empty()
+    };
     if fits {
         return Vec::new();
     }
@@ -88,12 +91,16 @@ pub(crate) fn cells(cx: &Context<'_>, event: &Value) -> Vec<Value> {
         source.into(),
         text(event, &["message"]).trim().into(),
         since(cx, first).into(),
-        count.to_string().into(),
+        count.into(),
         text(event, &["metadata", "name"]).into(),
     ]
 }
 
 impl Strategy for Events {
+    fn name_rule(&self) -> crate::NameRule {
+        crate::NameRule::PathSegment
+    }
+
     fn default_garbage_collection_policy(&self) -> GarbageCollectionPolicy {
         GarbageCollectionPolicy::Unsupported
     }

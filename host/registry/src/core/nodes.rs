@@ -2,7 +2,7 @@
 //!
 //! Source: `pkg/registry/core/node/strategy.go`, `printNode`.
 
-use crate::json::{items, or_none, text};
+use crate::json::{agree_with_list, items, or_none, text};
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, SelectableField, Strategy, age_cell, at, name_cell};
 use orlop_apimachinery::field::{Path, duplicate, forbidden, invalid, not_supported};
 use orlop_apimachinery::names;
@@ -39,6 +39,9 @@ impl Strategy for Nodes {
     }
 
     fn default(&self, node: &mut Value) {
+        if let Some(spec) = node.get_mut("spec") {
+            agree_with_list(spec, "podCIDR", "podCIDRs", None);
+        }
         // SetDefaults_NodeStatus: what a node can allocate is what it has, where nobody said less.
         let Some(status) = node.get_mut("status").and_then(Value::as_object_mut) else { return };
         if status.get("allocatable").and_then(Value::as_object).is_none_or(Map::is_empty)
@@ -95,7 +98,7 @@ impl Strategy for Nodes {
         for key in ["podCIDR", "providerID"] {
             let (now, before) = (text(new, &["spec", key]), text(old, &["spec", key]));
             if !before.is_empty() && now != before {
-                let detail = "node updates may not change it once it is set";
+                let detail = &format!("node updates may not change {key} except from \"\" to valid");
                 faults.push(forbidden(&Path::new("spec").child(key), detail));
             }
         }

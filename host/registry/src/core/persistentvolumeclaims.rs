@@ -88,6 +88,10 @@ pub(crate) fn claim_spec(spec: &Value, path: &Path) -> Vec<Cause> {
 }
 
 impl Strategy for Claims {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn default(&self, object: &mut Value) {
         if let Value::Object(claim) = object {
             default_claim(claim);

@@ -179,6 +179,10 @@ fn source_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
 }
 
 impl Strategy for Volumes {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn default(&self, object: &mut Value) {
         let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) else { return };
         set_text(spec, "persistentVolumeReclaimPolicy", "Retain");

@@ -7,7 +7,7 @@ pub(crate) mod mounts;
 pub(crate) mod placement;
 mod probes;
 pub(crate) mod resources;
-mod surroundings;
+pub(crate) mod surroundings;
 pub(crate) mod validation;
 pub(crate) mod warnings;
 

@@ -17,7 +17,7 @@ use crate::core::pod_spec::resources::qos_class;
 use crate::core::pod_spec::validation::{Of, pod_spec};
 use crate::core::pod_spec::warnings::warnings;
 use crate::core::pod_spec::{default_pod_only, default_pod_spec};
-use crate::json::{items, number, or_none, text};
+use crate::json::{agree_with_list, items, number, or_none, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, Grace, NAME_COLUMN, SelectableField, Strategy};
 use crate::{age_cell, at, copy_field, name_cell, since};
 use orlop_apimachinery::field::{Path, forbidden};
@@ -56,6 +56,10 @@ const FIELDS: &[SelectableField] = &[
 ];
 
 impl Strategy for Pods {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn generation_rule(&self) -> GenerationRule {
         GenerationRule::Spec
     }
@@ -64,6 +68,9 @@ impl Strategy for Pods {
         if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
             default_pod_spec(spec);
             default_pod_only(spec);
+        }
+        if let Some(status) = object.get_mut("status") {
+            agree_with_list(status, "podIP", "podIPs", Some("ip"));
         }
     }
 

@@ -26,6 +26,10 @@ pub(crate) const IMAGES: Column =
 pub(crate) const SELECTOR: Column = Column::new("Selector", "Label selector for pods.").wide();
 
 impl Strategy for PodTemplates {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn generation_rule(&self) -> GenerationRule {
         GenerationRule::Spec
     }

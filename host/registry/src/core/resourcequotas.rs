@@ -78,6 +78,10 @@ fn amounts(list: Option<&Value>) -> Amounts {
 }
 
 impl Strategy for ResourceQuotas {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn prepare_for_create(&self, _cx: &Context<'_>, object: &mut Value) {
         if let Value::Object(map) = object {
             map.remove("status");

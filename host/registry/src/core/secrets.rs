@@ -95,11 +95,6 @@ impl Strategy for Secrets {
 
     fn cells(&self, cx: &Context<'_>, object: &Value) -> Vec<Value> {
         let kind = text(object, &["type"]);
-        vec![
-            name_cell(object),
-            kind.into(),
-            count(object, &["data"]).to_string().into(),
-            age_cell(cx, object),
-        ]
+        vec![name_cell(object), kind.into(), count(object, &["data"]).into(), age_cell(cx, object)]
     }
 }

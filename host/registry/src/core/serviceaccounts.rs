@@ -15,11 +15,15 @@ const ACCOUNT_COLUMNS: &[Column] = &[
 ];
 
 impl Strategy for ServiceAccounts {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn columns(&self) -> &'static [Column] {
         ACCOUNT_COLUMNS
     }
 
     fn cells(&self, cx: &Context<'_>, object: &Value) -> Vec<Value> {
-        vec![name_cell(object), items(object, &["secrets"]).len().to_string().into(), age_cell(cx, object)]
+        vec![name_cell(object), items(object, &["secrets"]).len().into(), age_cell(cx, object)]
     }
 }

@@ -41,11 +41,20 @@ const FIELDS: &[SelectableField] = &[
 const AFFINITY_SECONDS: i64 = 10_800;
 
 impl Strategy for Services {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn name_rule(&self) -> NameRule {
         NameRule::Dns1035Label
     }
 
     fn default(&self, service: &mut Value) {
+        if let Some(Value::Object(balancer)) = service.pointer_mut("/status/loadBalancer") {
+            let with_address =
+                objects(balancer, "ingress").filter(|one| one.get("ip").is_some_and(|ip| ip != ""));
+            with_address.for_each(|one| set_default(one, "ipMode", "VIP"));
+        }
         let Some(spec) = service.get_mut("spec").and_then(Value::as_object_mut) else { return };
         set_default(spec, "sessionAffinity", "None");
         set_default(spec, "type", "ClusterIP");
@@ -72,7 +81,9 @@ impl Strategy for Services {
             }
         }
         let kind = spec.get("type").and_then(Value::as_str).unwrap_or_default().to_owned();
-        if matches!(kind.as_str(), "NodePort" | "LoadBalancer") {
+        if matches!(kind.as_str(), "NodePort" | "LoadBalancer")
+            || kind == "ClusterIP" && spec.contains_key("externalIPs")
+        {
             set_default(spec, "externalTrafficPolicy", "Cluster");
         }
         if kind == "LoadBalancer" {
@@ -93,6 +104,7 @@ impl Strategy for Services {
         crate::copy_field(new, old, "status");
         keep_what_was_allocated(new, old);
         forget_what_the_type_lost(new, old);
+        forget_what_has_no_use(new, old);
     }
 
     fn validate(&self, _cx: &Context<'_>, service: &Value) -> Vec<Cause> {
@@ -159,6 +171,23 @@ impl Strategy for Services {
         if now != before && !before.is_empty() && !external(new) && !external(old) {
             let at = Path::new("spec").child("clusterIPs").index(0);
             faults.push(invalid(&at, now, "may not change once set"));
+        }
+        let (now, before) = (&new["spec"], &old["spec"]);
+        if now["type"] == "LoadBalancer" && before["type"] == "LoadBalancer" {
+            if now["loadBalancerClass"] != before["loadBalancerClass"] {
+                faults.push(invalid(
+                    &Path::new("spec.loadBalancerClass"),
+                    now["loadBalancerClass"].clone(),
+                    "may not change once set",
+                ));
+            }
+            if now
+                .get("healthCheckNodePort")
+                .zip(before.get("healthCheckNodePort"))
+                .is_some_and(|(a, b)| a != b)
+            {
+                faults.push(forbidden(&Path::new("spec.healthCheckNodePort"), "field is immutable"));
+            }
         }
         faults
     }
@@ -251,15 +280,36 @@ fn forget_what_the_type_lost(new: &mut Value, old: &Value) {
                 port.remove("nodePort");
             }
         }
-        for key in ["externalTrafficPolicy", "allocateLoadBalancerNodePorts", "healthCheckNodePort"] {
-            spec.remove(key);
-        }
     }
     if kind == "ExternalName" {
         for key in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"] {
             if spec.get(key) == at(old, &["spec", key]) {
                 spec.remove(key);
             }
+        }
+    }
+}
+
+/// Drops fields of Services that are reached from outside, where one is so no more and its author has not touched them.
+fn forget_what_has_no_use(new: &mut Value, old: &Value) {
+    let spec = &new["spec"];
+    let balances = spec["type"] == "LoadBalancer";
+    let uses = [
+        ("allocateLoadBalancerNodePorts", balances),
+        ("loadBalancerClass", balances),
+        ("healthCheckNodePort", balances && spec["externalTrafficPolicy"] == "Local"),
+        (
+            "externalTrafficPolicy",
+            balances || spec["type"] == "NodePort" || spec.get("externalIPs").is_some(),
+        ),
+    ];
+    if !balances && old["spec"]["type"] == "LoadBalancer" {
+        new["status"]["loadBalancer"] = json!({});
+    }
+    let Some(spec) = new.get_mut("spec").and_then(Value::as_object_mut) else { return };
+    for (key, is_used) in uses {
+        if !is_used && spec.get(key) == at(old, &["spec", key]) {
+            spec.remove(key);
         }
     }
 }

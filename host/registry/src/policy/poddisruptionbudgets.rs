@@ -18,6 +18,10 @@ const PERCENT: &str = "a valid percent string must be a numeric string followed 
 const COUNTS: [&str; 4] = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"];
 
 impl Strategy for Budgets {
+    fn name_rule(&self) -> crate::NameRule {
+        crate::NameRule::PathSegment
+    }
+
     fn generation_rule(&self) -> GenerationRule {
         GenerationRule::Spec
     }

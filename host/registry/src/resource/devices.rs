@@ -155,6 +155,10 @@ fn selectors(holder: &Value, path: &Path, faults: &mut Vec<Cause>) {
 }
 
 impl Strategy for DeviceClasses {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn generation_rule(&self) -> GenerationRule {
         GenerationRule::Spec
     }
@@ -167,6 +171,14 @@ impl Strategy for DeviceClasses {
 }
 
 impl Strategy for ResourceClaims {
+    fn guard(&self) -> crate::Guard {
+        crate::Guard::AdminAccess
+    }
+
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn default(&self, object: &mut Value) {
         if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
             default_claim(spec);
@@ -251,6 +263,14 @@ impl Strategy for ResourceClaims {
 }
 
 impl Strategy for ResourceClaimTemplates {
+    fn guard(&self) -> crate::Guard {
+        crate::Guard::AdminAccess
+    }
+
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn default(&self, object: &mut Value) {
         let spec = object.get_mut("spec").and_then(|s| s.get_mut("spec")).and_then(Value::as_object_mut);
         if let Some(spec) = spec {
@@ -275,6 +295,10 @@ impl Strategy for ResourceClaimTemplates {
 }
 
 impl Strategy for ResourceSlices {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn generation_rule(&self) -> GenerationRule {
         GenerationRule::Spec
     }

@@ -24,6 +24,10 @@ pub(crate) struct AttributesClasses;
 const LONGEST_MESSAGE: usize = 1024;
 
 impl Strategy for Attachments {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn prepare_for_create(&self, _cx: &Context<'_>, object: &mut Value) {
         object["status"] = json!({"attached": false});
     }
@@ -112,6 +116,10 @@ impl Strategy for Attachments {
 }
 
 impl Strategy for AttributesClasses {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let mut faults = Vec::new();
         provisioner(object, "driverName", &mut faults);

@@ -35,6 +35,10 @@ fn fixed(new: &Value, old: &Value, parts: &[(&str, Path)]) -> Vec<Cause> {
 }
 
 impl Strategy for CsiDrivers {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn default(&self, driver: &mut Value) {
         let Some(spec) = driver.get_mut("spec").and_then(Value::as_object_mut) else { return };
         set_default(spec, "attachRequired", true);
@@ -150,6 +154,10 @@ fn token_requests(requests: &[Value], path: &Path, faults: &mut Vec<Cause>) {
 }
 
 impl Strategy for CsiNodes {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn allow_unconditional_update(&self) -> bool {
         false
     }

@@ -17,6 +17,10 @@ use std::collections::BTreeSet;
 pub(crate) struct StorageClasses;
 
 impl Strategy for StorageClasses {
+    fn return_deleted_object(&self) -> bool {
+        true
+    }
+
     fn default(&self, object: &mut Value) {
         if let Value::Object(map) = object {
             set_text(map, "reclaimPolicy", "Delete");

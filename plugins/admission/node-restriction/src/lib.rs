@@ -48,6 +48,29 @@ fn check(node: &str, request: &Request) -> Result<(), String> {
         }
         "leases" => own("node lease"),
         "csinodes" => own("CSINode"),
+        "persistentvolumeclaims" => {
+            let kept = [
+                "/metadata/annotations",
+                "/metadata/finalizers",
+                "/metadata/labels",
+                "/metadata/ownerReferences",
+                "/status/accessModes",
+                "/status/phase",
+            ];
+            match kept.iter().find(|at| request.object.pointer(at) != request.old_object.pointer(at)) {
+                Some(at) => Err(format!(
+                    "node {node:?} is not allowed to update fields other than status.capacity and status.conditions: {at}"
+                )),
+                None => Ok(()),
+            }
+        }
+        "resourceslices"
+            if [&request.object, &request.old_object]
+                .iter()
+                .any(|slice| !slice.is_null() && text(slice, "/spec/nodeName") != node) =>
+        {
+            Err("can only write a ResourceSlice with the same NodeName as the requesting node".to_owned())
+        }
         _ => Ok(()),
     }
 }
@@ -65,6 +88,22 @@ mod tests {
     use orlop_sdk::admission::Operation;
     use orlop_sdk::apimachinery::Gvr;
     use serde_json::json;
+
+    #[test]
+    fn of_devices_and_claims_a_node_writes_its_part() {
+        let may = |resource, old: &Value, new: &Value| {
+            let mut request =
+                Request::new(Operation::Update, &Gvr::new("", "v1", resource), "", "", new.clone());
+            request.old_object = old.clone();
+            check("a", &request).is_ok()
+        };
+        let [own, other] = ["a", "b"].map(|node| json!({"spec": {"nodeName": node}}));
+        assert!(may("resourceslices", &Value::Null, &own) && may("resourceslices", &own, &Value::Null));
+        assert!(!may("resourceslices", &other, &own) && !may("resourceslices", &other, &Value::Null));
+        let claim = |phase, size| json!({"status": {"phase": phase, "capacity": {"storage": size}}});
+        assert!(may("persistentvolumeclaims", &claim("Bound", "1"), &claim("Bound", "2")));
+        assert!(!may("persistentvolumeclaims", &claim("Bound", "1"), &claim("Lost", "1")));
+    }
 
     #[test]
     fn a_node_is_known_by_its_user() {

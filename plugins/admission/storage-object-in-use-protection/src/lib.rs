@@ -29,6 +29,7 @@ impl AdmissionPlugin for StorageObjectInUseProtection {
         Response::patch(match request.resource.as_str() {
             "persistentvolumes" => protect(&request.object, "kubernetes.io/pv-protection"),
             "persistentvolumeclaims" => protect(&request.object, "kubernetes.io/pvc-protection"),
+            "volumeattributesclasses" => protect(&request.object, "kubernetes.io/vac-protection"),
             _ => Patch::new(),
         })
     }

@@ -3,7 +3,7 @@
 //! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/volume/pvprotection`.
 
 use orlop_sdk::controller::{Controller, Item, Object, Plan, Write};
-use orlop_sdk::serde_json::{Value, json};
+use orlop_sdk::serde_json::Value;
 use serde::Deserialize;
 
 const FINALIZER: &str = "kubernetes.io/pv-protection";
@@ -30,18 +30,12 @@ impl Controller for PersistentVolumeProtection {
             Err(message) => return Plan::error(message),
         };
         let meta = &volume.metadata;
-        let mut finalizers = meta.finalizers.clone();
-        match (meta.is_being_deleted(), finalizers.iter().position(|f| f == FINALIZER)) {
-            (false, None) => finalizers.push(FINALIZER.to_owned()),
-            (true, Some(at)) if volume.status.phase != "Bound" => {
-                finalizers.remove(at);
-            }
+        let holds = match (meta.is_being_deleted(), meta.has_finalizer(FINALIZER)) {
+            (false, false) => true,
+            (true, true) if volume.status.phase != "Bound" => false,
             _ => return Plan::default(),
-        }
-        let body = json!({"metadata": {"finalizers": finalizers}});
-        Plan::write(
-            Write::patch("v1", "persistentvolumes", meta, body).at_revision(meta).ignoring("NotFound"),
-        )
+        };
+        Plan::write(Write::finalizer("v1", "persistentvolumes", meta, FINALIZER, holds))
     }
 }
 

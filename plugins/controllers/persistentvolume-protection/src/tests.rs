@@ -2,6 +2,7 @@
 
 use super::*;
 use orlop_sdk::controller::serve;
+use serde_json::json;
 
 fn finalizers(being_deleted: bool, phase: &str, has: &[&str]) -> Value {
     let deletion = being_deleted.then_some("2026-01-01T00:00:00Z");

@@ -1,7 +1,7 @@
 //! Claims with and without pods.
 
 use super::*;
-use orlop_sdk::controller::serve;
+use orlop_sdk::controller::{parse_time, serve};
 
 fn ask(claim: &Value, pods: &Value, memo: &Value) -> Value {
     let now = parse_time("2026-01-01T00:00:20Z").unwrap();
@@ -39,7 +39,7 @@ fn a_deleted_claim_waits_for_its_pods() {
     let unused = json!({"unused": true});
     let mounts = json!({"name": "v", "persistentVolumeClaim": {"claimName": "c"}});
     let used = ask(&deleted, &json!([pod("node", mounts.clone())]), &unused);
-    assert_eq!(used, json!({"afterMilliseconds": 5000}));
+    assert_eq!(used, json!({}));
     let first = ask(&deleted, &json!([pod("", mounts)]), &Value::Null);
     assert_eq!(
         first,

@@ -6,8 +6,9 @@
 //!
 //! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/tainteviction`.
 
-use orlop_sdk::controller::{Condition, Controller, Event, Item, Meta, Plan, Write, now_text, parse_time};
+use orlop_sdk::controller::{Condition, Controller, Event, Item, Meta, Plan, Write, parse_time};
 use orlop_sdk::serde_json::json;
+use orlop_taints::{Grant, Taint, Toleration, grant};
 use serde::Deserialize;
 
 /// The plugin; it has no configuration.
@@ -35,16 +36,6 @@ struct PodStatus {
     conditions: Vec<Condition>,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Toleration {
-    key: String,
-    operator: String,
-    value: String,
-    effect: String,
-    toleration_seconds: Option<i64>,
-}
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Node {
@@ -57,28 +48,6 @@ struct NodeSpec {
     taints: Option<Vec<Taint>>,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-struct Taint {
-    key: String,
-    value: String,
-    effect: String,
-    time_added: Option<String>,
-}
-
-impl Toleration {
-    fn tolerates(&self, taint: &Taint) -> bool {
-        let effect = self.effect.is_empty() || self.effect == taint.effect;
-        let key = self.key.is_empty() || self.key == taint.key;
-        let value = match self.operator.as_str() {
-            "Exists" => true,
-            "" | "Equal" => !self.key.is_empty() && self.value == taint.value,
-            _ => false,
-        };
-        effect && key && value
-    }
-}
-
 impl Pod {
     /// When it was given to its node, in milliseconds since 1970; where that is not known, when it was made.
     fn came(&self) -> i64 {
@@ -87,28 +56,6 @@ impl Pod {
         let since = scheduled.and_then(|c| c.last_transition_time.as_deref()).and_then(parse_time);
         since.unwrap_or_else(|| self.metadata.created())
     }
-}
-
-/// What tolerations grant against a set of taints.
-enum Grant {
-    Nothing,
-    Forever,
-    Milliseconds(i64),
-}
-
-fn grant(tolerations: &[Toleration], taints: &[&Taint]) -> Grant {
-    let mut shortest: Option<i64> = None;
-    for taint in taints {
-        let mut used = tolerations.iter().filter(|t| t.tolerates(taint)).peekable();
-        if used.peek().is_none() {
-            return Grant::Nothing;
-        }
-        for seconds in used.filter_map(|t| t.toleration_seconds) {
-            let seconds = seconds.max(0);
-            shortest = Some(shortest.map_or(seconds, |s| s.min(seconds)));
-        }
-    }
-    shortest.map_or(Grant::Forever, |s| Grant::Milliseconds(s * 1000))
 }
 
 impl Controller for TaintEviction {
@@ -144,11 +91,11 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         Grant::Milliseconds(granted) => {
             let added = taints.iter().filter_map(|t| t.time_added.as_deref().and_then(parse_time)).max();
             let since = scheduled.or(added.map(|added| added.max(pod.came()))).unwrap_or(now).min(now);
-            if since + granted <= now {
+            if granted <= now - since {
                 return Ok(evict(&pod, now));
             }
             let mut plan = Plan { memo: json!({"since": since}), ..Plan::default() };
-            plan.look_again(since + granted - now);
+            plan.look_again(granted - (now - since));
             Ok(plan)
         }
     }
@@ -156,23 +103,10 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
 
 fn evict(pod: &Pod, now: i64) -> Plan {
     let meta = &pod.metadata;
-    let mut conditions: Vec<Condition> =
-        pod.status.conditions.iter().filter(|c| c.kind != "DisruptionTarget").cloned().collect();
-    conditions.push(Condition {
-        kind: "DisruptionTarget".into(),
-        status: "True".into(),
-        last_transition_time: Some(now_text(now)),
-        reason: "DeletionByTaintManager".into(),
-        message: "Taint manager: deleting due to NoExecute taint".into(),
-        ..Condition::default()
-    });
-    let mark = Write::patch("v1", "pods", meta, json!({"status": {"conditions": conditions}}))
-        .subresource("status")
-        .at_revision(meta)
-        .ignoring("NotFound");
     let message = format!("Marking for deletion Pod {}/{}", meta.namespace, meta.name);
-    let delete = Write::delete("v1", "pods", meta).then(Event::normal("TaintManagerEviction", message));
-    Plan::writes(vec![mark, delete])
+    let why = ("DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint");
+    let event = Event::normal("TaintManagerEviction", message);
+    Plan::writes(orlop_taints::evict(meta, &pod.status.conditions, why, event, now).into())
 }
 
 orlop_sdk::export_controller!(TaintEviction);

@@ -49,6 +49,24 @@ impl Meta {
         self.deletion_timestamp.is_some()
     }
 
+    /// The value of an annotation.
+    #[must_use]
+    pub fn annotation(&self, key: &str) -> Option<&str> {
+        self.annotations.get(key).map(String::as_str)
+    }
+
+    /// Whether this finalizer holds it.
+    #[must_use]
+    pub fn has_finalizer(&self, finalizer: &str) -> bool {
+        self.finalizers.iter().any(|own| own == finalizer)
+    }
+
+    /// Whether `owner` manages it.
+    #[must_use]
+    pub fn is_controlled_by(&self, owner: &Self) -> bool {
+        self.controller().is_some_and(|reference| reference.uid == owner.uid)
+    }
+
     /// The owner with `controller: true`.
     #[must_use]
     pub fn controller(&self) -> Option<&OwnerReference> {

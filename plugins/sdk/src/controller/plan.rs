@@ -140,6 +140,15 @@ impl Write {
         Self { body, uid: meta.uid.clone(), ..new }
     }
 
+    /// Gives an object a finalizer, or takes it away, unless the object has changed or gone since it was seen.
+    #[must_use]
+    pub fn finalizer(api_version: &str, resource: &str, meta: &Meta, finalizer: &str, holds: bool) -> Self {
+        let others = meta.finalizers.iter().map(String::as_str).filter(|own| *own != finalizer);
+        let finalizers: Vec<&str> = others.chain(holds.then_some(finalizer)).collect();
+        let body = serde_json::json!({"metadata": {"finalizers": finalizers}});
+        Self::patch(api_version, resource, meta, body).at_revision(meta).ignoring("NotFound")
+    }
+
     /// A deletion of the very object that was seen: its uid is a precondition. Absence is no failure.
     #[must_use]
     pub fn delete(api_version: &str, resource: &str, meta: &Meta) -> Self {

@@ -143,3 +143,49 @@ fn readers_who_have_gone_are_swept() {
     cacher.sweep();
     assert_eq!(cacher.watches(), 1);
 }
+
+#[test]
+fn pages_of_earlier_revisions_are_what_lists_were_then() {
+    let cacher = pods();
+    let in_scope = |scope| Filter { scope, ..everything() };
+    let filters = [
+        everything(),
+        on_node("a"),
+        on_node(""),
+        in_scope(Scope::Namespace("d".into())),
+        in_scope(Scope::Key("d/3".into())),
+    ];
+    let revisions = |entries: &[Arc<Entry>]| {
+        entries.iter().map(|e| e.object().meta().resource_version).collect::<Vec<_>>()
+    };
+    let mut lists = Vec::new();
+    for revision in 1..80_u64 {
+        let name = (revision * 5 % 11).to_string();
+        match ["a", "b", ""].get(revision as usize % 4) {
+            Some(node) => put(&cacher, &name, node, revision),
+            None => cacher.apply([(format!("d/{name}").as_str(), revision, None)].into_iter()),
+        }
+        for filter in &filters {
+            let mut all = cacher.all();
+            all.retain(|e| {
+                filter.scope.contains(&format!("d/{}", e.object().name()))
+                    && filter.matches(e, cacher.fields())
+            });
+            lists.push((revision, filter, revisions(&all)));
+        }
+    }
+    for (revision, filter, expected) in lists {
+        let (mut found, mut after) = (Vec::new(), String::new());
+        loop {
+            let page = cacher.list_at(filter, &after, 2, revision).unwrap();
+            found.extend(revisions(&page.entries));
+            let Some(remaining) = page.remaining else { break };
+            assert!(!filter.fields.is_everything() || found.len() + remaining as usize == expected.len());
+            after = format!("d/{}", page.entries[1].object().name());
+        }
+        assert_eq!(found, expected, "{filter:?} at {revision}");
+    }
+    assert!(cacher.list(&filters[3], "e/x", 0).entries.is_empty());
+    cacher.reset(Vec::new(), 90);
+    assert!(cacher.list_at(&everything(), "", 0, 89).is_none());
+}

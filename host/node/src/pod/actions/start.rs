@@ -172,6 +172,7 @@ async fn try_start(
             memory_capacity: shared.memory_capacity,
         },
     );
+    config.devices = inputs.mounted.devices(spec).map_err(StartError::config)?;
     if let Some(target) = &inputs.target {
         let id = target
             .as_ref()

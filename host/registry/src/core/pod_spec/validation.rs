@@ -79,7 +79,6 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
         ("nodeName", names::dns1123_subdomain),
         ("hostname", names::dns1123_label),
         ("subdomain", names::dns1123_label),
-        ("schedulerName", names::dns1123_subdomain),
         ("runtimeClassName", names::dns1123_subdomain),
     ] {
         named(text(spec, &[key]), rule, &path.child(key), &mut faults);

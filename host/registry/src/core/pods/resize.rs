@@ -21,6 +21,8 @@ const LISTS: [&str; 2] = ["containers", "initContainers"];
 impl Strategy for Resize {
     fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         take_part(new, old, |spec, sent| {
+            spec.remove("resources");
+            spec.extend(sent.get("resources").map(|own| ("resources".to_owned(), own.clone())));
             for list in LISTS {
                 for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
                     let name = text(container, &["name"]);
@@ -47,23 +49,20 @@ impl Strategy for Resize {
         if class != qos_class(old) {
             faults.push(invalid(&path, class, "Pod QOS Class may not change as a result of resizing"));
         }
+        resources(new, old, &path, &mut faults);
         for list in LISTS {
             for (i, (new, old)) in items(new, &[list]).iter().zip(items(old, &[list])).enumerate() {
                 let path = path.child(list).index(i);
-                container(new, old, list == "initContainers", &path, &mut faults);
+                resources(new, old, &path, &mut faults);
             }
         }
         faults
     }
 }
 
-fn container(new: &Value, old: &Value, init: bool, path: &Path, faults: &mut Vec<Cause>) {
+/// Of a pod as a whole, or of a container.
+fn resources(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
     if new == old {
-        return;
-    }
-    if init && text(old, &["restartPolicy"]) != "Always" {
-        let why = "resources for non-sidecar init containers are immutable";
-        faults.push(forbidden(&path.child("resources"), why));
         return;
     }
     let resources = path.child("resources");

@@ -1,0 +1,116 @@
+//! The entries of one cacher in the order of their keys, and by the node that they are bound to.
+
+use super::entry::Entry;
+use super::watcher::{Filter, Scope};
+use orlop_apimachinery::raw;
+use orlop_registry::SelectableField;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound;
+use std::sync::Arc;
+
+/// Entries with their keys, in the order of these.
+pub(super) type Entries<'a> = Box<dyn Iterator<Item = (&'a str, &'a Arc<Entry>)> + 'a>;
+
+/// What some keys had at an earlier revision; `None` for nothing.
+pub(super) type Earlier<'a> = BTreeMap<&'a str, Option<&'a Arc<Entry>>>;
+
+pub(super) struct Objects {
+    all: BTreeMap<Arc<str>, Arc<Entry>>,
+    /// Place of `spec.nodeName` among the selectable fields, where it is one.
+    node_field: Option<usize>,
+    by_node: HashMap<Box<[u8]>, BTreeSet<Arc<str>>>,
+}
+
+/// Names of nodes need no escapes.
+fn node_of(entry: &Entry) -> Option<&[u8]> {
+    let written = raw::member(entry.object().part("spec")?, "nodeName")?;
+    written.strip_prefix(b"\"")?.strip_suffix(b"\"").filter(|name| !name.is_empty())
+}
+
+impl Objects {
+    /// `built_in` are the selectable fields of a type of Kubernetes' own.
+    pub(super) fn new(built_in: &[SelectableField]) -> Self {
+        let node_field = built_in.iter().position(|field| field.name == "spec.nodeName");
+        Self { all: BTreeMap::new(), node_field, by_node: HashMap::new() }
+    }
+
+    pub(super) const fn all(&self) -> &BTreeMap<Arc<str>, Arc<Entry>> {
+        &self.all
+    }
+
+    /// Leaves none; returns those that there were.
+    pub(super) fn take(&mut self) -> BTreeMap<Arc<str>, Arc<Entry>> {
+        self.by_node.clear();
+        std::mem::take(&mut self.all)
+    }
+
+    /// Sets or removes an entry; returns the one that was there.
+    pub(super) fn set(&mut self, key: &str, new: Option<&Arc<Entry>>) -> Option<Arc<Entry>> {
+        let old = match (new, self.all.get_mut(key)) {
+            (Some(new), Some(slot)) => Some(std::mem::replace(slot, new.clone())),
+            (Some(new), None) => self.all.insert(key.into(), new.clone()),
+            (None, _) => self.all.remove(key),
+        };
+        if self.node_field.is_some() {
+            self.relocate(key, old.as_deref().and_then(node_of), new.and_then(|new| node_of(new)));
+        }
+        old
+    }
+
+    fn relocate(&mut self, key: &str, from: Option<&[u8]>, to: Option<&[u8]>) {
+        if from == to {
+            return;
+        }
+        if let Some(from) = from
+            && self.by_node.get_mut(from).is_some_and(|keys| keys.remove(key) && keys.is_empty())
+        {
+            self.by_node.remove(from);
+        }
+        if let (Some(to), Some((key, _))) = (to, self.all.get_key_value(key)) {
+            self.by_node.entry(to.into()).or_default().insert(key.clone());
+        }
+    }
+
+    /// The entries in the scope of a filter whose keys come behind `after`, without those of other nodes than it asks for.
+    pub(super) fn candidates(&self, filter: &Filter, after: &str) -> Entries<'_> {
+        let (first, end) = match &filter.scope {
+            Scope::All => (String::new(), None),
+            // `0` is the character after `/`.
+            Scope::Namespace(namespace) => (format!("{namespace}/"), Some(format!("{namespace}0"))),
+            Scope::Key(key) => (key.to_string(), Some(format!("{key}\0"))),
+        };
+        if end.as_deref().is_some_and(|end| after >= end) {
+            return Box::new(std::iter::empty());
+        }
+        let from =
+            if after < first.as_str() { Bound::Included(first.as_str()) } else { Bound::Excluded(after) };
+        let bounds = (from, end.as_deref().map_or(Bound::Unbounded, Bound::Excluded));
+        match self.node_field.and_then(|at| filter.fields.exact_declared(at)).filter(|node| !node.is_empty())
+        {
+            Some(node) => {
+                let keys = self.by_node.get(node.as_bytes()).map(|keys| keys.range::<str, _>(bounds));
+                Box::new(keys.into_iter().flatten().filter_map(|key| Some((&**key, self.all.get(key)?))))
+            }
+            None => Box::new(self.all.range::<str, _>(bounds).map(|(key, entry)| (&**key, entry))),
+        }
+    }
+}
+
+/// The entries of now, but for what some keys had earlier.
+pub(super) fn rewound<'a>(now: Entries<'a>, earlier: Earlier<'a>) -> Entries<'a> {
+    if earlier.is_empty() {
+        return now;
+    }
+    let (mut now, mut earlier) = (now.peekable(), earlier.into_iter().peekable());
+    Box::new(std::iter::from_fn(move || {
+        while let Some((key, entry)) =
+            earlier.next_if(|(key, _)| now.peek().is_none_or(|(next, _)| key <= next))
+        {
+            now.next_if(|(next, _)| *next == key);
+            if let Some(entry) = entry {
+                return Some((key, entry));
+            }
+        }
+        now.next()
+    }))
+}

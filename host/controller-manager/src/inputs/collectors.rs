@@ -1,0 +1,104 @@
+//! Inputs over all resources, for those who collect garbage and empty namespaces.
+
+use crate::cache::{Caches, IndexKind};
+use crate::paths;
+use orlop_apimachinery::{Object, Status};
+use orlop_client::{ApiError, ListOptions, ResourceRef};
+use serde_json::{Value, json};
+
+/// `metadata` without what no collector reads and what may be large.
+fn metadata(object: &Object) -> Value {
+    let mut metadata = paths::field(object, "metadata").unwrap_or_else(|| json!({}));
+    if let Some(fields) = metadata.as_object_mut() {
+        fields.remove("managedFields");
+        fields.remove("annotations");
+    }
+    metadata
+}
+
+pub(super) async fn content(caches: &Caches, namespace: &str) -> Result<Vec<Value>, ApiError> {
+    let mut found = Vec::new();
+    for resource in caches.served().deletable().filter(|r| r.namespaced) {
+        let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
+        let list = match caches.client.list(&resource.gvr, &options).await {
+            Ok(list) => list,
+            // A resource that is served no more holds nothing.
+            Err(error) if error.is_not_found() => continue,
+            Err(error) => return Err(error),
+        };
+        if !list.items.is_empty() {
+            let items: Vec<Value> = list.items.iter().map(|o| json!({"metadata": metadata(o)})).collect();
+            found.push(json!({
+                "apiVersion": resource.gvr.api_version(),
+                "resource": resource.gvr.resource,
+                "kind": resource.gvk.kind,
+                "items": items,
+            }));
+        }
+    }
+    Ok(found)
+}
+
+/// Whether the server says that an object of this name is not there, and not that its type is not.
+fn is_about(error: &ApiError, name: &str) -> bool {
+    let named = |s: &Status| s.details.as_ref().is_some_and(|d| d.name == name);
+    error.is_not_found() && matches!(error, ApiError::Status(status) if named(status))
+}
+
+/// Each owner reference with its object: as cached, or read from the API where the cache lacks it.
+pub(super) async fn owners(caches: &Caches, object: &Object) -> Result<Vec<Value>, ApiError> {
+    let mut found = Vec::new();
+    for owner in &object.meta().owner_references {
+        let reference = json!({
+            "apiVersion": owner.api_version, "kind": owner.kind, "name": owner.name, "uid": owner.uid,
+            "controller": owner.controller, "blockOwnerDeletion": owner.block_owner_deletion,
+        });
+        let unknown = || {
+            let elsewhere = caches.is_elsewhere(owner, object.namespace());
+            let state = if caches.is_gone(owner) && !elsewhere { "Absent" } else { "Unknown" };
+            json!({"reference": reference, "state": state, "elsewhere": elsewhere})
+        };
+        let Some((gvr, namespace)) = caches.locate(owner, object.namespace()) else {
+            found.push(unknown());
+            continue;
+        };
+        let cached = caches.cached_owner(owner, object.namespace());
+        let owner_object = match cached {
+            Some(cached) => Some(cached),
+            None => match caches.client.get(ResourceRef::new(&gvr, &namespace, &owner.name)).await {
+                Ok(live) => (live.uid() == owner.uid.as_ref()).then_some(live),
+                Err(error) if is_about(&error, &owner.name) => None,
+                // The type went meanwhile: whether its object is there is not known.
+                Err(error) if error.is_not_found() => {
+                    found.push(unknown());
+                    continue;
+                }
+                Err(error) => return Err(error),
+            },
+        };
+        found.push(match owner_object {
+            Some(o) => json!({"reference": reference, "state": "Present", "metadata": metadata(&o)}),
+            None => {
+                let elsewhere = caches.is_elsewhere(owner, object.namespace());
+                json!({"reference": reference, "state": "Absent", "elsewhere": elsewhere})
+            }
+        });
+    }
+    Ok(found)
+}
+
+/// The objects that name one as an owner.
+pub(super) fn dependents(caches: &Caches, object: &Object) -> Vec<Value> {
+    let mut found = Vec::new();
+    for resource in caches.served().collectable() {
+        let Some(shared) = caches.existing(&resource.gvr) else { continue };
+        for dependent in shared.by_index(&IndexKind::Owners, object.uid()) {
+            found.push(json!({
+                "apiVersion": resource.gvr.api_version(),
+                "resource": resource.gvr.resource,
+                "metadata": metadata(&dependent),
+            }));
+        }
+    }
+    found
+}

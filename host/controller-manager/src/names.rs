@@ -1,0 +1,106 @@
+//! Which other objects an object names at a path: by a text, by an object reference, or by several in a list.
+
+use crate::declaration::REQUESTED_CLAIMS;
+use orlop_apimachinery::{Object, raw};
+
+/// An object that another one names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Name {
+    /// What the reference says, else the namespace of the object that has it.
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    /// Empty where the reference has none.
+    pub(crate) uid: String,
+}
+
+impl Name {
+    /// What an index has it under.
+    pub(crate) fn indexed(self, namespaced: bool) -> String {
+        if namespaced { format!("{}/{}", self.namespace, self.name) } else { self.name }
+    }
+}
+
+/// Whether a path leads to one field at most, which the object has as it is.
+pub(crate) fn is_plain(path: &str) -> bool {
+    !path.contains('[') && path != REQUESTED_CLAIMS
+}
+
+/// The fields at a path, in which `[]` goes through the items of a list.
+pub(crate) fn fields<'o>(object: &'o Object, path: &str) -> Vec<&'o [u8]> {
+    let mut found = Vec::new();
+    walk(&|name| object.part(name), path, &mut found);
+    found
+}
+
+fn walk<'o>(member: &dyn Fn(&str) -> Option<&'o [u8]>, path: &str, found: &mut Vec<&'o [u8]>) {
+    let (step, rest) = path.split_once('.').unwrap_or((path, ""));
+    let go_on = |value: &'o [u8]| {
+        if rest.is_empty() { found.push(value) } else { walk(&|name| raw::member(value, name), rest, found) }
+    };
+    match step.strip_suffix("[]") {
+        Some(list) => member(list).into_iter().flat_map(raw::items).for_each(go_on),
+        None => member(step).into_iter().for_each(go_on),
+    }
+}
+
+fn text(written: Option<&[u8]>) -> Option<String> {
+    serde_json::from_slice(written?).ok().filter(|text: &String| !text.is_empty())
+}
+
+/// What an object names at `path`; itself where that is empty.
+pub(crate) fn at(object: &Object, path: &str) -> Vec<Name> {
+    let here = |name| Name { namespace: object.namespace().to_owned(), name, uid: String::new() };
+    let claim = |volume: &[u8]| match raw::member(volume, "persistentVolumeClaim") {
+        Some(source) => text(raw::member(source, "claimName")),
+        None => {
+            raw::member(volume, "ephemeral")?;
+            Some(format!("{}-{}", object.name(), text(raw::member(volume, "name"))?))
+        }
+    };
+    let named = |field: &[u8]| {
+        if !field.starts_with(b"{") {
+            return text(Some(field)).map(here);
+        }
+        let part = |key| text(raw::member(field, key));
+        let namespace = part("namespace").unwrap_or_else(|| object.namespace().to_owned());
+        Some(Name { namespace, name: part("name")?, uid: part("uid").unwrap_or_default() })
+    };
+    match path {
+        "" => vec![here(object.name().to_owned())],
+        REQUESTED_CLAIMS => {
+            fields(object, "spec.volumes[]").into_iter().filter_map(claim).map(here).collect()
+        }
+        _ => fields(object, path).into_iter().filter_map(named).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn names_are_texts_references_and_items_of_lists() {
+        let pod = json!({"metadata": {"name": "p", "namespace": "n"}, "spec": {
+            "nodeName": "a", "none": [], "mixed": [1, null, "", "x,]", [], {"name": "y"}, {}],
+            "ref": {"namespace": "m", "name": "r", "uid": "u"},
+            "volumes": [{"name": "a", "emptyDir": {}}, {"name": "b", "ephemeral": {}},
+                        {"name": "c", "persistentVolumeClaim": {"claimName": "data"}}]}});
+        let pod = Object::from_value(&pod).unwrap();
+        for (path, expected) in [
+            ("", "n/p"),
+            ("spec.nodeName", "n/a"),
+            ("spec.nodeName[]", ""),
+            ("spec.none[]", ""),
+            ("spec.mixed[]", "n/x,] n/y"),
+            ("spec.ref", "m/r"),
+            ("spec.volumes.name", ""),
+            ("spec.volumes[].persistentVolumeClaim.claimName", "n/data"),
+            (REQUESTED_CLAIMS, "n/p-b n/data"),
+        ] {
+            let found: Vec<String> = at(&pod, path).into_iter().map(|name| name.indexed(true)).collect();
+            assert_eq!(found.join(" "), expected, "{path}");
+        }
+        assert_eq!(at(&pod, "spec.ref")[0].uid, "u");
+    }
+}

@@ -1,0 +1,80 @@
+//! Claims of devices, and the taints of these.
+
+use crate::harness::{Cluster, plugin};
+use orlop_plugin_device_taint_eviction as eviction;
+use orlop_plugin_resourceclaim as claims;
+use orlop_testkit::MemoryApi;
+use serde_json::{Value, json};
+
+fn start() -> Cluster {
+    let specs = vec![
+        plugin::<claims::ResourceClaim>(claims::MANIFEST, "{}"),
+        plugin::<eviction::DeviceTaintEviction>(eviction::MANIFEST, "{}"),
+    ];
+    Cluster::over(MemoryApi::new(), specs, false)
+}
+
+/// What a scheduler writes.
+fn allocated(tolerations: Value) -> Value {
+    let result = json!({"driver": "d", "pool": "p", "device": "gpu", "tolerations": tolerations});
+    json!({"metadata": {"finalizers": ["resource.kubernetes.io/delete-protection"]},
+        "status": {"allocation": {"devices": {"results": [result]}}}})
+}
+
+#[tokio::test]
+async fn a_claim_from_a_template_lives_as_long_as_its_pod_runs() {
+    let c = start();
+    c.set("pods/p", json!({"spec": {"nodeName": "a", "resourceClaims": [{"name": "gpu", "resourceClaimTemplateName": "t"}]}}));
+    c.tells("FailedResourceClaimCreation", "not found").await;
+    c.set(
+        "resourceclaimtemplates/t",
+        json!({"spec": {"metadata": {"labels": {"a": "b"}}, "spec": {"devices": {}}}}),
+    );
+    let name = || c.get("pods/p", "/status/resourceClaimStatuses/0/resourceClaimName");
+    c.until("the pod has its claim", || name().is_string()).await;
+    let claim = format!("resourceclaims/{}", name().as_str().unwrap());
+    assert!(claim.starts_with("resourceclaims/p-gpu-") && c.get(&claim, "/metadata/labels/a") == "b");
+    c.set(&claim, allocated(json!([])));
+    c.becomes(&claim, "/status/reservedFor/0/uid", c.get("pods/p", "/metadata/uid")).await;
+    c.set("pods/p", json!({"status": {"phase": "Succeeded"}}));
+    c.becomes(&claim, "", ()).await;
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn pods_leave_a_tainted_device_when_their_time_is_up() {
+    let c = start();
+    let tolerates =
+        |seconds: Option<i64>| json!([{"key": "hot", "operator": "Exists", "tolerationSeconds": seconds}]);
+    for (name, tolerations) in [
+        ("now", json!([])),
+        ("soon", tolerates(Some(1))),
+        ("never", tolerates(None)),
+        ("late", tolerates(Some(i64::MAX))),
+    ] {
+        let claim = format!("resourceclaims/{name}");
+        c.set(&claim, allocated(tolerations));
+        c.set(
+            &format!("pods/{name}"),
+            json!({"spec": {"nodeName": "a", "resourceClaims": [{"name": "g", "resourceClaimName": name}]}}),
+        );
+        c.becomes(&claim, "/status/reservedFor/0/name", name).await;
+    }
+    let slice = |generation: i64, effect: &str| {
+        json!({"spec": {"driver": "d", "pool": {"name": "p", "generation": generation},
+            "devices": [{"name": "gpu", "taints": [{"key": "hot", "effect": effect}]}]}})
+    };
+    c.set("resourceslices/old", slice(1, "NoExecute"));
+    for pod in ["pods/now", "pods/soon"] {
+        c.until("it goes", || c.get(pod, "/metadata/deletionTimestamp").is_string()).await;
+        assert_eq!(c.get(pod, "/status/conditions/0/reason"), "DeletionByDeviceTaintManager");
+    }
+    c.set("resourceslices/new", slice(2, "NoSchedule"));
+    c.tells("DeviceTaintManagerEviction", "Cancelling deletion").await;
+    assert!(
+        ["pods/never", "pods/late"].iter().all(|pod| c.get(pod, "/metadata/deletionTimestamp").is_null())
+    );
+    c.delete("pods/now").await;
+    c.becomes("resourceclaims/now", "/status/allocation", ()).await;
+    c.stop().await;
+}

@@ -1,0 +1,120 @@
+//! `persistentVolumeClaim` and `ephemeral`: the PersistentVolume that a claim is bound to.
+//!
+//! Where it is, is noted in the folder of the pod once it is set up, so that the pod keeps it while no master answers, and after
+//! its claim was deleted.
+
+use super::kind::{self, Access, Context, Kind, Place, Prepared};
+use crate::api::{CLAIMS, NODES, VOLUMES};
+use crate::objects::FIRST_READ;
+use crate::pod::ephemeral::all_containers;
+use crate::pod::model::spec_of;
+use async_trait::async_trait;
+use k8s_openapi::api::core::v1::{
+    EphemeralVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
+};
+use orlop_apimachinery::{Gvr, NodeSelector, Object};
+use orlop_client::ResourceRef;
+use serde::Deserialize;
+use std::sync::Arc;
+
+#[async_trait]
+impl Kind for PersistentVolumeClaimVolumeSource {
+    async fn prepare(&self, cx: &Context<'_>) -> Prepared {
+        let access = if self.read_only == Some(true) { Access::ReadOnly } else { Access::Writable };
+        prepare(cx, &self.claim_name, false, access).await
+    }
+}
+
+#[async_trait]
+impl Kind for EphemeralVolumeSource {
+    async fn prepare(&self, cx: &Context<'_>) -> Prepared {
+        let claim = format!("{}-{}", cx.pod.metadata.name.as_deref().unwrap_or_default(), cx.name);
+        prepare(cx, &claim, true, Access::Writable).await
+    }
+}
+
+/// Whether a container wants the volume as a block device.
+pub(super) fn is_device(cx: &Context<'_>) -> bool {
+    all_containers(spec_of(cx.pod))
+        .any(|c| c.volume_devices.iter().flatten().any(|device| device.name == cx.name))
+}
+
+fn is_mounted(cx: &Context<'_>) -> bool {
+    all_containers(spec_of(cx.pod))
+        .any(|c| c.volume_mounts.iter().flatten().any(|mount| mount.name == cx.name))
+}
+
+async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) -> Prepared {
+    // A link is there whole or not at all, and nothing is removed through it.
+    let note = cx.path("claim");
+    if let Ok(path) = tokio::fs::read_link(&note).await {
+        if let Err(error) = tokio::fs::metadata(&path).await {
+            return Err(format!("path {path:?} cannot be used any more: {error}"));
+        }
+        return Ok((Place { path, access }, Box::new(|| Ok(()))));
+    }
+    let namespace = cx.pod.metadata.namespace.as_deref().unwrap_or_default();
+    let volume = bound(cx, namespace, claim, is_own).await;
+    let volume = volume.map_err(|why| format!("error processing PVC {namespace}/{claim}: {why}"))?;
+    let kind = kind::of_persistent(&volume)?;
+    match volume.volume_mode.as_deref() == Some("Block") {
+        true if is_mounted(cx) => {
+            return Err("it has volumeMode Block, but is specified in volumeMounts".to_owned());
+        }
+        false if is_device(cx) => {
+            return Err("it has volumeMode Filesystem, but is specified in volumeDevices".to_owned());
+        }
+        _ if volume.mount_options.iter().flatten().next().is_some() => {
+            return Err(
+                "mountOptions are not supported for this type: give them to the disk on the node".to_owned()
+            );
+        }
+        _ => {}
+    }
+    let (Place { path, .. }, step) = kind.prepare(cx).await?;
+    let place = Place { path: path.clone(), access };
+    let step = move || {
+        step()?;
+        note.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::os::unix::fs::symlink(path, note)
+    };
+    Ok((place, Box::new(step)))
+}
+
+async fn get(cx: &Context<'_>, gvr: &Gvr, namespace: &str, name: &str) -> Result<Arc<Object>, String> {
+    let answer =
+        tokio::time::timeout(FIRST_READ, cx.set.client.get(ResourceRef::new(gvr, namespace, name))).await;
+    answer.map_err(|_| "the API does not answer")?.map_err(|error| error.to_string())
+}
+
+/// The volume of a claim, where the two name each other and it is for this node.
+async fn bound(
+    cx: &Context<'_>,
+    namespace: &str,
+    name: &str,
+    is_own: bool,
+) -> Result<PersistentVolumeSpec, String> {
+    let claim = get(cx, &CLAIMS, namespace, name).await?;
+    if claim.is_being_deleted() {
+        return Err("PVC is being deleted".to_owned());
+    }
+    if is_own && claim.controller_ref().is_none_or(|owner| *owner.uid != *cx.uid) {
+        return Err("it was not created for this pod (pod is not owner)".to_owned());
+    }
+    let claim = claim.to_value();
+    let name = claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
+    let name = name.ok_or("PVC is not bound; `kubectl describe pvc` says what it waits for")?;
+    let spec = get(cx, &VOLUMES, "", name).await?.to_value()["spec"].take();
+    if spec["claimRef"]["uid"] != claim["metadata"]["uid"] {
+        return Err(format!("volume {name} belongs to another claim"));
+    }
+    if let Some(required) = spec["nodeAffinity"].get("required") {
+        let node = get(cx, &NODES, "", &cx.set.config.node_name).await?;
+        if !NodeSelector::from_value(required)
+            .is_ok_and(|wanted| wanted.matches(node.name(), |key| node.label(key)))
+        {
+            return Err(format!("the node affinity of volume {name} does not match this node"));
+        }
+    }
+    PersistentVolumeSpec::deserialize(spec).map_err(|error| error.to_string())
+}

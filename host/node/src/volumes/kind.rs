@@ -1,0 +1,118 @@
+//! What all kinds of volumes do, and which ones there are.
+
+use super::{VolumeSet, memory};
+use crate::container::env::Sources;
+use crate::container::fields::PodFacts;
+use crate::pod::model::spec_of;
+use crate::qos;
+use crate::quantity::bytes_of;
+use async_trait::async_trait;
+use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
+use std::io;
+use std::path::PathBuf;
+
+/// Who writes to a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    /// Containers.
+    Writable,
+    /// Nobody of this pod.
+    ReadOnly,
+    /// The node: ConfigMaps, Secrets and the like.
+    Managed,
+}
+
+/// Where a volume is on the node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Place {
+    pub(super) path: PathBuf,
+    pub(super) access: Access,
+}
+
+/// What touches the disk. It may block, and to do it again changes nothing.
+pub(super) type Step = Box<dyn FnOnce() -> io::Result<()> + Send>;
+
+/// Where a volume will be after its step, or what the user is told instead.
+pub(super) type Prepared = Result<(Place, Step), String>;
+
+/// The source of a volume.
+#[async_trait]
+pub(super) trait Kind: Sync {
+    /// Gathers what the volume needs of the API, and changes nothing yet.
+    async fn prepare(&self, cx: &Context<'_>) -> Prepared;
+}
+
+/// One volume of one pod.
+pub(super) struct Context<'a> {
+    pub(super) set: &'a VolumeSet,
+    pub(super) pod: &'a Pod,
+    pub(super) uid: &'a str,
+    pub(super) facts: &'a PodFacts,
+    pub(super) sources: &'a Sources,
+    /// Of the volume.
+    pub(super) name: &'a str,
+}
+
+impl Context<'_> {
+    /// Its place in the folder of the pod, which goes with the pod.
+    pub(super) fn path(&self, plugin: &str) -> PathBuf {
+        self.set.path(self.uid, plugin, self.name)
+    }
+
+    /// The group that is to own its files.
+    pub(super) fn fs_group(&self) -> Option<u32> {
+        u32::try_from(spec_of(self.pod).security_context.as_ref()?.fs_group?).ok()
+    }
+
+    /// Most bytes that it may have in memory.
+    pub(super) fn memory(&self, own: Option<i64>) -> i64 {
+        let of_pod = qos::limits_of(spec_of(self.pod)).memory;
+        memory::size([own, Some(of_pod), bytes_of(Some(&self.facts.allocatable), "memory")])
+    }
+}
+
+fn some(source: &Option<impl Kind>) -> Option<&dyn Kind> {
+    source.as_ref().map(|source| source as &dyn Kind)
+}
+
+/// The source of a volume of a pod.
+pub(super) fn of(v: &Volume) -> Result<&dyn Kind, String> {
+    let kinds = [
+        some(&v.config_map),
+        some(&v.downward_api),
+        some(&v.empty_dir),
+        some(&v.ephemeral),
+        some(&v.host_path),
+        some(&v.persistent_volume_claim),
+        some(&v.projected),
+        some(&v.secret),
+    ];
+    kinds.into_iter().flatten().next().ok_or_else(|| unsupported(&serde_json::json!(v)))
+}
+
+/// The source of a PersistentVolume.
+pub(super) fn of_persistent(v: &PersistentVolumeSpec) -> Result<&dyn Kind, String> {
+    some(&v.host_path).or(some(&v.local)).ok_or_else(|| unsupported(&serde_json::json!(v)))
+}
+
+fn unsupported(volume: &serde_json::Value) -> String {
+    let fields = volume.as_object().into_iter().flatten().filter(|(_, value)| value.is_object());
+    let kind = fields
+        .map(|(key, _)| key.as_str())
+        .find(|key| !["capacity", "claimRef", "nodeAffinity"].contains(key));
+    format!("volumes of type {} are not supported by this node", kind.unwrap_or("unknown"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn what_is_not_supported_says_so() {
+        let volume = json!({"name": "v", "capacity": {}, "nfs": {"server": "s", "path": "/"}});
+        let said = "volumes of type nfs are not supported by this node";
+        assert_eq!(of(&from_value(volume.clone()).unwrap()).err().unwrap(), said);
+        assert_eq!(of_persistent(&from_value(volume).unwrap()).err().unwrap(), said);
+    }
+}

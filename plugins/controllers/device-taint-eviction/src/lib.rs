@@ -1,0 +1,86 @@
+//! Evicts pods whose devices have a NoExecute taint that they do not tolerate, or no longer: the
+//! `device-taint-eviction-controller`.
+//!
+//! A key is an allocated ResourceClaim. The memo says since when its pods are due to go; a taint without a time counts from then.
+//!
+//! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/devicetainteviction`.
+
+use orlop_sdk::controller::{Condition, Controller, Event, Item, Object, Plan, Write, parse_time};
+use orlop_sdk::serde_json::{Value, json};
+use orlop_taints::{Grant, Taint, Toleration, evict, grant};
+use serde::Deserialize;
+
+/// The plugin; it has no configuration.
+#[derive(Debug)]
+pub struct DeviceTaintEviction;
+
+impl Controller for DeviceTaintEviction {
+    fn new(_config: &[u8]) -> Result<Self, String> {
+        Ok(Self)
+    }
+
+    fn reconcile(&self, item: &Item<'_>, now: i64) -> Plan {
+        plan(item, now).unwrap_or_else(Plan::error)
+    }
+}
+
+orlop_sdk::export_controller!(DeviceTaintEviction);
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// When an allocated device must be left, if ever. Only the newest generation of its pool counts.
+fn deadline(result: &Value, slices: &[Object<Value>], since: i64) -> Option<i64> {
+    let pool = slices.iter().map(|slice| &slice.spec);
+    let pool =
+        pool.filter(|spec| spec["driver"] == result["driver"] && spec["pool"]["name"] == result["pool"]);
+    let generation = |spec: &Value| spec["pool"]["generation"].as_i64();
+    let newest = pool.clone().map(generation).max()?;
+    let mut devices = pool.filter(|spec| generation(spec) == newest).flat_map(|spec| items(&spec["devices"]));
+    let taints =
+        Vec::<Taint>::deserialize(&devices.find(|device| device["name"] == result["device"])?["taints"])
+            .ok()?;
+    let tolerations = Vec::<Toleration>::deserialize(&result["tolerations"]).unwrap_or_default();
+    let ends = taints.iter().filter(|taint| taint.effect == "NoExecute").filter_map(|taint| {
+        let added = taint.time_added.as_deref().and_then(parse_time).unwrap_or(since);
+        match grant(&tolerations, &[taint]) {
+            Grant::Nothing => Some(added),
+            Grant::Milliseconds(granted) => Some(added.saturating_add(granted)),
+            Grant::Forever => None,
+        }
+    });
+    ends.min()
+}
+
+fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
+    let mut plan = Plan::default();
+    let Some(claim) = item.object::<Object<Value>>()? else { return Ok(plan) };
+    let (slices, since) = (item.input("slices")?, item.memo["since"].as_i64());
+    let results = items(&claim.status["allocation"]["devices"]["results"]);
+    let end = results.filter_map(|result| deadline(result, &slices, since.unwrap_or(now))).min();
+    if let Some(end) = end {
+        plan.memo = json!({"since": since.unwrap_or(now)});
+        if end > now {
+            plan.look_again(end - now);
+            return Ok(plan);
+        }
+    }
+    for Object::<Value> { metadata: pod, spec, status } in item.input("pods")? {
+        let is_user = items(&claim.status["reservedFor"]).any(|entry| entry["uid"] == pod.uid);
+        if !is_user || pod.is_being_deleted() || spec["nodeName"].is_null() {
+            continue;
+        }
+        let event =
+            |message: &str| Event::normal("DeviceTaintManagerEviction", message).about("v1", "Pod", &pod);
+        if end.is_some() {
+            let conditions = Vec::<Condition>::deserialize(&status["conditions"]).unwrap_or_default();
+            let why =
+                ("DeletionByDeviceTaintManager", "Device Taint manager: deleting due to NoExecute taint");
+            plan.writes.extend(evict(&pod, &conditions, why, event("Marking for deletion"), now));
+        } else if since.is_some() {
+            plan.writes.push(Write::event(event("Cancelling deletion")));
+        }
+    }
+    Ok(plan)
+}

@@ -1,0 +1,69 @@
+//! The next step of a volume.
+
+use crate::matching::is_same_mode;
+use crate::{BOUND_BY_CONTROLLER, patch};
+use orlop_sdk::controller::{Event, Write};
+use orlop_sdk::serde_json::json;
+use orlop_storage::{Claim, PROVISIONED_BY, VOLUMES, Volume};
+
+/// `claim` is what the API has under the name in the volume's reference.
+pub(crate) fn sync(volume: &Volume, claim: Option<Claim>) -> Vec<Write> {
+    let meta = &volume.metadata;
+    let is_taken = volume.spec.claim_ref.as_ref().is_some_and(|to| !to.uid.is_empty());
+    let is_made = meta.annotation(PROVISIONED_BY).is_some();
+    let write = match claim.filter(|claim| volume.is_for(&claim.metadata)) {
+        _ if !is_taken => phase(volume, "Available", None),
+        None => release(volume),
+        Some(claim) if claim.spec.volume_name.is_empty() => return other_mode(volume, &claim),
+        Some(claim) if claim.spec.volume_name == meta.name => phase(volume, "Bound", None),
+        // The claim got another one.
+        Some(_) if is_made && volume.spec.persistent_volume_reclaim_policy == "Delete" => release(volume),
+        Some(_) if meta.annotation(BOUND_BY_CONTROLLER).is_some() => {
+            let free =
+                json!({"metadata": {"annotations": {BOUND_BY_CONTROLLER: null}}, "spec": {"claimRef": null}});
+            Some(patch(VOLUMES, meta, free))
+        }
+        Some(_) => Some(patch(VOLUMES, meta, json!({"spec": {"claimRef": {"uid": null}}}))),
+    };
+    write.into_iter().collect()
+}
+
+/// Brings a volume into a phase, unless it is there.
+pub(crate) fn phase(volume: &Volume, phase: &str, message: Option<&str>) -> Option<Write> {
+    let body = json!({"status": {"phase": phase, "message": message}});
+    (volume.status.phase != phase).then(|| patch(VOLUMES, &volume.metadata, body).subresource("status"))
+}
+
+/// Data is removed only by whoever made the volume; where that is nobody, the volume says so.
+fn release(volume: &Volume) -> Option<Write> {
+    let meta = &volume.metadata;
+    if !matches!(volume.status.phase.as_str(), "Released" | "Failed") {
+        return phase(volume, "Released", None);
+    }
+    let has_deleter = meta.annotation(PROVISIONED_BY).is_some_and(|who| !who.starts_with("kubernetes.io/"));
+    let (reason, why) = match volume.spec.persistent_volume_reclaim_policy.as_str() {
+        "Delete" if !has_deleter => {
+            ("VolumeFailedDelete", "no provisioner made this volume, so none deletes it")
+        }
+        "Recycle" => ("VolumeFailedRecycle", "the reclaim policy Recycle is not supported"),
+        _ => return None,
+    };
+    let message = format!("{why}: remove its data, then delete it or its spec.claimRef");
+    let event = Event::warning(reason, &message).about("v1", "PersistentVolume", meta);
+    phase(volume, "Failed", Some(&message)).map(|write| write.then(event))
+}
+
+fn other_mode(volume: &Volume, claim: &Claim) -> Vec<Write> {
+    if is_same_mode(volume, claim) {
+        return Vec::new();
+    }
+    let (volume, claim) = (&volume.metadata, &claim.metadata);
+    let tell = |what: String, kind, about| {
+        let message = format!("Cannot bind PersistentVolume {what} due to incompatible volumeMode.");
+        Write::event(Event::warning("VolumeMismatch", message).about("v1", kind, about))
+    };
+    vec![
+        tell(format!("to requested PersistentVolumeClaim {:?}", claim.name), "PersistentVolume", volume),
+        tell(format!("{:?} to requested PersistentVolumeClaim", volume.name), "PersistentVolumeClaim", claim),
+    ]
+}

@@ -1,0 +1,42 @@
+//! Keeps deleted VolumeAttributesClasses as long as a volume or a claim names them: the
+//! `volumeattributesclass-protection-controller`.
+//!
+//! Source of the behaviour: `k8s.io/kubernetes/pkg/controller/volume/vacprotection`.
+
+use orlop_sdk::controller::{Controller, Item, Object, Plan, Write};
+
+const FINALIZER: &str = "kubernetes.io/vac-protection";
+
+/// The plugin; it has no configuration.
+#[derive(Debug)]
+pub struct VolumeAttributesClassProtection;
+
+impl Controller for VolumeAttributesClassProtection {
+    fn new(_config: &[u8]) -> Result<Self, String> {
+        Ok(Self)
+    }
+
+    fn reconcile(&self, item: &Item<'_>, _now: i64) -> Plan {
+        plan(item).unwrap_or_else(Plan::error)
+    }
+}
+
+orlop_sdk::export_controller!(VolumeAttributesClassProtection);
+
+fn plan(item: &Item<'_>) -> Result<Plan, String> {
+    let Some(Object::<(), ()> { metadata: class, .. }) = item.object()? else { return Ok(Plan::default()) };
+    let is_unused =
+        || ["volumes", "wanted", "current", "target"].iter().all(|input| item.metas(input).is_empty());
+    let holds = match (class.is_being_deleted(), class.has_finalizer(FINALIZER)) {
+        (false, false) => true,
+        (true, true) if is_unused() => false,
+        _ => return Ok(Plan::default()),
+    };
+    Ok(Plan::write(Write::finalizer(
+        "storage.k8s.io/v1",
+        "volumeattributesclasses",
+        &class,
+        FINALIZER,
+        holds,
+    )))
+}

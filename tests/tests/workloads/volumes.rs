@@ -1,0 +1,110 @@
+//! Data that outlives its pod.
+
+use anyhow::{Result, ensure};
+use orlop_tests::{Cluster, capture, eventually, repository};
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+#[test]
+fn a_statefulset_keeps_its_data_until_its_claim_is_deleted() -> Result<()> {
+    let mut c = Cluster::start()?;
+    c.apply(&fs::read_to_string(repository().join("docs/examples/notes.yaml"))?)?;
+    let claim = ["pvc", "data-notes-0"];
+    c.wait_for(&["pod", "notes-0"], "{.status.phase}", "Running")?;
+    let folder = PathBuf::from(c.jsonpath(&["pv"], "{.items[0].spec.local.path}")?);
+    let started = |times: usize| {
+        let lines = || fs::read_to_string(folder.join("starts")).unwrap_or_default().lines().count();
+        eventually("one more start", || Ok((lines() == times).then_some(())))
+    };
+    started(1)?;
+    c.kill()?;
+    c.restart()?;
+    c.kubectl(&["delete", "pod", "notes-0"])?;
+    started(2)?;
+
+    c.kubectl(&[
+        "patch",
+        "pvc",
+        "data-notes-0",
+        "-p",
+        r#"{"spec":{"resources":{"requests":{"storage":"2Gi"}}}}"#,
+    ])?;
+    c.wait_for(&claim, "{.status.capacity.storage}", "2Gi")?;
+    // Both wait for the pod.
+    c.kubectl(&["delete", "pv,pvc", "--all", "--wait=false"])?;
+    ensure!(c.kubectl(&["exec", "notes-0", "--", "stat", "-c", "%g", "/data/starts"])? == "2000\n");
+    c.kubectl(&["delete", "statefulset", "notes"])?;
+    c.wait_for(&["pv"], "{.items}", "[]")?;
+    ensure!(!folder.exists(), "{} stayed", folder.display());
+    Ok(())
+}
+
+/// A loop device, until it is dropped.
+struct Disk(String);
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = Command::new("losetup").args(["-d", &self.0]).status();
+    }
+}
+
+#[test]
+fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not() -> Result<()> {
+    let c = Cluster::start()?;
+    let folder = c.dir().join("disk");
+    fs::create_dir(&folder)?;
+    fs::write(folder.join("image"), "raw ".repeat(1024))?;
+    let attached = capture(Command::new("losetup").args(["--find", "--show"]).arg(folder.join("image")))?;
+    ensure!(attached.success, "{}", attached.stderr);
+    let disk = Disk(attached.stdout.trim().to_owned());
+    let size = "resources: {requests: {storage: 1Mi}}";
+    let pair = |name: &str, mode: &str, source: &str| {
+        let both = format!("accessModes: [ReadWriteOnce], storageClassName: {name}, volumeMode: {mode}");
+        format!(
+            "---
+{{apiVersion: v1, kind: PersistentVolume, metadata: {{name: {name}}}, spec: {{{both}, capacity: {{storage: 1Mi}}, {source},
+  nodeAffinity: {{required: {{nodeSelectorTerms: [{{matchExpressions: [{{key: kubernetes.io/os, operator: Exists}}]}}]}}}}}}}}
+---
+{{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {{name: {name}}}, spec: {{{both}, {size}}}}}
+"
+        )
+    };
+    let pod = |name: &str, container: &str, volumes: &str| {
+        format!(
+            "---
+{{apiVersion: v1, kind: Pod, metadata: {{name: {name}}}, spec: {{restartPolicy: Never, volumes: [{volumes}],
+  containers: [{{name: c, image: busybox, imagePullPolicy: Never, {container}}}]}}}}
+"
+        )
+    };
+    let own = |mode| {
+        format!(
+            "{{name: own, ephemeral: {{volumeClaimTemplate: {{spec: {{accessModes: [{mode}], {size}}}}}}}}}"
+        )
+    };
+    let claim =
+        |name| format!("{{name: {name}, persistentVolumeClaim: {{claimName: {name}, readOnly: true}}}}");
+    let reads = "command: [sh, -c, 'cmp /dev/raw /host/image && touch /own/x && ! touch /host/x && ! echo > /dev/raw'],
+  volumeDevices: [{name: raw, devicePath: /dev/raw}],
+  volumeMounts: [{name: host, mountPath: /host}, {name: own, mountPath: /own}]";
+    let all = [
+        pair("raw", "Block", &format!("local: {{path: {}}}", disk.0)),
+        pair("host", "Filesystem", &format!("hostPath: {{path: {}}}", folder.display())),
+        pair("gone", "Filesystem", "local: {path: /no/such/disk}"),
+        pod("reads", reads, &[claim("raw"), claim("host"), own("ReadWriteOnce")].join(", ")),
+        pod("gone", "volumeMounts: [{name: gone, mountPath: /d}]", &claim("gone")),
+        pod("shares", "volumeMounts: [{name: own, mountPath: /d}]", &own("ReadWriteMany")),
+    ];
+    c.apply(&all.concat())?;
+    c.wait_for(&["pod", "reads"], "{.status.phase}", "Succeeded")?;
+    eventually("the reasons", || {
+        let told = c.kubectl(&["get", "events"])?;
+        Ok((told.contains("\"/no/such/disk\" cannot be used") && told.contains("ask for ReadWriteOnce"))
+            .then_some(()))
+    })?;
+    c.kubectl(&["delete", "pods", "--all", "--timeout=60s"])?;
+    c.wait_for(&["pv"], "{.items[*].metadata.name}", "gone host raw")?;
+    ensure!(folder.join("image").exists(), "the data of a volume went with its pod");
+    Ok(())
+}
