@@ -5,6 +5,7 @@ use crate::core::{Core, RequestCx, Target};
 use crate::decode;
 use crate::delete::{DeleteRequest, Deleted, gone_status};
 use crate::dispatch::{Outcome, Write};
+use crate::gzip;
 use crate::http::{HttpRequest, StatusText, respond, status_response};
 use crate::managed::WriteKind;
 use crate::metadata;
@@ -22,6 +23,7 @@ use crate::status;
 use crate::subresources::is_readable;
 use crate::watch;
 use crate::write::{Part, Wish, Written, part_of};
+use bytes::Buf;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Response, header};
@@ -134,6 +136,16 @@ impl Call<'_> {
         }
     }
 
+    fn answer(&self, request: &HttpRequest, code: u16, chain: Chain) -> Response<ResponseBody> {
+        if chain.remaining() < gzip::LEAST || !gzip::is_accepted(&request.headers) {
+            return respond(code, self.accepted.content_type(), body::whole(chain));
+        }
+        let mut response = respond(code, self.accepted.content_type(), gzip::body(chain));
+        response.headers_mut().insert(header::CONTENT_ENCODING, header::HeaderValue::from_static("gzip"));
+        response.headers_mut().append(header::VARY, header::ACCEPT_ENCODING.into());
+        response
+    }
+
     /// An object of the row's own kind.
     fn show(
         &self,
@@ -144,7 +156,7 @@ impl Call<'_> {
         let view = self.view(request, self.target.row)?;
         self.tell(view, |view| view.object(object));
         let chain = view.object(object)?;
-        Ok(respond(code, self.accepted.content_type(), body::whole(chain)))
+        Ok(self.answer(request, code, chain))
     }
 
     /// An object that only answers, such as a review: it has no Table.
@@ -169,7 +181,7 @@ impl Call<'_> {
         let view = self.view(request, &SCALE)?;
         self.tell(view, |view| view.object(scale));
         let chain = view.object(scale)?;
-        Ok(respond(code, self.accepted.content_type(), body::whole(chain)))
+        Ok(self.answer(request, code, chain))
     }
 
     async fn get(&self, request: &HttpRequest) -> Result<Response<ResponseBody>, Status> {
@@ -201,7 +213,7 @@ impl Call<'_> {
         let view = self.view(request, self.target.row)?;
         self.tell(view, |view| view.list(&page));
         let chain = view.list(&page)?;
-        Ok(respond(200, self.accepted.content_type(), body::whole(chain)))
+        Ok(self.answer(request, 200, chain))
     }
 
     async fn write(&self, request: &mut HttpRequest, verb: &str) -> Result<Response<ResponseBody>, Status> {
@@ -269,7 +281,7 @@ impl Call<'_> {
         let view = self.view(request, self.target.row)?;
         self.tell(view, |view| view.list(&page));
         let chain = view.list(&page)?;
-        Ok(respond(200, self.accepted.content_type(), body::whole(chain)))
+        Ok(self.answer(request, 200, chain))
     }
 }
 

@@ -225,7 +225,7 @@ fn rendered_as(
     if matches_etag(asked, &document.etag) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    if text(asked, header::ACCEPT_ENCODING).is_some_and(|v| v.contains("gzip")) {
+    if crate::gzip::is_accepted(asked) {
         let packed = [(header::CONTENT_ENCODING, "gzip")];
         return Ok((headers, packed, document.compressed.clone()).into_response());
     }

@@ -32,6 +32,7 @@ mod endpoints;
 mod escalation;
 mod eviction;
 mod fairness;
+mod gzip;
 mod handlers;
 mod host_paths;
 mod http;

@@ -28,8 +28,16 @@ pub(crate) fn is_plain(path: &str) -> bool {
 /// The fields at a path, in which `[]` goes through the items of a list.
 pub(crate) fn fields<'o>(object: &'o Object, path: &str) -> Vec<&'o [u8]> {
     let mut found = Vec::new();
-    walk(&|name| object.part(name), path, &mut found);
+    if mentions(object, path.rsplit('.').next().unwrap_or(path).trim_end_matches("[]")) {
+        walk(&|name| object.part(name), path, &mut found);
+    }
     found
+}
+
+/// Every change of a pod is asked for a dozen fields that few pods have: to search for a key is many times quicker than to walk
+/// to where it would be.
+fn mentions(object: &Object, key: &str) -> bool {
+    memchr::memmem::find(object.bytes(), key.as_bytes()).is_some()
 }
 
 fn walk<'o>(member: &dyn Fn(&str) -> Option<&'o [u8]>, path: &str, found: &mut Vec<&'o [u8]>) {
@@ -67,6 +75,9 @@ pub(crate) fn at(object: &Object, path: &str) -> Vec<Name> {
     };
     match path {
         "" => vec![here(object.name().to_owned())],
+        REQUESTED_CLAIMS if !mentions(object, "claimName") && !mentions(object, "\"ephemeral\"") => {
+            Vec::new()
+        }
         REQUESTED_CLAIMS => {
             fields(object, "spec.volumes[]").into_iter().filter_map(claim).map(here).collect()
         }

@@ -181,19 +181,15 @@ impl Cacher {
         for change in since.filter(|change| *change.key > *after && filter.scope.contains(&change.key)) {
             earlier.insert(&change.key, change.old.as_ref());
         }
-        let is_whole = matches!(filter.scope, Scope::All) && after.is_empty() && earlier.is_empty();
         let selects_all = filter.labels.is_everything() && filter.fields.is_everything();
+        let total = (selects_all && limit > 0).then(|| state.objects.count(filter, after, &earlier));
         let found = rewound(state.objects.candidates(filter, after), earlier).map(|(_, entry)| entry);
         let mut found = found.filter(|entry| selects_all || filter.matches(entry, self.fields()));
         let entries: Vec<_> =
             found.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
-        // What lies behind the page is only counted, which takes no look at it. Where a selector filters, nobody is told
-        // the number.
-        let remaining = match (selects_all, is_whole) {
-            (true, true) => state.objects.all().len() - entries.len(),
-            (true, false) => found.count(),
-            (false, _) => found.take(1).count(),
-        };
+        // Where a selector filters, nobody is told the number.
+        let remaining =
+            total.map_or_else(|| found.take(1).count(), |total| total.saturating_sub(entries.len()));
         Snapshot { entries, changed: state.changed, remaining: (remaining > 0).then_some(remaining as u64) }
     }
 

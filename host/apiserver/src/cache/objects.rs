@@ -1,7 +1,7 @@
 //! The entries of one cacher in the order of their keys, and by the node that they are bound to.
 
 use super::entry::Entry;
-use super::watcher::{Filter, Scope};
+use super::watcher::{Filter, Scope, namespace_of};
 use orlop_apimachinery::raw;
 use orlop_registry::SelectableField;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,6 +16,8 @@ pub(super) type Earlier<'a> = BTreeMap<&'a str, Option<&'a Arc<Entry>>>;
 
 pub(super) struct Objects {
     all: BTreeMap<Arc<str>, Arc<Entry>>,
+    /// How many each namespace has.
+    counts: HashMap<Box<str>, usize>,
     /// Place of `spec.nodeName` among the selectable fields, where it is one.
     node_field: Option<usize>,
     by_node: HashMap<Box<[u8]>, BTreeSet<Arc<str>>>,
@@ -31,7 +33,7 @@ impl Objects {
     /// `built_in` are the selectable fields of a type of Kubernetes' own.
     pub(super) fn new(built_in: &[SelectableField]) -> Self {
         let node_field = built_in.iter().position(|field| field.name == "spec.nodeName");
-        Self { all: BTreeMap::new(), node_field, by_node: HashMap::new() }
+        Self { all: BTreeMap::new(), counts: HashMap::new(), node_field, by_node: HashMap::new() }
     }
 
     pub(super) const fn all(&self) -> &BTreeMap<Arc<str>, Arc<Entry>> {
@@ -41,6 +43,7 @@ impl Objects {
     /// Leaves none; returns those that there were.
     pub(super) fn take(&mut self) -> BTreeMap<Arc<str>, Arc<Entry>> {
         self.by_node.clear();
+        self.counts.clear();
         std::mem::take(&mut self.all)
     }
 
@@ -51,6 +54,15 @@ impl Objects {
             (Some(new), None) => self.all.insert(key.into(), new.clone()),
             (None, _) => self.all.remove(key),
         };
+        if old.is_some() != new.is_some() {
+            let namespace = namespace_of(key);
+            match (self.counts.get_mut(namespace), new) {
+                (Some(count), Some(_)) => *count += 1,
+                (None, _) => drop(self.counts.insert(namespace.into(), 1)),
+                (Some(1), None) => drop(self.counts.remove(namespace)),
+                (Some(count), None) => *count -= 1,
+            }
+        }
         if self.node_field.is_some() {
             self.relocate(key, old.as_deref().and_then(node_of), new.and_then(|new| node_of(new)));
         }
@@ -69,6 +81,17 @@ impl Objects {
         if let (Some(to), Some((key, _))) = (to, self.all.get_key_value(key)) {
             self.by_node.entry(to.into()).or_default().insert(key.clone());
         }
+    }
+
+    /// How many entries the scope of a filter without selectors had behind `after`. It takes no look at them.
+    pub(super) fn count(&self, filter: &Filter, after: &str, earlier: &Earlier<'_>) -> usize {
+        let now = match (&filter.scope, after) {
+            (Scope::All, "") => self.all.len(),
+            (Scope::Namespace(namespace), "") => self.counts.get(namespace).copied().unwrap_or(0),
+            _ => self.candidates(filter, after).count(),
+        };
+        now + earlier.values().flatten().count()
+            - earlier.keys().filter(|key| self.all.contains_key(**key)).count()
     }
 
     /// The entries in the scope of a filter whose keys come behind `after`, without those of other nodes than it asks for.

@@ -205,3 +205,43 @@ fn a_secret_keeps_the_token_of_its_account() {
         assert_eq!(since.await.ok()["data"]["since"].as_str().unwrap().len(), 10);
     });
 }
+
+#[test]
+fn a_node_reaches_what_belongs_to_its_volumes_and_no_others() {
+    run(async {
+        let f = start().await;
+        let space = "/api/v1/namespaces/default";
+        let size = json!({"storage": "1"});
+        for node in ["n1", "n2"] {
+            let named = json!({"name": node, "labels": {"orlop.dev/remove-on": node}});
+            f.post(&format!("{space}/secrets"), &json!({"metadata": named})).await.ok();
+            let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": size}, "volumeName": node});
+            let claim = f
+                .post(&format!("{space}/persistentvolumeclaims"), &json!({"metadata": named, "spec": spec}))
+                .await
+                .ok();
+            let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": size, "claimRef": {"uid": claim["metadata"]["uid"]},
+                "csi": {"driver": "d", "volumeHandle": "h", "nodeStageSecretRef": {"namespace": "default", "name": node}}});
+            f.post("/api/v1/persistentvolumes", &json!({"metadata": named, "spec": spec})).await.ok();
+            let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}],
+                "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": node}}]});
+            f.post(PODS, &json!({"metadata": named, "spec": spec})).await.ok();
+        }
+        // The authorizer looks at the cache, which a read waits for.
+        f.get(PODS).await.ok();
+        let merge = [("content-type", "application/merge-patch+json")];
+        for (of, code) in [("n1", 200), ("n2", 403)] {
+            assert_eq!(
+                f.call(Caller::Node, "GET", &format!("{space}/secrets/{of}"), &[], "").await.code,
+                code
+            );
+            for at in [format!("{space}/persistentvolumeclaims"), "/api/v1/persistentvolumes".to_owned()] {
+                assert_eq!(
+                    f.call(Caller::Node, "PATCH", &format!("{at}/{of}/status"), &merge, "{}").await.code,
+                    code,
+                    "{at}"
+                );
+            }
+        }
+    });
+}

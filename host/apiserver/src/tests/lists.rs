@@ -225,3 +225,16 @@ fn discovery_and_openapi_are_served_and_cached() {
         f.get("/openapi/v3/apis/nope/v1").await.refused(404);
     });
 }
+
+#[test]
+fn large_answers_are_compressed_for_who_asks() {
+    run(async {
+        let f = start().await;
+        let at = "/api/v1/namespaces/default/configmaps";
+        let packed = async || f.call(Caller::Admin, "GET", at, &[("accept-encoding", "gzip")], "").await;
+        assert!(!packed().await.headers.contains_key("content-encoding"));
+        f.post(at, &json!({"metadata": {"name": "big"}, "data": {"a": "x".repeat(200_000)}})).await.ok();
+        assert_eq!(packed().await.headers["content-encoding"], "gzip");
+        assert_eq!(f.get(at).await.ok()["items"][0]["metadata"]["name"], "big");
+    });
+}

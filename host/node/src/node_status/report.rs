@@ -14,7 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::local_path::FOLDER;
+use orlop_apimachinery::local_path::{FOLDER, PROVISIONER};
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_container::Runtime;
 use orlop_container::cri::RuntimeStatus;
@@ -41,6 +41,8 @@ fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
         ("kubernetes.io/arch", arch),
         ("beta.kubernetes.io/os", "linux"),
         ("beta.kubernetes.io/arch", arch),
+        // The default StorageClass keeps to nodes that make its folders.
+        (PROVISIONER, "true"),
     ];
     labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }

@@ -48,6 +48,8 @@ impl Strategy for StatefulSets {
     fn default(&self, set: &mut Value) {
         default_template(set);
         let Some(spec) = set.get_mut("spec").and_then(Value::as_object_mut) else { return };
+        // Go writes it where it is empty, too, and it may not change.
+        set_default(spec, "serviceName", "");
         set_default(spec, "replicas", 1);
         set_default(spec, "revisionHistoryLimit", 10);
         set_text(spec, "podManagementPolicy", "OrderedReady");
@@ -273,6 +275,7 @@ mod tests {
     fn defaults_are_upstreams() {
         let set = set();
         let spec = &set["spec"];
+        assert!(spec["serviceName"].is_string());
         assert_eq!(spec["replicas"], 1);
         assert_eq!(spec["podManagementPolicy"], "OrderedReady");
         assert_eq!(

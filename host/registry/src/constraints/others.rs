@@ -100,7 +100,7 @@ fn phase(namespace: &Value, path: &Path, faults: &mut Vec<Cause>) {
         Value::Null => ("Active", "empty"),
         _ => ("Terminating", "not empty"),
     };
-    if let Some(other) = namespace["status"]["phase"].as_str().filter(|phase| *phase != due) {
+    if let Some(other) = namespace["status"]["phase"].as_str().filter(|phase| !["", due].contains(phase)) {
         faults.push(invalid(
             &path.child("status.Phase"),
             other,

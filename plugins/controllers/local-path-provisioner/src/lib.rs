@@ -54,7 +54,8 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
             ])
         }
         (None, Some(class)) if waits && !meta.is_being_deleted() => match node_for(&claim, class) {
-            Ok(name) => with_node(item, name, |node| Plan::write(provision(&claim, class, name, node))),
+            Ok(None) => Plan::default(),
+            Ok(Some(name)) => with_node(item, name, |node| Plan::write(provision(&claim, class, name, node))),
             Err(why) => Plan::write(Write::event(Event::warning("ProvisioningFailed", why))),
         },
         _ => Plan::default(),
@@ -79,13 +80,14 @@ fn first_class(classes: &[Class]) -> Option<Write> {
         "metadata": {"name": "local-path", "annotations": {orlop_storage::IS_DEFAULT: is_default.to_string()}},
         "provisioner": PROVISIONER, "reclaimPolicy": "Delete",
         "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true,
+        "allowedTopologies": [{"matchLabelExpressions": [{"key": PROVISIONER, "values": ["true"]}]}],
     });
     let create = Write::create("storage.k8s.io/v1", "storageclasses", "", class).ignoring("AlreadyExists");
     classes.iter().all(|class| class.provisioner != PROVISIONER).then_some(create)
 }
 
-/// Where the folder of a claim goes, or why a folder is not what it asks for.
-fn node_for<'c>(claim: &'c Claim, class: &Class) -> Result<&'c str, &'static str> {
+/// Where the folder of a claim goes once the scheduler has said it, or why a folder is not what it asks for.
+fn node_for<'c>(claim: &'c Claim, class: &Class) -> Result<Option<&'c str>, &'static str> {
     let spec = &claim.spec;
     if spec.access_modes.iter().any(|mode| mode.ends_with("Many")) {
         Err(
@@ -102,9 +104,10 @@ fn node_for<'c>(claim: &'c Claim, class: &Class) -> Result<&'c str, &'static str
         )
     } else if !class.parameters.is_empty() {
         Err("this provisioner takes no parameters: make the class without them")
+    } else if class.volume_binding_mode != "WaitForFirstConsumer" {
+        Err("nobody chooses a node: the class needs volumeBindingMode WaitForFirstConsumer")
     } else {
-        let node = claim.metadata.annotation(SELECTED_NODE);
-        node.ok_or("no node was chosen: the class needs volumeBindingMode WaitForFirstConsumer")
+        Ok(claim.metadata.annotation(SELECTED_NODE))
     }
 }
 

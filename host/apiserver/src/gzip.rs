@@ -1,0 +1,69 @@
+//! Large answers are compressed for clients that ask for it, piece by piece as these read.
+
+use crate::body::{self, Chain, ResponseBody};
+use bytes::{Buf, Bytes};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures::StreamExt;
+use http::{HeaderMap, header};
+use hyper::body::Frame;
+use std::io::{self, Write};
+
+/// As upstream: smaller answers are not worth it.
+pub(crate) const LEAST: usize = 128 << 10;
+/// Bytes that are compressed before other requests have their turn.
+const PIECE: usize = 256 << 10;
+
+/// Whether a request takes gzip.
+pub(crate) fn is_accepted(asked: &HeaderMap) -> bool {
+    let said = asked.get_all(header::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    said.flat_map(|value| value.split(',')).any(|one| {
+        let (name, weight) = one.split_once(';').unwrap_or((one, ""));
+        name.trim().eq_ignore_ascii_case("gzip")
+            && weight.trim().trim_start_matches("q=").parse() != Ok(0.0_f32)
+    })
+}
+
+/// The body of `plain`, compressed.
+pub(crate) fn body(mut plain: Chain) -> ResponseBody {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let pieces = (0..plain.remaining().div_ceil(PIECE)).map(move |_| {
+        encoder.write_all(&plain.copy_to_bytes(PIECE.min(plain.remaining())))?;
+        if plain.is_empty() {
+            encoder.try_finish()?;
+        }
+        io::Result::Ok(Frame::data(Chain::from(Bytes::from(std::mem::take(encoder.get_mut())))))
+    });
+    body::frames(futures::stream::iter(pieces).then(|piece| async {
+        tokio::task::yield_now().await;
+        piece
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::BodyExt;
+
+    #[test]
+    fn a_weight_of_zero_refuses() {
+        for (said, takes) in
+            [("gzip", true), ("br, GZIP;q=0.5", true), ("gzip; q=0", false), ("identity", false)]
+        {
+            assert_eq!(
+                is_accepted(&HeaderMap::from_iter([(header::ACCEPT_ENCODING, said.parse().unwrap())])),
+                takes,
+                "{said}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn pieces_make_one_stream() {
+        let mut plain = Chain::default();
+        (0..50_000).for_each(|i| plain.push(format!("{{\"name\":{i}}},")));
+        let packed = body(plain.clone()).collect().await.unwrap().to_bytes();
+        assert!(plain.remaining() > 2 * PIECE && packed.len() < plain.remaining() / 2);
+        assert!(io::read_to_string(flate2::read::GzDecoder::new(&*packed)).unwrap() == plain.into_bytes());
+    }
+}
