@@ -2,7 +2,7 @@
 
 use super::entry::{Change, Entry};
 use super::objects::{Earlier, Objects, rewound};
-use super::watcher::{Delivery, Filter, Scope, Subscription, Watchers};
+use super::watcher::{Delivery, Filter, Subscription, Watchers};
 use orlop_registry::{Row, SelectableField};
 use parking_lot::RwLock;
 use std::collections::VecDeque;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::cache::EventType;
+use crate::cache::{EventType, Scope};
 use crate::selectors::FieldFilter;
 use crate::storage;
 use orlop_apimachinery::selector::Selector;
