@@ -1,5 +1,6 @@
 //! One node, started from the real binary and removed without a trace.
 
+use crate::containerd::Containerd;
 use crate::{NetNs, PATIENCE, artifact, eventually, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
@@ -12,9 +13,41 @@ use tempfile::TempDir;
 /// How long a cluster may take until its controllers work: the first one of all compiles the built-in plugins for the others.
 const FIRST_START: Duration = Duration::from_secs(300);
 
+/// What runs the containers of a test.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Driver {
+    /// The embedded one.
+    #[default]
+    Runc,
+    /// containerd, on the node's own network.
+    Containerd,
+    /// containerd with CNI plugins.
+    ContainerdWithCni,
+}
+
+/// Makes two tests of each function that takes a [`Driver`].
+#[macro_export]
+macro_rules! on_both_drivers {
+    ($($test:ident),* $(,)?) => {$(
+        mod $test {
+            #[test]
+            fn runc() -> anyhow::Result<()> {
+                super::$test($crate::Driver::Runc)
+            }
+
+            #[test]
+            fn containerd() -> anyhow::Result<()> {
+                super::$test($crate::Driver::Containerd)
+            }
+        }
+    )*};
+}
+
 /// What a test asks for beyond the default.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
+    /// The runtime.
+    pub driver: Driver,
     /// More arguments of `orlop server`.
     pub args: Vec<String>,
     /// Leave out the import of the busybox image.
@@ -25,6 +58,8 @@ pub struct Options {
 
 /// A running one-node cluster.
 pub struct Cluster {
+    /// Where the runtime is not the embedded one.
+    pub containerd: Option<Containerd>,
     netns: NetNs,
     dir: TempDir,
     args: Vec<String>,
@@ -52,6 +87,18 @@ impl Cluster {
         Self::start_with(Options::default())
     }
 
+    /// As [`Cluster::start`], on a runtime and with more arguments.
+    ///
+    /// # Errors
+    /// As [`Cluster::start`].
+    pub fn on(driver: Driver, args: &[&str]) -> Result<Self> {
+        Self::start_with(Options {
+            driver,
+            args: args.iter().map(|arg| (*arg).to_owned()).collect(),
+            ..Options::default()
+        })
+    }
+
     /// As [`Cluster::start`], with options.
     ///
     /// # Errors
@@ -71,11 +118,23 @@ impl Cluster {
         }
         let mut cluster = Self {
             netns: NetNs::new()?,
+            containerd: None,
             dir,
             args: options.args,
             server: None,
             time_to_serve: Duration::ZERO,
         };
+        let mut runtime = "runc".to_owned();
+        if options.driver != Driver::Runc {
+            let containerd = Containerd::new(
+                &cluster.netns,
+                &cluster.dir().join("containerd"),
+                options.driver == Driver::ContainerdWithCni,
+            )?;
+            runtime = format!("unix://{}", containerd.socket().display());
+            cluster.containerd = Some(containerd);
+        }
+        cluster.args.push(format!("--runtime={runtime}"));
         cluster.spawn()?;
         if !options.without_image {
             let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;

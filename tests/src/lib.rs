@@ -5,6 +5,7 @@
 
 pub mod api;
 pub mod cluster;
+pub mod containerd;
 pub mod fixture;
 pub mod fleet;
 pub mod lan;
@@ -14,7 +15,7 @@ pub mod profile;
 pub mod reloads;
 mod watched;
 
-pub use cluster::{Cluster, Options, Output, binary, capture, repository};
+pub use cluster::{Cluster, Driver, Options, Output, binary, capture, repository};
 pub use fleet::Fleet;
 pub use lan::Lan;
 pub use machines::Machines;

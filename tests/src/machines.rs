@@ -340,7 +340,12 @@ impl Machines {
         let mut command = self.lan.command(at, binary()?);
         let machine = self.machine_mut(at)?;
         let log = File::options().create(true).append(true).open(machine.folder.join("log"))?;
-        command.arg(role).arg("--data-dir").arg(data).args(["--node-name", &machine.name, "--node-ip"]);
+        command.arg(role).arg("--data-dir").arg(data).args([
+            "--runtime=runc",
+            "--node-name",
+            &machine.name,
+            "--node-ip",
+        ]);
         command.arg(address.to_string()).args(args);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         machine.process = Some(command.spawn().context("cannot start orlop")?);

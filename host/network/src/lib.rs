@@ -65,6 +65,8 @@ pub struct Config {
     /// Where this node answers its pods' DNS questions: an address of Services that the network gives to the bridge, and the
     /// port to which its port 53 leads where no rule of Services says otherwise. Only this host and its pods reach it.
     pub dns: Option<SocketAddrV4>,
+    /// Pods are connected by somebody else, and ask the DNS through interfaces that are not known here.
+    pub foreign_pods: bool,
     /// How packets get to pods of other nodes. The same on all nodes.
     pub mode: Mode,
     /// The address by which other nodes know this one. Any mode but [`Mode::None`] needs it, and it
@@ -91,6 +93,7 @@ impl Config {
             direct: Vec::new(),
             service_cidr: None,
             dns: None,
+            foreign_pods: false,
             mode: Mode::None,
             node_address: None,
             vxlan: Vxlan::default(),

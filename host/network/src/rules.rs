@@ -52,6 +52,8 @@ pub(crate) struct Networks<'a> {
     pub(crate) direct: &'a [Cidr],
     /// Where the node answers DNS questions, of itself and of its pods.
     pub(crate) dns: Option<SocketAddrV4>,
+    /// The interfaces through which pods ask.
+    pub(crate) dns_from: &'a str,
 }
 
 /// Renders our chains.
@@ -59,7 +61,7 @@ pub(crate) fn render<'a>(
     networks: &Networks<'_>,
     leases: impl Iterator<Item = (Ipv4Addr, &'a Lease)>,
 ) -> String {
-    let Networks { bridge, tunnel, own, direct, dns } = networks;
+    let Networks { bridge, tunnel, own, direct, dns, dns_from } = networks;
     let mut masquerade = String::new();
     let mut ports = String::new();
     for (address, lease) in leases {
@@ -109,7 +111,7 @@ pub(crate) fn render<'a>(
         // Whatever else the host lets in.
         let _ = writeln!(
             out,
-            "-A {INPUT} -d {ip}/32 -i {bridge} -j ACCEPT\n-A {INPUT} -d {ip}/32 ! -i lo -j DROP"
+            "-A {INPUT} -d {ip}/32 -i {dns_from} -j ACCEPT\n-A {INPUT} -d {ip}/32 ! -i lo -j DROP"
         );
     }
     for interface in std::iter::once(bridge).chain(tunnel) {

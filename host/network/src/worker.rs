@@ -230,6 +230,7 @@ impl Worker {
             own: &self.ranges,
             direct: &self.config.direct,
             dns: self.config.dns,
+            dns_from: if self.config.foreign_pods { "+" } else { &self.config.bridge },
         };
         let rules = rules::render(&networks, self.addresses.iter());
         if all {

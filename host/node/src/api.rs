@@ -1,4 +1,4 @@
-//! The few calls that the node makes on pods.
+//! The few calls that the node makes itself.
 
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object};
@@ -16,6 +16,21 @@ pub(crate) static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 
 /// `persistentvolumes`
 pub(crate) static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
+/// `runtimeclasses`
+pub(crate) static RUNTIME_CLASSES: Gvr = Gvr::new("node.k8s.io", "v1", "runtimeclasses");
+
+/// Reads an object that a pod waits for.
+pub(crate) async fn get(
+    client: &dyn ApiClient,
+    gvr: &Gvr,
+    namespace: &str,
+    name: &str,
+) -> Result<Arc<Object>, ApiError> {
+    let answer =
+        tokio::time::timeout(crate::objects::FIRST_READ, client.get(ResourceRef::new(gvr, namespace, name)))
+            .await;
+    answer.unwrap_or_else(|_| Err(ApiError::Transport { message: "the API does not answer".into() }))
+}
 
 /// Whether an error says that the same request would fail again. Others come from an API server that cannot be reached, or
 /// cannot answer now.
@@ -50,4 +65,19 @@ pub(crate) async fn patch_status(
 ) -> Result<Arc<Object>, ApiError> {
     let at = ResourceRef::new(&PODS, namespace, name).subresource("status");
     client.patch(at, PatchType::StrategicMerge, patch, &WriteOptions::default()).await
+}
+
+/// Merges a patch into an object while a pod waits.
+pub(crate) async fn patch(
+    client: &dyn ApiClient,
+    at: ResourceRef<'_>,
+    patch: &serde_json::Value,
+) -> Result<Arc<Object>, String> {
+    let options = WriteOptions::default();
+    let answer = tokio::time::timeout(
+        crate::objects::FIRST_READ,
+        client.patch(at, PatchType::StrategicMerge, patch.to_string().into(), &options),
+    )
+    .await;
+    answer.map_err(|_| "the API does not answer")?.map_err(|e| e.to_string())
 }

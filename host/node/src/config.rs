@@ -6,6 +6,7 @@
 use crate::container::sysctls::SysctlAllowlist;
 use crate::images::collect::ImageCollection;
 use crate::logs::rotate::LogRotation;
+use crate::{CpuSet, Eviction, ManifestUrl, Shutdown};
 use k8s_openapi::api::core::v1::Taint;
 use rustls::pki_types::CertificateDer;
 use std::collections::BTreeMap;
@@ -27,9 +28,13 @@ pub struct NodeConfig {
     pub log_dir: PathBuf,
     /// Where the volumes of the class `local-path` are; absolute.
     pub local_path_dir: PathBuf,
+    /// What storage drivers and device plugins know as `/var/lib/kubelet`; absolute.
+    pub kubelet_dir: PathBuf,
     /// Folder of static pod manifests; `None` for no static pods.
     pub static_pod_dir: Option<PathBuf>,
-    /// How often the static pod folder is read again even where inotify said nothing.
+    /// Where more static pods come from.
+    pub manifest_url: Option<ManifestUrl>,
+    /// How often that is asked, and the folder read again even where inotify said nothing.
     pub static_pod_rescan: Duration,
     /// The node's slice of the pod network, for `spec.podCIDR`; `None` leaves the field to a controller.
     pub pod_cidr: Option<String>,
@@ -46,6 +51,14 @@ pub struct NodeConfig {
     pub reserved_cpu_millis: i64,
     /// Bytes of memory kept back from `allocatable`.
     pub reserved_memory_bytes: i64,
+    /// Bytes of the disk kept back from `allocatable`.
+    pub reserved_storage_bytes: i64,
+    /// With the static CPU policy: processors that no container gets for itself; empty for as many as are reserved.
+    pub static_cpus: Option<CpuSet>,
+    /// When pods are ended because the machine runs short.
+    pub eviction: Eviction,
+    /// How pods end with the machine.
+    pub shutdown: Shutdown,
     /// Labels set on the Node in addition to the well-known ones.
     pub labels: BTreeMap<String, String>,
     /// Taints set when the Node object is first created.
@@ -67,7 +80,7 @@ pub struct NodeConfig {
     pub sync_period: Duration,
     /// When container logs are rotated.
     pub log_rotation: LogRotation,
-    /// When unused images are removed; they are on the file system of `root_dir`.
+    /// When unused images are removed.
     pub image_collection: ImageCollection,
 }
 
@@ -110,8 +123,10 @@ impl NodeConfig {
             node_ip,
             local_path_dir: root_dir.join("volumes"),
             log_dir: root_dir.join("logs"),
+            kubelet_dir: root_dir.join("kubelet"),
             root_dir,
             static_pod_dir: None,
+            manifest_url: None,
             static_pod_rescan: Duration::from_secs(20),
             pod_cidr: None,
             cluster_dns: Vec::new(),
@@ -120,6 +135,10 @@ impl NodeConfig {
             max_pods: 110,
             reserved_cpu_millis: 0,
             reserved_memory_bytes: 0,
+            reserved_storage_bytes: 0,
+            static_cpus: None,
+            eviction: Eviction::default(),
+            shutdown: Shutdown::default(),
             labels: BTreeMap::new(),
             taints: Vec::new(),
             status_update_frequency: Duration::from_secs(10),

@@ -3,6 +3,7 @@
 
 pub(crate) mod admit;
 pub(crate) mod config;
+pub(crate) mod confinement;
 pub(crate) mod dns;
 pub(crate) mod env;
 pub(crate) mod fields;

@@ -14,18 +14,6 @@ pub(crate) struct Capacity {
     pub(crate) ephemeral_storage: i64,
 }
 
-/// What is left, for the pressure conditions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Available {
-    pub(crate) memory: i64,
-    /// Share of the agent's filesystem that is free, in percent.
-    pub(crate) disk_percent: i64,
-    /// Share of the filesystem's inodes that is free, in percent; 100 where it has none to count.
-    pub(crate) inodes_percent: i64,
-    /// Share of process ids that is free, in percent.
-    pub(crate) pids_percent: i64,
-}
-
 fn meminfo(text: &str, field: &str) -> Option<i64> {
     let line = text.lines().find(|l| l.starts_with(field))?;
     let kib: i64 = line.split_whitespace().nth(1)?.parse().ok()?;
@@ -51,12 +39,19 @@ pub(crate) fn capacity(root: &Path) -> Capacity {
     }
 }
 
-/// Reads what is left.
-pub(crate) fn available(root: &Path) -> Available {
-    let percent = |free: u64, all: u64| free.saturating_mul(100).checked_div(all).map_or(100, as_i64);
-    let (disk_percent, inodes_percent) = statvfs(root).map_or((100, 100), |s| {
-        (percent(s.blocks_available(), s.blocks()), percent(s.files_available(), s.files()))
-    });
+/// Of bytes and of inodes: what is left, and of how many.
+pub(crate) fn disk(path: &Path) -> [(i64, i64); 2] {
+    statvfs(path).map(|s| room(&s)).unwrap_or_default()
+}
+
+/// The same of a file system that has answered.
+pub(crate) fn room(s: &nix::sys::statvfs::Statvfs) -> [(i64, i64); 2] {
+    let bytes = |blocks: u64| as_i64(blocks.saturating_mul(s.fragment_size()));
+    [(bytes(s.blocks_available()), bytes(s.blocks())), (as_i64(s.files_available()), as_i64(s.files()))]
+}
+
+/// The same of process ids.
+pub(crate) fn pids() -> (i64, i64) {
     let max: u64 = read("/proc/sys/kernel/pid_max").parse().unwrap_or(0);
     let loadavg = read("/proc/loadavg");
     let used: u64 = loadavg
@@ -65,17 +60,12 @@ pub(crate) fn available(root: &Path) -> Available {
         .and_then(|f| f.split('/').nth(1))
         .and_then(|n| n.parse().ok())
         .unwrap_or(0);
-    Available {
-        memory: meminfo(&read("/proc/meminfo"), "MemAvailable:").unwrap_or(i64::MAX),
-        disk_percent,
-        inodes_percent,
-        pids_percent: percent(max.saturating_sub(used), max),
-    }
+    (as_i64(max.saturating_sub(used)), as_i64(max))
 }
 
 /// Processor time that the machine has used since it started, whoever used it.
 pub(crate) fn cpu_usage() -> CpuUsage {
-    CpuUsage { timestamp: now(), usage_core_nano_seconds: busy(&read("/proc/stat")) }
+    CpuUsage { timestamp: now(), usage_core_nano_seconds: busy(&read("/proc/stat")), ..CpuUsage::default() }
 }
 
 /// Sums up the line of all processors, but for what they idled.
@@ -149,11 +139,13 @@ mod tests {
     fn this_machine_has_a_size() {
         let c = capacity(Path::new("/"));
         assert!(c.cpu_millis >= 1000 && c.memory > 1 << 20 && c.ephemeral_storage > 0, "{c:?}");
-        let a = available(Path::new("/"));
-        assert!(a.memory > 0 && a.memory <= c.memory, "{a:?}");
-        assert!((0..=100).contains(&a.disk_percent) && (0..=100).contains(&a.pids_percent), "{a:?}");
+        assert!([disk(Path::new("/"))[0], pids()].iter().all(|(left, all)| 0 < *left && left < all));
         assert!(!system_info("v", "r").kernel_version.is_empty());
         let memory = memory_usage();
+        assert!(
+            memory.available_bytes > 0 && memory.available_bytes <= c.memory.unsigned_abs(),
+            "{memory:?}"
+        );
         assert!(memory.working_set_bytes > 0 && memory.working_set_bytes <= memory.usage_bytes, "{memory:?}");
         assert!(cpu_usage().usage_core_nano_seconds > 0);
     }

@@ -5,13 +5,13 @@ use crate::objects::FIRST_READ;
 use crate::pod::actions::{Shared, chain};
 use crate::pod::model::{Role, spec_of};
 use crate::volumes::ImageVolumes;
-use base64::Engine;
 use k8s_openapi::api::core::v1::{Container, Pod, Secret};
 use orlop_container::RuntimeError;
 use orlop_container::cri::{AuthConfig, ImageSpec};
-use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use orlop_container::image::credentials::Keyring;
+use orlop_container::image::reference::ImageName;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 pub(crate) mod collect;
 
@@ -83,7 +83,24 @@ pub(crate) async fn ensure(
     }
     event(Severity::Normal, "Pulling", format!("Pulling image {name:?}"));
     let begun = Instant::now();
-    match pull(shared, pod, uid, &spec).await {
+    let (mut pulling, mut pause) = (Box::pin(pull(shared, pod, uid, &spec)), Duration::from_secs(3));
+    let pulled = loop {
+        if let Ok(pulled) = tokio::time::timeout(pause, &mut pulling).await {
+            break pulled;
+        }
+        // A pod has a budget of events.
+        pause = (pause * 2).min(Duration::from_secs(300));
+        let far = match shared.runtime.pull_progress(&spec) {
+            Some(p) => format!("{:.1} of {:.1} MB", p.current as f64 / 1e6, p.total as f64 / 1e6),
+            None => "still under way".to_owned(),
+        };
+        event(
+            Severity::Normal,
+            "Pulling",
+            format!("Pulling image {name:?}: {far} after {}s", begun.elapsed().as_secs()),
+        );
+    };
+    match pulled {
         Ok(reference) => {
             let took = crate::pod::backoff::go_duration(
                 jiff::SignedDuration::try_from(begun.elapsed()).unwrap_or_default(),
@@ -104,6 +121,7 @@ pub(crate) async fn ensure(
                 RuntimeError::RegistryUnavailable { .. } => ("RegistryUnavailable", chain(&e)),
                 _ => ("ErrImagePull", chain(&e)),
             };
+            let why = with_advice(why);
             event(Severity::Warning, "Failed", format!("Failed to pull image {name:?}: {why}"));
             event(Severity::Warning, "Failed", format!("Error: {reason}"));
             Err(ImageFailure { reason, message: why, retry: reason != "InvalidImageName" })
@@ -145,10 +163,8 @@ async fn pull(shared: &Shared, pod: &Pod, uid: &str, spec: &ImageSpec) -> Result
             Err(e) => last = Some(e),
         }
     }
-    match last {
-        Some(error) => Err(error),
-        None => shared.runtime.pull_image(spec, None).await,
-    }
+    // Those of the machine, or none.
+    shared.runtime.pull_image(spec, None).await.map_err(|error| last.unwrap_or(error))
 }
 
 /// Credentials for the image's registry, from the pod's `imagePullSecrets`.
@@ -175,92 +191,51 @@ async fn credentials(shared: &Shared, pod: &Pod, uid: &str, image: &str) -> Vec<
     sources.secrets.values().flatten().flat_map(|secret| matching(secret, image)).collect()
 }
 
-#[derive(Deserialize)]
-struct DockerConfigJson {
-    #[serde(default)]
-    auths: BTreeMap<String, DockerAuth>,
-}
-
-#[derive(Deserialize, Default)]
-#[serde(rename_all = "camelCase", default)]
-struct DockerAuth {
-    username: String,
-    password: String,
-    auth: String,
-    identitytoken: String,
-    registrytoken: String,
-}
-
-/// Registry host of an image name.
-fn registry(image: &str) -> &str {
-    match image.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
-        _ => "docker.io",
-    }
-}
-
-/// The credentials of a secret that are for the image's registry, the longest key first.
+/// The credentials of a secret that are for the image's registry, the most specific first.
 fn matching(secret: &Secret, image: &str) -> Vec<AuthConfig> {
-    let data = secret.data.as_ref();
-    let json = data.and_then(|d| d.get(".dockerconfigjson")).map(|b| b.0.as_slice());
-    let old = data.and_then(|d| d.get(".dockercfg")).map(|b| b.0.as_slice());
-    let auths = match (json, old) {
-        (Some(json), _) => serde_json::from_slice::<DockerConfigJson>(json).map(|c| c.auths),
-        (None, Some(old)) => serde_json::from_slice(old),
+    let data = |key| secret.data.as_ref()?.get(key);
+    let keyring = match (data(".dockerconfigjson"), data(".dockercfg")) {
+        (Some(json), _) => Keyring::parse(&json.0),
+        (None, Some(old)) => Keyring::parse_legacy(&old.0),
         (None, None) => return Vec::new(),
     };
-    let Ok(auths) = auths else {
+    if keyring.is_none() {
         tracing::warn!(
             namespace = secret.metadata.namespace,
             name = secret.metadata.name,
             "an image pull secret is malformed"
         );
-        return Vec::new();
-    };
-    let host = registry(image);
-    let full = if host == "docker.io" && !image.starts_with("docker.io/") {
-        format!("docker.io/{image}")
-    } else {
-        image.to_owned()
-    };
-    let mut found: Vec<(usize, AuthConfig)> = auths
-        .into_iter()
-        .filter_map(|(key, auth)| {
-            let bare = key.strip_prefix("https://").or(key.strip_prefix("http://")).unwrap_or(&key);
-            let bare = bare.trim_end_matches('/');
-            let bare = bare.strip_suffix("/v1").or(bare.strip_suffix("/v2")).unwrap_or(bare);
-            let bare =
-                if matches!(bare, "index.docker.io" | "registry-1.docker.io") { "docker.io" } else { bare };
-            let matches = bare == host || full == bare || full.starts_with(&format!("{bare}/"));
-            matches.then(|| (bare.len(), auth_config(auth)))
-        })
-        .collect();
-    found.sort_by_key(|(length, _)| std::cmp::Reverse(*length));
-    found.into_iter().map(|(_, auth)| auth).collect()
+    }
+    keyring.zip(ImageName::parse(image).ok()).map(|(keyring, name)| keyring.lookup(&name)).unwrap_or_default()
 }
 
-fn auth_config(auth: DockerAuth) -> AuthConfig {
-    let mut config = AuthConfig {
-        username: auth.username,
-        password: auth.password,
-        auth: auth.auth,
-        identity_token: auth.identitytoken,
-        registry_token: auth.registrytoken,
-    };
-    if config.username.is_empty()
-        && let Ok(plain) = base64::engine::general_purpose::STANDARD.decode(config.auth.trim())
-        && let Ok(plain) = String::from_utf8(plain)
-        && let Some((user, password)) = plain.split_once(':')
-    {
-        config.username = user.to_owned();
-        config.password = password.trim_end_matches('\0').to_owned();
-    }
-    config
+/// Adds what to do to the words of either runtime.
+fn with_advice(why: String) -> String {
+    let advice = [
+        (&["no space left"][..], "make room on the node's disk"),
+        (
+            &["no match for platform"],
+            "build the image for this node, or choose others by the label kubernetes.io/arch",
+        ),
+        (&["unknownissuer", "unknown authority"], "give the node the CA of the registry"),
+        (&["authoriz", "denied"], "check the image's name, and the pod's imagePullSecrets"),
+        (
+            &["unavailable", "response body", "unexpected eof", "failed to do request"],
+            "check the registry and the way to it; the pull is tried again",
+        ),
+    ];
+    let said = why.to_lowercase();
+    advice
+        .iter()
+        .find(|(signs, _)| signs.iter().any(|sign| said.contains(sign)))
+        .map(|(_, advice)| format!("{why}; {advice}"))
+        .unwrap_or(why)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base64::Engine;
     use serde_json::json;
 
     #[test]

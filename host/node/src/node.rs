@@ -3,6 +3,7 @@
 use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
 use crate::events::Recorder;
+use crate::eviction::Evictor;
 use crate::host_facts;
 use crate::images::collect::Collector;
 use crate::logs::rotate;
@@ -12,9 +13,9 @@ use crate::objects::Objects;
 use crate::pod::actions::Shared;
 use crate::pods::{Pods, Queue, Registry, follow_runtime};
 use crate::server::{Access, Server};
-use crate::static_pods;
 use crate::usage::{self, Usage};
 use crate::volumes::{VolumeSet, local_path};
+use crate::{devices, registration, shutdown, static_pods};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, Informer, ListOptions};
 use orlop_container::{Runtime, RuntimeError};
@@ -85,7 +86,11 @@ impl Node {
 
     async fn begin(&self, tasks: &TaskTracker, cancel: &CancellationToken) -> Result<(), NodeError> {
         let config = self.config.clone();
-        for path in [config.root_dir.join("pods"), config.log_dir.clone()] {
+        for path in ["plugins_registry", "plugins", "pods"]
+            .map(|name| config.kubelet_dir.join(name))
+            .into_iter()
+            .chain([config.root_dir.join("pods"), config.log_dir.clone()])
+        {
             std::fs::create_dir_all(&path).map_err(|source| NodeError::Folder { path, source })?;
         }
         let capacity = host_facts::capacity(&config.root_dir);
@@ -115,7 +120,7 @@ impl Node {
         tasks.spawn(checkpoint.clone().run(cancel.clone()));
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let shared = Arc::new(Shared {
-            volumes: VolumeSet::new(config.clone(), objects.clone(), self.client.clone()),
+            volumes: VolumeSet::new(config.clone(), objects.clone(), self.client.clone(), recorder.clone()),
             runtime: self.runtime.clone(),
             client: self.client.clone(),
             recorder: recorder.clone(),
@@ -125,6 +130,12 @@ impl Node {
             memory_capacity: capacity.memory,
             starts: Semaphore::new((cores * 4).max(4)),
             usage: Usage::default(),
+            devices: devices::Devices::load(&config.root_dir),
+            pressures: Default::default(),
+            evictions: Default::default(),
+            allocations: crate::allocations::Allocations::load(&config),
+            features: self.runtime.status().await.map_err(NodeError::Runtime)?.features,
+            runtime_name: self.runtime.version().await.map_or_else(|_| "runc".to_owned(), |v| v.runtime_name),
             registry: registry.clone(),
             objects,
             config: config.clone(),
@@ -195,16 +206,23 @@ impl Node {
             }
             None => None,
         };
-        tasks.spawn(usage::follow(shared, cancel.clone()));
+        tasks.spawn(usage::follow(shared.clone(), cancel.clone()));
         tasks.spawn(rotate::run(self.runtime.clone(), config.log_rotation, cancel.clone()));
         let collector = Collector {
             runtime: self.runtime.clone(),
             registry: registry.clone(),
             recorder: recorder.clone(),
             node_name: config.node_name.clone(),
-            path: config.root_dir.clone(),
+            path: self.runtime.image_folder().await.unwrap_or_else(|| config.root_dir.clone()),
             limits: config.image_collection,
         };
+        let (node, evictor) = (shared.clone(), Evictor { node: shared.clone(), images: collector.clone() });
+        tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
+            let (plugins, shutdown) = (registration::follow(node.clone()), shutdown::follow(node.clone()));
+            let (volumes, cpus) = (node.volumes.csi.keep_releasing(), node.allocations.keep_apart(&node));
+            tokio::join!(evictor.run(), plugins, shutdown, volumes, cpus, static_pods::url::follow(&node));
+        }));
+        tasks.spawn(devices::serve(shared.clone(), cancel.clone()));
         tasks.spawn(collector.run(cancel.clone()));
         tasks.spawn(static_pods::follow(config.clone(), statics_tx, cancel.clone()));
         tasks.spawn(follow);
@@ -218,6 +236,7 @@ impl Node {
             capacity,
             port,
             uid: uid_tx,
+            node: shared,
         };
         tasks.spawn(reporter.run(cancel.clone()));
         Ok(())

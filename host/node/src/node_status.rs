@@ -5,29 +5,32 @@
 mod lease;
 pub(crate) mod report;
 
+use crate::Signal;
 use crate::config::NodeConfig;
-use crate::host_facts::{Available, Capacity};
+use crate::host_facts::Capacity;
 use crate::quantity::{Resources, from_bytes, from_millis};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use orlop_container::cri::{Image, NETWORK_READY, RUNTIME_READY, RuntimeStatus};
+use orlop_container::cri::{Image, NETWORK_READY, RUNTIME_READY, RuntimeFeatures, RuntimeStatus};
 use std::collections::BTreeMap;
 
 /// At most this many images are listed, the largest first, as upstream.
 const MAX_IMAGES: usize = 50;
-/// Below this much available memory the node is under pressure.
-const MEMORY_THRESHOLD: i64 = 100 << 20;
 
 /// `status.allocatable`
 pub(crate) fn allocatable(config: &NodeConfig, capacity: Capacity) -> Resources {
     resources(
         config,
         capacity.cpu_millis - config.reserved_cpu_millis,
-        capacity.memory - config.reserved_memory_bytes,
-        // Upstream's eviction threshold takes a tenth of the disk.
-        capacity.ephemeral_storage / 10 * 9,
+        capacity.memory
+            - config.reserved_memory_bytes
+            - config.eviction.kept_free(Signal::Memory, capacity.memory),
+        (capacity.ephemeral_storage
+            - config.reserved_storage_bytes
+            - config.eviction.kept_free(Signal::NodeFs, capacity.ephemeral_storage))
+        .max(0),
     )
 }
 
@@ -46,7 +49,9 @@ fn resources(config: &NodeConfig, cpu: i64, memory: i64, storage: i64) -> Resour
 pub(crate) struct Inputs<'a> {
     pub(crate) config: &'a NodeConfig,
     pub(crate) capacity: Capacity,
-    pub(crate) available: Available,
+    pub(crate) pressures: Vec<&'static str>,
+    /// Of each resource of a device plugin: all, and the healthy ones.
+    pub(crate) devices: BTreeMap<String, [usize; 2]>,
     /// What the runtime says, or why it says nothing.
     pub(crate) runtime: Result<RuntimeStatus, String>,
     pub(crate) info: core::NodeSystemInfo,
@@ -106,20 +111,14 @@ fn ready(runtime: &Result<RuntimeStatus, String>) -> (bool, &'static str, String
     }
 }
 
-/// What the node runs short of, as its conditions name it.
-pub(crate) fn pressures(available: Available) -> Vec<&'static str> {
-    let short = [
-        ("MemoryPressure", available.memory < MEMORY_THRESHOLD),
-        ("DiskPressure", available.disk_percent < 10 || available.inodes_percent < 5),
-        ("PIDPressure", available.pids_percent < 5),
-    ];
-    short.into_iter().filter(|(_, short)| *short).map(|(name, _)| name).collect()
-}
-
 /// The status, with transition times taken over from `old`.
 pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -> core::NodeStatus {
-    let Inputs { config, capacity, available, now, .. } = inputs;
-    let pressures = pressures(*available);
+    let Inputs { config, capacity, pressures, now, .. } = inputs;
+    let going = config
+        .shutdown
+        .begun
+        .is_cancelled()
+        .then(|| (false, "KubeletNotReady", "node is shutting down".to_owned()));
     let pressure = |name: &str, yes: (&'static str, &'static str), no: (&'static str, &'static str)| {
         let under = pressures.contains(&name);
         let (reason, message) = if under { yes } else { no };
@@ -144,11 +143,15 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
         condition("MemoryPressure", memory, old, *now),
         condition("DiskPressure", disk, old, *now),
         condition("PIDPressure", pids, old, *now),
-        condition("Ready", ready(&inputs.runtime), old, *now),
+        condition("Ready", going.unwrap_or_else(|| ready(&inputs.runtime)), old, *now),
     ];
     let address = |type_: &str, address: String| core::NodeAddress { type_: type_.to_owned(), address };
     let mut capacity_of = resources(config, capacity.cpu_millis, capacity.memory, capacity.ephemeral_storage);
     let mut allocatable = allocatable(config, *capacity);
+    for (name, [all, healthy]) in &inputs.devices {
+        capacity_of.insert(name.clone(), Quantity(all.to_string()));
+        allocatable.insert(name.clone(), Quantity(healthy.to_string()));
+    }
     // What others have added to the capacity (extended resources) can be used, too.
     for (name, quantity) in old.and_then(|s| s.capacity.as_ref()).into_iter().flatten() {
         if !capacity_of.contains_key(name) {
@@ -156,6 +159,7 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
             allocatable.insert(name.clone(), quantity.clone());
         }
     }
+    let features = inputs.runtime.as_ref().ok().map(|status| &status.features);
     let mut images: Vec<&Image> = inputs.images.iter().collect();
     images.sort_by(|a, b| b.size.cmp(&a.size).then_with(|| a.id.cmp(&b.id)));
     core::NodeStatus {
@@ -180,8 +184,23 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
                 .collect(),
         ),
         node_info: Some(inputs.info.clone()),
+        runtime_handlers: features.map(handlers),
+        features: features
+            .map(|f| core::NodeFeatures { supplemental_groups_policy: Some(f.supplemental_groups_policy) }),
         ..Default::default()
     }
+}
+
+/// The default one has no name.
+fn handlers(of: &RuntimeFeatures) -> Vec<core::NodeRuntimeHandler> {
+    let features = core::NodeRuntimeHandlerFeatures {
+        recursive_read_only_mounts: Some(of.recursive_read_only_mounts),
+        user_namespaces: Some(of.user_namespaces),
+    };
+    let names = std::iter::once(String::new()).chain(of.handlers.clone());
+    names
+        .map(|name| core::NodeRuntimeHandler { name: Some(name), features: Some(features.clone()) })
+        .collect()
 }
 
 /// Whether two statuses differ in anything but heartbeats.
@@ -236,8 +255,9 @@ mod tests {
         let inputs = Inputs {
             config: &config,
             capacity: Capacity { cpu_millis: 2000, memory: 1 << 30, ephemeral_storage: 1000 },
-            available: Available { memory, disk_percent: 50, inodes_percent: 50, pids_percent: 50 },
-            runtime: Ok(RuntimeStatus { conditions }),
+            pressures: if memory < 100 << 20 { vec!["MemoryPressure"] } else { Vec::new() },
+            devices: BTreeMap::new(),
+            runtime: Ok(RuntimeStatus { conditions, features: Default::default() }),
             info: core::NodeSystemInfo::default(),
             images: Vec::new(),
             port: Some(10250),

@@ -390,7 +390,7 @@ impl Pods {
                 return;
             }
             Err(Refusal::Final { reason, message }) => {
-                Some(Failure { reason, message: message.into(), disruption: None })
+                Some(Failure { reason, message: message.into(), disruption: None, grace: None })
             }
         };
         let seed = self.seeds.remove(&uid).map(|f| f.seed).unwrap_or_default();

@@ -168,6 +168,13 @@ pub(crate) fn request_of(spec: &PodSpec, name: &str) -> i64 {
     together(spec, of).memory.saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
 }
 
+/// The limits that containers have of such a resource, together.
+pub(crate) fn limit_of(spec: &PodSpec, name: &str) -> i64 {
+    let of =
+        |c: &Container| bytes_of(c.resources.as_ref().and_then(|r| r.limits.as_ref()), name).unwrap_or(0);
+    together(spec, |c| Amounts { memory: of(c), ..Amounts::default() }).memory
+}
+
 /// Limits of a whole pod: its own, else those of its containers where every one has a limit. With overhead.
 pub(crate) fn limits_of(spec: &PodSpec) -> Amounts {
     let of = |c: &Container| limits(c.resources.as_ref());

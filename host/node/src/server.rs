@@ -3,9 +3,11 @@
 //! Every request is authenticated and authorized before anything looks at its path; see `auth`.
 
 mod auth;
+mod cadvisor;
+mod exposition;
+mod manifests;
 mod metrics;
 mod routes;
-mod spdy;
 mod stats;
 mod streams;
 mod system_logs;

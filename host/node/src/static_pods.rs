@@ -1,13 +1,17 @@
-//! Static pods: manifests in a folder, noticed by inotify and by a slow rescan.
+//! Static pods: manifests in a folder, noticed by inotify and by a slow rescan. Those of a URL and those that are pushed
+//! are put into a second folder, and so outlive the agent.
 //!
 //! A pod's uid is the hash of its manifest, file and node, so that a changed file is another pod.
 //! A bad manifest is reported and skipped; it keeps the pod of its last good version only while
 //! the file's name lasts, never others from running.
 
+pub(crate) mod url;
+
 use crate::config::NodeConfig;
 use crate::logs::follow::Watch;
 use crate::pods::Key;
 use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
+use orlop_apimachinery::names::{dns1123_label, dns1123_subdomain};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
@@ -25,7 +29,14 @@ const SOURCE: &str = "kubernetes.io/config.source";
 const SEEN: &str = "kubernetes.io/config.seen";
 
 /// Largest manifest; upstream's number.
-const MOST_BYTES: u64 = 10 << 20;
+pub(crate) const MOST_BYTES: u64 = 10 << 20;
+
+const RECEIVED: &str = "received-manifests";
+
+/// The folder of manifests that came by HTTP.
+pub(crate) fn received(config: &NodeConfig) -> PathBuf {
+    config.root_dir.join(RECEIVED)
+}
 
 /// One static pod.
 #[derive(Clone, Debug, PartialEq)]
@@ -65,6 +76,10 @@ pub(crate) fn parse(text: &[u8], path: &Path, node: &str) -> Result<Manifest, St
     }
     let full = format!("{name}-{}", node.to_lowercase());
     let namespace = pod.metadata.namespace.filter(|n| !n.is_empty()).unwrap_or_else(|| "default".to_owned());
+    // Names become paths.
+    if let Some(fault) = dns1123_label(&namespace).first().or(dns1123_subdomain(&full).first()) {
+        return Err(format!("{namespace}/{full} cannot be the name of a pod: {fault}"));
+    }
     let mut hash = Sha256::new();
     for part in [text, path.as_os_str().as_encoded_bytes(), node.as_bytes()] {
         hash.update(part);
@@ -73,7 +88,10 @@ pub(crate) fn parse(text: &[u8], path: &Path, node: &str) -> Result<Manifest, St
     let uid: String = hex::encode(hash.finalize()).chars().take(32).collect();
     let annotations = pod.metadata.annotations.get_or_insert_default();
     annotations.insert(HASH.to_owned(), uid.clone());
-    annotations.insert(SOURCE.to_owned(), "file".to_owned());
+    annotations.insert(
+        SOURCE.to_owned(),
+        if path.parent().is_some_and(|dir| dir.ends_with(RECEIVED)) { "http" } else { "file" }.to_owned(),
+    );
     pod.metadata.name = Some(full.clone());
     pod.metadata.namespace = Some(namespace.clone());
     pod.metadata.uid = Some(uid.clone());
@@ -104,6 +122,13 @@ fn check(spec: &PodSpec) -> Result<(), String> {
         if container.name.is_empty() || container.image.as_deref().unwrap_or_default().is_empty() {
             return Err("every container needs a name and an image".to_owned());
         }
+    }
+    let names = spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|c| &c.name);
+    if let Some(name) = names
+        .chain(spec.volumes.iter().flatten().map(|v| &v.name))
+        .find(|name| name.contains('/') || name.starts_with('.'))
+    {
+        return Err(format!("{name:?} cannot be the name of a container or volume"));
     }
     for volume in spec.volumes.iter().flatten() {
         if volume.config_map.is_some() || volume.secret.is_some() || volume.projected.is_some() {
@@ -147,38 +172,34 @@ pub(crate) async fn follow(
         return;
     };
     let mut faults: BTreeMap<PathBuf, String> = BTreeMap::new();
-    let mut watch = None;
+    let (mut watch, mut found) = (None, HashMap::new());
+    let (mut more_faults, more) = (BTreeMap::new(), received(&config));
+    let more_watch = std::fs::create_dir_all(&more).and_then(|()| Watch::folder(&more)).ok();
     loop {
         if watch.is_none() {
             watch = Watch::folder(&dir).ok();
         }
         match read(&dir, &config.node_name, &mut faults) {
-            Ok(found) => {
-                let found = Arc::new(found);
-                out.send_if_modified(|current| {
-                    let changed = current.as_ref() != Some(&found);
-                    *current = Some(found.clone());
-                    changed
-                });
-            }
+            Ok(now) => found = now,
             Err(error) => {
                 tracing::warn!(%error, path = %dir.display(), "the folder of static pods cannot be read");
-                // What ran goes on; the first answer must come, or orphans would never be swept.
-                out.send_if_modified(|current| {
-                    current.replace(current.clone().unwrap_or_default()).is_none()
-                });
+                // What ran goes on.
                 watch = None;
             }
         }
-        let changed = async {
-            match &watch {
-                Some(watch) => watch.changed().await.is_ok(),
-                None => std::future::pending().await,
-            }
+        // What the machine's own folder says wins.
+        let mut all = read(&more, &config.node_name, &mut more_faults).unwrap_or_default();
+        all.extend(found.clone());
+        let all = Arc::new(all);
+        out.send_if_modified(|current| current.replace(all.clone()) != Some(all));
+        let changed = async |watch: &Option<Watch>| match watch {
+            Some(watch) => watch.changed().await.is_ok(),
+            None => std::future::pending().await,
         };
         tokio::select! {
             () = cancel.cancelled() => return,
-            ok = changed => {
+            true = changed(&more_watch) => {}
+            ok = changed(&watch) => {
                 if !ok {
                     watch = None;
                 }

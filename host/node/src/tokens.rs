@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-static SERVICE_ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
+pub(crate) static SERVICE_ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
 
 /// How long the API may take for a new token where there is an old one.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -75,7 +75,11 @@ mod tests {
     const SECOND: i64 = 1_000_000_000;
 
     fn at(seconds: i64, used: u64) -> CpuUsage {
-        CpuUsage { timestamp: seconds * SECOND, usage_core_nano_seconds: used * 1_000_000_000 }
+        CpuUsage {
+            timestamp: seconds * SECOND,
+            usage_core_nano_seconds: used * 1_000_000_000,
+            ..CpuUsage::default()
+        }
     }
 
     #[test]

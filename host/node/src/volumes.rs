@@ -7,6 +7,7 @@
 pub(crate) mod atomic;
 mod claim;
 mod container;
+mod csi;
 mod empty_dir;
 mod files;
 mod host;
@@ -15,13 +16,18 @@ mod local;
 pub(crate) mod local_path;
 mod memory;
 mod nested;
+mod nfs;
+mod ownership;
 mod payload;
+pub(crate) mod space;
 pub(crate) mod subpath;
 pub(crate) mod teardown;
 
 use crate::config::NodeConfig;
 use crate::container::env::{self, Names, Sources};
 use crate::container::fields::PodFacts;
+use crate::csi::Csi;
+use crate::events::{Recorder, Severity, Subject};
 use crate::objects::{FIRST_READ, KNOWN_READ, Objects};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
@@ -61,12 +67,20 @@ pub(crate) struct VolumeSet {
     objects: Arc<Objects>,
     client: Arc<dyn ApiClient>,
     tokens: Tokens,
+    recorder: Recorder,
+    pub(crate) csi: Csi,
 }
 
-/// Whether a volume's content follows objects of the API.
+/// Whether a volume's content or size follows objects of the API.
 pub(crate) fn follows_api(pod: &Pod) -> bool {
     spec_of(pod).volumes.iter().flatten().any(|v| {
-        v.config_map.is_some() || v.secret.is_some() || v.projected.is_some() || v.downward_api.is_some()
+        v.config_map.is_some()
+            || v.secret.is_some()
+            || v.projected.is_some()
+            || v.downward_api.is_some()
+            || v.csi.is_some()
+            || v.persistent_volume_claim.is_some()
+            || v.ephemeral.is_some()
     })
 }
 
@@ -111,11 +125,22 @@ fn plugin_of_api(volume: &Volume) -> Option<&'static str> {
 }
 
 impl VolumeSet {
-    pub(crate) fn new(config: Arc<NodeConfig>, objects: Arc<Objects>, client: Arc<dyn ApiClient>) -> Self {
-        Self { config, objects, tokens: Tokens::new(client.clone()), client }
+    pub(crate) fn new(
+        config: Arc<NodeConfig>,
+        objects: Arc<Objects>,
+        client: Arc<dyn ApiClient>,
+        recorder: Recorder,
+    ) -> Self {
+        let csi = Csi::load(config.clone(), client.clone());
+        Self { config, objects, tokens: Tokens::new(client.clone()), client, recorder, csi }
     }
 
-    fn path(&self, uid: &str, plugin: &str, volume: &str) -> PathBuf {
+    fn warn(&self, pod: &Pod, uid: &str, reason: &str, message: String) {
+        self.recorder.record(Subject::pod(pod, uid, None), Severity::Warning, reason, message);
+    }
+
+    /// Where a volume of that kind is.
+    pub(crate) fn path(&self, uid: &str, plugin: &str, volume: &str) -> PathBuf {
         self.config.pod_dir(uid).join("volumes").join(format!("kubernetes.io~{plugin}")).join(volume)
     }
 
@@ -155,7 +180,7 @@ impl VolumeSet {
                 continue;
             }
             let fail = |why: String| VolumeError::set_up(name, why);
-            let cx = Context { set: self, pod, uid, facts, sources: &sources, name };
+            let cx = Context { set: self, pod, uid, facts, sources: &sources, name, bound: None };
             let (place, step) = kind::of(volume).map_err(fail)?.prepare(&cx).await.map_err(fail)?;
             mounted.0.insert(name.to_owned(), place);
             steps.push((name.to_owned(), step));
@@ -171,10 +196,15 @@ impl VolumeSet {
     }
 
     /// Removes the pod's volumes and managed files, and stops following its objects.
-    pub(crate) async fn unmount(&self, uid: &str) -> io::Result<()> {
+    pub(crate) async fn unmount(&self, pod: &Pod, uid: &str) -> io::Result<()> {
         self.objects.release(uid);
         self.tokens.release(uid);
-        remove_pod_dir(self.config.pod_dir(uid)).await
+        // First, for the pins of subPaths hold on to the volumes.
+        remove_pod_dir(self.config.pod_dir(uid)).await?;
+        for why in self.csi.release(|of| of == uid, 2 * FIRST_READ).await {
+            self.warn(pod, uid, "FailedUnmount", why);
+        }
+        Ok(())
     }
 }
 

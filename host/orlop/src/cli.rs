@@ -9,6 +9,8 @@ pub(crate) mod master;
 pub(crate) mod plugin;
 pub(crate) mod request_header;
 pub(crate) mod reset;
+pub(crate) mod resources;
+pub(crate) mod runtime;
 pub(crate) mod token;
 
 use anyhow::{Context, Result};
@@ -113,6 +115,15 @@ pub(crate) struct NodeArgs {
     /// Static pods: every manifest in this folder is run [default: DATA_DIR/manifests]
     #[arg(long, value_name = "DIR")]
     pub(crate) manifests: Option<PathBuf>,
+    /// More static pods: asked for every 20 s
+    #[arg(long, value_name = "URL")]
+    pub(crate) manifest_url: Option<String>,
+    /// Sent with that request
+    #[arg(long, value_name = "NAME:VALUE", requires = "manifest_url")]
+    pub(crate) manifest_url_header: Vec<String>,
+    /// Where storage drivers and device plugins meet the node [default: /var/lib/kubelet, or DATA_DIR/node/kubelet with a --data-dir of your own]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) kubelet_dir: Option<PathBuf>,
     /// Where the volumes of the StorageClass `local-path` are made [default: DATA_DIR/volumes]
     #[arg(long, value_name = "DIR")]
     pub(crate) local_path_dir: Option<PathBuf>,
@@ -127,6 +138,10 @@ pub(crate) struct NodeArgs {
     pub(crate) dns: dns::DnsArgs,
     #[command(flatten)]
     pub(crate) disk: disk::DiskArgs,
+    #[command(flatten)]
+    pub(crate) resources: resources::ResourceArgs,
+    #[command(flatten)]
+    pub(crate) runtime: runtime::RuntimeArgs,
     /// What to log, such as `info` or `info,orlop_scheduler=debug`
     #[arg(long, env = "ORLOP_LOG", default_value = "info,openraft=off,fjall=warn,lsm_tree=warn")]
     pub(crate) log: String,

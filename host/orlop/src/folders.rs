@@ -93,8 +93,17 @@ impl Layout {
 
     /// What need not survive the machine: sockets and pinned namespaces. One per data folder.
     pub(crate) fn run(&self) -> PathBuf {
-        let digest = Sha256::digest(self.data.as_os_str().as_encoded_bytes());
-        Path::new("/run/orlop").join(hex::encode(digest.get(..6).unwrap_or_default()))
+        Path::new("/run/orlop").join(self.id())
+    }
+
+    /// Tells this folder from others of the machine.
+    pub(crate) fn id(&self) -> String {
+        hex::encode(Sha256::digest(self.data.as_os_str().as_encoded_bytes()).get(..6).unwrap_or_default())
+    }
+
+    /// Which container runtime the node uses.
+    pub(crate) fn driver(&self) -> PathBuf {
+        self.data.join("runtime")
     }
 
     /// Where a running server takes requests about images.

@@ -6,6 +6,7 @@
 
 mod address;
 mod cli;
+mod driver;
 mod embedded;
 mod folders;
 mod image_service;

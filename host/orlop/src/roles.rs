@@ -11,6 +11,7 @@ mod masters;
 mod node;
 mod pod_network;
 mod requirements;
+mod runtime;
 mod settings;
 
 use anyhow::Result;
@@ -40,17 +41,23 @@ impl Tasks {
     }
 }
 
-/// Waits for SIGTERM or SIGINT.
+/// Waits for SIGTERM, SIGINT or SIGPWR.
 async fn signalled() -> Result<&'static str> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut power = signal(SignalKind::from_raw(nix::libc::SIGPWR))?;
     Ok(tokio::select! {
+        _ = power.recv() => "SIGPWR",
         _ = terminate.recv() => "SIGTERM",
         _ = interrupt.recv() => "SIGINT",
     })
 }
 
 /// Runs what `start` starts until a signal comes or a part ends all.
-async fn until_signalled(tasks: &Tasks, start: impl Future<Output = Result<()>>) -> Result<()> {
+async fn until_signalled(
+    tasks: &Tasks,
+    pods: orlop_node::Shutdown,
+    start: impl Future<Output = Result<()>>,
+) -> Result<()> {
     let signal = signalled();
     tokio::pin!(signal);
     tokio::select! {
@@ -65,8 +72,20 @@ async fn until_signalled(tasks: &Tasks, start: impl Future<Output = Result<()>>)
         why = &mut signal => why?,
         () = tasks.cancel.cancelled() => "a part that ended",
     };
-    tracing::info!(why, "shutting down; containers run on");
+    if pods.is_wanted() && (why == "SIGPWR" || why == "SIGTERM" && machine_stops().await) {
+        tracing::info!(why, "the machine shuts down; ending all pods");
+        pods.end_pods().await;
+    } else {
+        tracing::info!(why, "shutting down; containers run on");
+    }
     Ok(())
+}
+
+/// Whether systemd stops everything, and not just us.
+async fn machine_stops() -> bool {
+    let asked =
+        tokio::process::Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
+    matches!(tokio::time::timeout(Duration::from_secs(2), asked).await, Ok(Ok(out)) if out.stdout == b"stopping\n")
 }
 
 /// Runs `serve` on a runtime of its own.

@@ -99,7 +99,11 @@ pub(crate) fn down() -> Result<()> {
 
 fn start(server: &Process) -> Result<()> {
     let mut command = Command::new("setsid");
-    command.arg(artifacts::binary(Profile::Release)).arg("server").arg("--data-dir").arg(server.data());
+    command
+        .arg(artifacts::binary(Profile::Release))
+        .args(["server", "--runtime=runc"])
+        .arg("--data-dir")
+        .arg(server.data());
     command.arg("--policies").arg(root().join("policies"));
     server.start(command, |started| server.wait_for_api(started))
 }

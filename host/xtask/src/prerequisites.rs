@@ -25,6 +25,8 @@ const TO_RUN: &[Need] = &[
 /// What the tests need on top.
 const TO_TEST: &[Need] = &[
     Need { program: "docker-registry", package: "docker-registry" },
+    Need { program: "containerd", package: "containerd" },
+    Need { program: "/usr/lib/cni/bridge", package: "containernetworking-plugins" },
     Need { program: "conntrack", package: "conntrack" },
     Need { program: "python3", package: "python3" },
     Need { program: "curl", package: "curl" },

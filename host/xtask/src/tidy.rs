@@ -9,7 +9,7 @@ use std::fs;
 /// Layers of host crates, lowest first. A crate depends on lower layers only.
 const LAYERS: &[&[&str]] = &[
     &["orlop-apimachinery", "orlop-cron", "orlop-netfilter", "orlop-serving", "orlop-shared", "orlop-yaml"],
-    &["orlop-cel"],
+    &["orlop-cel", "orlop-grpc", "orlop-spdy"],
     &["orlop-registry", "orlop-store", "orlop-client", "orlop-pki", "orlop-plugin", "orlop-container"],
     &[
         "orlop-apiserver",
@@ -36,6 +36,7 @@ const WRAPPED: &[(&str, &str)] = &[
     ("oci-client", "orlop-container"),
     ("rtnetlink", "orlop-network"),
     ("granit-parser", "orlop-yaml"),
+    ("tonic", "orlop-grpc"),
 ];
 
 /// Lists every breach, then fails where there was one.

@@ -4,13 +4,17 @@
 //! relative to the hierarchy's root (`/orlop/burstable/pod<uid>/<container id>`), never to the cgroup
 //! that this process happens to live in. Applying twice changes nothing. All calls block.
 
+mod stats;
+
+pub use stats::CgroupStats;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::cri::{CpuUsage, LinuxContainerResources, MemoryUsage};
+use crate::cri::LinuxContainerResources;
 use crate::error::RuntimeError;
 
 /// Smallest `cpu.shares`.
@@ -89,6 +93,9 @@ pub fn settings(version: Version, r: &LinuxContainerResources) -> Vec<Setting> {
         out.push(Setting { controller, file: file.to_owned(), value });
     };
     let limit = |value: i64, none: &str| if value < 0 { none.to_owned() } else { value.to_string() };
+    if !r.cpuset_cpus.is_empty() {
+        put("cpuset", "cpuset.cpus", r.cpuset_cpus.clone());
+    }
     match version {
         Version::V1 => {
             if r.cpu_shares != 0 {
@@ -196,17 +203,6 @@ impl Mounts {
     }
 }
 
-/// Usage of one cgroup.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CgroupStats {
-    /// CPU.
-    pub cpu: CpuUsage,
-    /// Memory.
-    pub memory: MemoryUsage,
-    /// Processes and threads.
-    pub pids: u64,
-}
-
 /// The cgroups of this machine.
 #[derive(Debug, Clone)]
 pub struct Cgroups {
@@ -230,10 +226,6 @@ fn is_swap_limit(file: &str) -> bool {
 fn write(path: &Path, value: &str) -> Result<(), RuntimeError> {
     fs::write(path, value)
         .map_err(|e| RuntimeError::io(format!("write \"{value}\" to {}", path.display()), e))
-}
-
-fn read_number(path: &Path) -> Option<u64> {
-    fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
 impl Cgroups {
@@ -422,53 +414,6 @@ impl Cgroups {
             prune_tree(&folder);
         }
     }
-
-    /// Usage; zeros where the kernel gives no number. `None` when the cgroup does not exist.
-    pub fn stats(&self, path: &str, now: i64) -> Option<CgroupStats> {
-        let memory = self.folder("memory", path)?;
-        if !memory.is_dir() {
-            return None;
-        }
-        let stat = fs::read_to_string(memory.join("memory.stat")).unwrap_or_default();
-        let field = |name: &str| flat_field(&stat, name);
-        let v1 = self.version() == Version::V1;
-        let (usage, limit) = if v1 {
-            (memory.join("memory.usage_in_bytes"), memory.join("memory.limit_in_bytes"))
-        } else {
-            (memory.join("memory.current"), memory.join("memory.max"))
-        };
-        let usage = read_number(&usage).unwrap_or(0);
-        // "No limit" is a huge number on v1 and the word "max" on v2.
-        let limit = read_number(&limit).filter(|l| *l < 1 << 62);
-        let prefix = if v1 { "total_" } else { "" };
-        let working_set = usage.saturating_sub(field(&format!("{prefix}inactive_file")));
-        let cpu = if v1 {
-            self.folder("cpuacct", path).and_then(|f| read_number(&f.join("cpuacct.usage"))).unwrap_or(0)
-        } else {
-            flat_field(&fs::read_to_string(memory.join("cpu.stat")).unwrap_or_default(), "usage_usec") * 1000
-        };
-        let pids = self.folder("pids", path).and_then(|f| read_number(&f.join("pids.current"))).unwrap_or(0);
-        Some(CgroupStats {
-            cpu: CpuUsage { timestamp: now, usage_core_nano_seconds: cpu },
-            memory: MemoryUsage {
-                timestamp: now,
-                working_set_bytes: working_set,
-                available_bytes: limit.map_or(0, |l| l.saturating_sub(working_set)),
-                usage_bytes: usage,
-                rss_bytes: field(if v1 { "total_rss" } else { "anon" }),
-                page_faults: field(&format!("{prefix}pgfault")),
-                major_page_faults: field(&format!("{prefix}pgmajfault")),
-            },
-            pids,
-        })
-    }
-}
-
-fn flat_field(text: &str, name: &str) -> u64 {
-    text.lines()
-        .find_map(|line| line.split_once(' ').filter(|(key, _)| *key == name))
-        .and_then(|(_, value)| value.trim().parse().ok())
-        .unwrap_or(0)
 }
 
 /// Hands the controllers that pods need down to a v2 cgroup's children.

@@ -1,7 +1,7 @@
 //! The container runtime as the node sees it, in the words of CRI v1 (`runtime.v1`).
 //!
 //! One trait, [`Runtime`], object safe, with two kinds of implementation: the embedded runc driver of
-//! this crate, and (later) a client of a CRI socket. Field and method names are CRI's; what CRI makes
+//! this crate, and a client of a CRI socket. Field and method names are CRI's; what CRI makes
 //! of two round trips (a streaming URL, then a connection to it) is one call here, which returns the
 //! streams themselves.
 //!
@@ -24,6 +24,7 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
+pub use crate::cgroups::CgroupStats;
 pub use crate::error::RuntimeError;
 pub use pods::*;
 pub use streams::*;
@@ -125,7 +126,17 @@ pub trait Runtime: ImageService {
     /// Usage of all matching pods.
     async fn list_pod_sandbox_stats(&self, filter: PodSandboxFilter) -> Result<Vec<PodSandboxStats>>;
 
-    /// Everything that happens from now on. The stream ends when the consumer fell too far behind or
+    /// Limits a cgroup above those of pods, and makes it where it is missing. Not of CRI: how depends on the runtime.
+    async fn limit_cgroup(&self, _path: &str, _resources: LinuxContainerResources) -> Result<()> {
+        Ok(())
+    }
+
+    /// What all processes below such a cgroup use.
+    fn cgroup_stats(&self, _path: &str) -> Option<CgroupStats> {
+        None
+    }
+
+    /// What happens from now on: at least every end. The stream ends when the consumer fell too far behind or
     /// the runtime went away; the consumer then subscribes again and lists. Subscribe before listing.
     fn get_container_events(&self) -> BoxStream<'static, ContainerEvent>;
 }
@@ -139,8 +150,18 @@ pub trait ImageService: Send + Sync + 'static {
     /// `None` when the image is not present. Accepts a tag, a digest reference or an image id.
     async fn image_status(&self, image: &ImageSpec) -> Result<Option<Image>>;
 
-    /// Pulls an image and returns its reference by id, to be used as `image_ref`.
+    /// Pulls an image and returns its reference by id, to be used as `image_ref`. Without `auth`, the machine's credentials count.
     async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String>;
+
+    /// How far a pull that is under way has come, where the runtime says.
+    fn pull_progress(&self, _image: &ImageSpec) -> Option<PullProgress> {
+        None
+    }
+
+    /// A folder on the file system that holds the images, where that may be another than the node's.
+    async fn image_folder(&self) -> Option<PathBuf> {
+        None
+    }
 
     /// Imports an archive: OCI layout or `docker save`, plain, gzip or zstd. Returns the references
     /// that it brought. `Unimplemented` where the runtime has no such call.

@@ -2,9 +2,11 @@
 
 pub mod archive;
 pub mod artifact;
+pub mod credentials;
 pub mod manifest;
 mod manifest_download;
 pub mod pull;
 pub mod reference;
+pub mod registries;
 pub mod store;
 pub mod unpack;

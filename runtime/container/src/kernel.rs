@@ -6,6 +6,16 @@ pub fn version() -> (u32, u32) {
     release.and_then(|r| parse(&r)).unwrap_or((0, 0))
 }
 
+/// Whether it enforces AppArmor profiles.
+pub fn has_apparmor() -> bool {
+    std::path::Path::new("/sys/kernel/security/apparmor").exists()
+}
+
+/// Whether it labels processes and files by SELinux.
+pub fn has_selinux() -> bool {
+    std::path::Path::new("/sys/fs/selinux/enforce").exists()
+}
+
 fn parse(release: &str) -> Option<(u32, u32)> {
     let mut parts = release.split(|c: char| !c.is_ascii_digit());
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))

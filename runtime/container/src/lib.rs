@@ -1,17 +1,22 @@
-//! The only crate that knows containers: CRI's vocabulary, the embedded runc driver, images, cgroups.
+//! The only crate that knows containers: CRI's vocabulary, two drivers, images, cgroups.
 //!
-//! [`cri`] is the contract with the node; everything else serves the runc driver behind it.
+//! [`cri`] is the contract with the node; [`runc`] is the embedded driver behind it, [`remote`] the one for containerd and CRI-O.
 
 pub mod cgroups;
 pub mod cri;
 pub mod error;
 pub mod image;
 pub mod kernel;
+mod loopback;
+pub mod remote;
 pub mod runc;
 mod signals;
 pub mod spec;
+pub mod usage;
 
 pub use cri::{ImageService, NetworkError, PodKey, PodNetwork, Runtime};
 pub use error::RuntimeError;
+pub use image::registries::Registries;
 pub use orlop_shim::sysctl;
+pub use remote::{RemoteConfig, RemoteRuntime};
 pub use runc::{RuncConfig, RuncRuntime, cleanup_all};

@@ -6,6 +6,7 @@
 //! task per pod keeps current from the shim's messages. Nothing polls.
 
 mod adopt;
+mod apparmor;
 mod cleanup;
 mod container;
 mod exec;
@@ -14,12 +15,14 @@ mod mounts;
 mod pty;
 mod records;
 mod sandbox;
+mod selinux;
 mod service;
 mod shim;
 mod stats;
+mod users;
 mod volumes;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -31,7 +34,8 @@ use tokio_util::task::TaskTracker;
 use crate::cgroups::Cgroups;
 use crate::cri::{ContainerEvent, ContainerEventType, PodNetwork};
 use crate::error::RuntimeError;
-use crate::image::pull::{ProgressFn, Puller};
+use crate::image::pull::Puller;
+use crate::image::registries::Registries;
 use crate::image::store::{ImageStore, Lease};
 use records::{ContainerRecord, Folders, SandboxRecord};
 
@@ -58,10 +62,10 @@ pub struct RuncConfig {
     pub cgroup_root: String,
     /// The pod network; `None`: pods have loopback only.
     pub network: Option<Arc<dyn PodNetwork>>,
-    /// Registries spoken to over plain HTTP, besides those on loopback.
-    pub insecure_registries: Vec<String>,
-    /// Told how far pulls have come.
-    pub progress: Option<ProgressFn>,
+    /// How images are pulled.
+    pub registries: Registries,
+    /// Other programs with runc's command line, by the handler that RuntimeClasses name.
+    pub handlers: BTreeMap<String, PathBuf>,
     /// Every task of the driver is tracked here.
     pub tracker: TaskTracker,
     /// Ends the driver's tasks. Containers run on.
@@ -78,8 +82,8 @@ impl RuncConfig {
             runc: None,
             cgroup_root: "/orlop".to_owned(),
             network: None,
-            insecure_registries: Vec::new(),
-            progress: None,
+            registries: Registries::default(),
+            handlers: BTreeMap::new(),
             tracker: TaskTracker::new(),
             cancel: CancellationToken::new(),
         }
@@ -226,7 +230,7 @@ impl RuncRuntime {
             }
         })
         .await?;
-        let puller = Puller::new(store.clone(), config.insecure_registries.clone(), config.progress.clone());
+        let puller = Puller::new(store.clone(), config.registries.clone());
         let inner = Arc::new(Inner {
             config,
             folders,
@@ -298,6 +302,17 @@ impl Inner {
             pod_sandbox_id: sandbox_id.to_owned(),
             pod,
         });
+    }
+
+    /// The program for pods that name this handler.
+    pub(crate) fn handler(&self, name: &str) -> Result<PathBuf, RuntimeError> {
+        match self.config.handlers.get(name) {
+            Some(program) => Ok(program.clone()),
+            None if matches!(name, "" | "runc") => Ok(self.runc()?.0),
+            None => Err(RuntimeError::Unavailable(format!(
+                "no runtime for {name:?} is configured: start the node with --runtime-handler {name}=PROGRAM"
+            ))),
+        }
     }
 
     /// runc's path and version.

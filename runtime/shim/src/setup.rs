@@ -65,7 +65,12 @@ fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepa
             flags |= flag;
         }
     }
-    sys::unshare(flags).map_err(|e| format!("make the namespaces {namespaces}: {e}"))?;
+    let pid = if has("pid") { libc::CLONE_NEWPID } else { 0 };
+    let pause = match own.iter().find_map(|name| name.strip_prefix("user=")) {
+        Some(range) => with_users(flags | pid, range),
+        None => sys::unshare(flags).and_then(|()| if pid == 0 { Ok(0) } else { sys::spawn_pause(pid) }),
+    };
+    let pause = pause.map_err(|e| format!("make the namespaces {namespaces}: {e}"))?;
     if has("net") {
         sys::loopback_up().map_err(|e| format!("bring up lo: {e}"))?;
         fs::write(NETNS, b"").map_err(|e| format!("create {NETNS}: {e}"))?;
@@ -84,8 +89,6 @@ fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepa
         fs::write(Path::new("/proc/sys").join(&path), value)
             .map_err(|e| format!("set sysctl {name} to {value}: {e}"))?;
     }
-    let pause =
-        if has("pid") { sys::spawn_pause().map_err(|e| format!("start the pod's init: {e}"))? } else { 0 };
     let socket = sys::listen(SOCKET, libc::SOCK_SEQPACKET).map_err(|e| format!("serve {SOCKET}: {e}"))?;
     let record = format!("{} {} {pause}\n", std::process::id(), start_time().unwrap_or(0));
     let partial = format!("{PID_FILE}.tmp");
@@ -93,6 +96,16 @@ fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepa
         .and_then(|()| fs::rename(&partial, PID_FILE))
         .map_err(|e| format!("write {PID_FILE}: {e}"))?;
     Ok((signals, socket, pause))
+}
+
+/// Lets the pod's init make the namespaces, so that they belong to its user namespace, and follows it into all but that.
+fn with_users(namespaces: libc::c_int, range: &str) -> io::Result<i32> {
+    let init = sys::spawn_pause(namespaces | libc::CLONE_NEWUSER)?;
+    for map in ["uid_map", "gid_map"] {
+        fs::write(format!("/proc/{init}/{map}"), format!("0 {}", range.replace(':', " ")))?;
+    }
+    ["net", "ipc", "uts"].iter().try_for_each(|name| sys::enter(&format!("/proc/{init}/ns/{name}")))?;
+    Ok(init)
 }
 
 /// Our start time in clock ticks since boot: with the pid it names a process uniquely.

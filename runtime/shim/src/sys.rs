@@ -82,12 +82,22 @@ pub(crate) fn loopback_up() -> io::Result<()> {
     Ok(())
 }
 
-/// Starts the pod's init in a pid namespace of its own: it reaps orphans and dies with us.
-pub(crate) fn spawn_pause() -> io::Result<libc::pid_t> {
+/// Enters the namespace at `path`.
+pub(crate) fn enter(path: &str) -> io::Result<()> {
+    let namespace = std::fs::File::open(path)?;
+    // SAFETY: no pointers, and the descriptor is open.
+    if unsafe { libc::setns(namespace.as_raw_fd(), 0) } < 0 {
+        Err(io::Error::last_os_error())
+    } else {
+        Ok(())
+    }
+}
+
+/// Starts the pod's init in new `namespaces`: it reaps orphans and dies with us.
+pub(crate) fn spawn_pause(namespaces: libc::c_int) -> io::Result<libc::pid_t> {
     // SAFETY: `clone` without a stack or shared memory is a fork; the process has one thread.
-    let pid = unsafe {
-        libc::syscall(libc::SYS_clone, libc::CLONE_NEWPID | libc::SIGCHLD, 0usize, 0usize, 0usize, 0usize)
-    };
+    let pid =
+        unsafe { libc::syscall(libc::SYS_clone, namespaces | libc::SIGCHLD, 0usize, 0usize, 0usize, 0usize) };
     if pid < 0 {
         return Err(io::Error::last_os_error());
     }
@@ -95,6 +105,10 @@ pub(crate) fn spawn_pause() -> io::Result<libc::pid_t> {
         // SAFETY: simple calls without shared state; this process never returns.
         unsafe {
             libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0);
+            // It is the node's root: the root of its user namespace may not look into it.
+            if namespaces & libc::CLONE_NEWUSER != 0 {
+                libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0);
+            }
             libc::prctl(libc::PR_SET_NAME, c"pause".as_ptr(), 0, 0, 0);
             let mut action: libc::sigaction = zeroed();
             action.sa_sigaction = libc::SIG_DFL;

@@ -6,7 +6,7 @@ use orlop_tests::{Machines, Output};
 /// Runs a machine's command that must fail, with its data folder.
 fn refused(machines: &Machines, at: u8, role: &str, name: &str, args: &[&str]) -> Result<String> {
     let address = machines.address(at).to_string();
-    let all = [&[role, "--node-name", name, "--node-ip", &address], args].concat();
+    let all = [&[role, "--runtime=runc", "--node-name", name, "--node-ip", &address], args].concat();
     let Output { success, stderr, .. } = machines.orlop(at, &all)?;
     ensure!(!success, "it was not refused: {stderr}");
     let pki = machines.data(at).join("pki");

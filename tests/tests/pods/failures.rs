@@ -5,9 +5,11 @@ use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Options, eventually};
 use std::path::{Path, PathBuf};
 
-#[test]
-fn failures_are_told_and_wait() -> Result<()> {
+orlop_tests::on_both_drivers!(failures_are_told_and_wait);
+
+fn failures_are_told_and_wait(driver: orlop_tests::Driver) -> Result<()> {
     let c = Cluster::start_with(Options {
+        driver,
         args: vec!["--container-log-max-size=64Ki".into(), "--container-log-max-files=3".into()],
         ..Options::default()
     })?;

@@ -34,10 +34,11 @@ fn cgroups_of(uid: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-#[test]
-fn pods_are_kept_apart() -> Result<()> {
+orlop_tests::on_both_drivers!(pods_are_kept_apart);
+
+fn pods_are_kept_apart(driver: orlop_tests::Driver) -> Result<()> {
     let args = vec!["--allowed-unsafe-sysctls=net.core.*,kernel.msgmax".to_owned()];
-    let mut c = Cluster::start_with(Options { args, ..Options::default() })?;
+    let mut c = Cluster::start_with(Options { driver, args, ..Options::default() })?;
     what_cannot_be_given_is_refused(&c)?;
     kernel_settings(&c)?;
     files_have_owners(&c)?;
@@ -60,7 +61,6 @@ fn what_cannot_be_given_is_refused(c: &Cluster) -> Result<()> {
             "forbidden sysctl: \"vm.swappiness\" not allowlisted",
         ),
         ("slashes", sysctl("vm/swappiness"), "SysctlForbidden", "\"vm.swappiness\" not allowlisted"),
-        ("users", "hostUsers: false".to_owned(), "PodFeatureUnsupported", "hostUsers false"),
         (
             "armor",
             "securityContext: {appArmorProfile: {type: RuntimeDefault}}".to_owned(),

@@ -3,11 +3,15 @@
 mod access;
 mod failures;
 mod isolation;
+mod manifests;
+mod node_plugins;
+mod pressure;
+mod runtimes;
 mod streams;
 mod upkeep;
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, eventually};
+use orlop_tests::{Cluster, Driver, eventually, on_both_drivers};
 
 fn pod(name: &str, spec: &str) -> String {
     let spec: String = spec.lines().map(|l| format!("  {l}\n")).collect();
@@ -15,6 +19,39 @@ fn pod(name: &str, spec: &str) -> String {
         "apiVersion: v1\nkind: Pod\nmetadata:\n  name: {name}\n  labels: {{app: {name}}}\nspec:\n  terminationGracePeriodSeconds: 1\n{spec}"
     )
 }
+
+/// A pod of one container that runs a script and stays; `container` are more fields of that.
+fn sleeper(name: &str, spec: &str, container: &str, script: &str) -> String {
+    let command = format!("command: [sh, -c, '{script}; exec sleep 3600']");
+    pod(
+        name,
+        &format!(
+            "{spec}\ncontainers: [{{name: main, image: busybox, imagePullPolicy: Never, {command}, {container}}}]"
+        ),
+    )
+}
+
+fn runs(c: &Cluster, name: &str) -> Result<()> {
+    c.wait_for(&["pod", name], "{.status.phase}", "Running").with_context(|| events(c))
+}
+
+fn sh(c: &Cluster, name: &str, script: &str) -> Result<String> {
+    Ok(c.kubectl(&["exec", name, "--", "sh", "-c", script])?.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+fn events(c: &Cluster) -> String {
+    c.jsonpath(&["events"], "{range .items[*]}{.message}{'\\n'}{end}").unwrap_or_default()
+}
+
+fn told(c: &Cluster, wanted: &str) -> Result<()> {
+    eventually(wanted, || Ok(events(c).contains(wanted).then_some(()))).with_context(|| events(c))
+}
+
+fn of_node(c: &Cluster, path: &str) -> Result<String> {
+    c.kubectl(&["get", "--raw", &format!("/api/v1/nodes/node-1/proxy/{path}")])
+}
+
+const READY: &str = "{.status.conditions[?(@.type=='Ready')].status}";
 
 fn logs_of(c: &Cluster, args: &[&str], wanted: &str) -> Result<String> {
     let mut all = vec!["logs"];
@@ -26,9 +63,8 @@ fn logs_of(c: &Cluster, args: &[&str], wanted: &str) -> Result<String> {
     .with_context(|| format!("{:?}", c.try_kubectl(&all)))
 }
 
-#[test]
-fn files_environment_and_init_containers() -> Result<()> {
-    let c = Cluster::start()?;
+fn files_environment_and_init_containers(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     c.kubectl(&[
         "create",
         "configmap",
@@ -103,9 +139,8 @@ volumes:
     Ok(())
 }
 
-#[test]
-fn restarts_back_off_and_logs_of_the_last_life_stay() -> Result<()> {
-    let c = Cluster::start()?;
+fn restarts_back_off_and_logs_of_the_last_life_stay(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     c.apply(&pod(
         "crasher",
         "containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sh, -c, 'echo life; exit 7']}]",
@@ -129,9 +164,8 @@ fn restarts_back_off_and_logs_of_the_last_life_stay() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn probes_decide() -> Result<()> {
-    let c = Cluster::start()?;
+fn probes_decide(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     c.apply(&pod(
         "probed",
         "containers:
@@ -179,9 +213,8 @@ async fn exec(c: &Cluster, pod: &str, command: &[&str], stdin: Option<&[u8]>) ->
     Ok((out, status.status.as_deref() == Some("Success")))
 }
 
-#[test]
-fn exec_and_logs_stream() -> Result<()> {
-    let c = Cluster::start()?;
+fn exec_and_logs_stream(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     c.apply(&pod(
         "talker",
         "containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sh, -c, 'i=0; while true; do echo line $i; i=$((i+1)); sleep 0.2; done']}]",
@@ -268,9 +301,8 @@ fn a_port_is_forwarded() -> Result<()> {
     checked
 }
 
-#[test]
-fn a_static_pod_is_mirrored() -> Result<()> {
-    let c = Cluster::start()?;
+fn a_static_pod_is_mirrored(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     // One that cannot be used costs nobody else anything.
     let bad = "apiVersion: v1\nkind: Pod\nmetadata: {name: bad, annotations: see wiki}\n";
     std::fs::write(c.dir().join("manifests/bad.yaml"), bad)?;
@@ -292,3 +324,11 @@ fn a_static_pod_is_mirrored() -> Result<()> {
         Ok(c.jsonpath(&["pod", "keeper-node-1"], "{.metadata.uid}")?.is_empty().then_some(()))
     })
 }
+
+on_both_drivers!(
+    files_environment_and_init_containers,
+    restarts_back_off_and_logs_of_the_last_life_stay,
+    probes_decide,
+    exec_and_logs_stream,
+    a_static_pod_is_mirrored
+);

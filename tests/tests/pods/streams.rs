@@ -1,7 +1,7 @@
 //! Ways into a pod beside its network: the API server's proxies, and standard input.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, capture, eventually};
+use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
 use std::fmt::Write;
 use std::fs::File;
 
@@ -35,9 +35,8 @@ metadata: {name: nobody}
 spec: {selector: {app: nobody}, ports: [{port: 80}]}
 ";
 
-#[test]
-fn proxies_lead_to_servers_and_input_to_processes() -> Result<()> {
-    let c = Cluster::start()?;
+fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     c.apply(WEB)?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/web", "--timeout=60s"])?;
     eventually("the Service's endpoint", || {
@@ -81,7 +80,9 @@ fn proxies_lead_to_servers_and_input_to_processes() -> Result<()> {
         // It must come back by itself.
         let mut command = c.command("timeout");
         command.args(["120", "kubectl", "run", name, "--image=busybox", "--image-pull-policy=Never"]);
-        command.args(["--restart=Never"]).args(flags).args(["--", "cat"]).stdin(File::open(file)?);
+        // containerd 1.6 drops what it has not read of a container that ends, from its own log too.
+        let cat: &[&str] = if driver == Driver::Runc { &["cat"] } else { &["sh", "-c", "cat; sleep 5"] };
+        command.args(["--restart=Never"]).args(flags).arg("--").args(cat).stdin(File::open(file)?);
         orlop_tests::capture(&mut command)
     };
     let fed = run("fed", &["-i", "--rm"], &input)?;
@@ -94,3 +95,5 @@ fn proxies_lead_to_servers_and_input_to_processes() -> Result<()> {
     ensure!(phase == "Running", "it goes on with its input open, and is {phase}");
     Ok(())
 }
+
+on_both_drivers!(proxies_lead_to_servers_and_input_to_processes);

@@ -45,12 +45,13 @@ fn fetch(c: &Cluster, address: &str) -> Result<Option<String>> {
     Ok(out.success.then(|| out.stdout.trim().to_owned()))
 }
 
-#[test]
-fn traffic_flows_and_follows_the_endpoints() -> Result<()> {
+orlop_tests::on_both_drivers!(traffic_flows_and_follows_the_endpoints);
+
+fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Result<()> {
     let resolv_conf = tempfile::NamedTempFile::new()?;
     std::fs::write(&resolv_conf, "nameserver 127.0.0.1\nnameserver 192.0.2.53\nsearch example.org\n")?;
     let args = vec!["--resolv-conf".to_owned(), resolv_conf.path().display().to_string()];
-    let c = Cluster::start_with(Options { args, ..Options::default() })?;
+    let c = Cluster::start_with(Options { driver, args, ..Options::default() })?;
     c.apply(SERVERS)?;
     c.kubectl(&["rollout", "status", "deployment/echo", "--timeout=60s"])?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/visitor", "--timeout=60s"])?;

@@ -1,14 +1,13 @@
 //! Data that outlives its pod.
 
 use anyhow::{Result, ensure};
-use orlop_tests::{Cluster, capture, eventually, repository};
+use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers, repository};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-#[test]
-fn a_statefulset_keeps_its_data_until_its_claim_is_deleted() -> Result<()> {
-    let mut c = Cluster::start()?;
+fn a_statefulset_keeps_its_data_until_its_claim_is_deleted(driver: Driver) -> Result<()> {
+    let mut c = Cluster::on(driver, &[])?;
     c.apply(&fs::read_to_string(repository().join("docs/examples/notes.yaml"))?)?;
     let claim = ["pvc", "data-notes-0"];
     c.wait_for(&["pod", "notes-0"], "{.status.phase}", "Running")?;
@@ -49,9 +48,8 @@ impl Drop for Disk {
     }
 }
 
-#[test]
-fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not() -> Result<()> {
-    let c = Cluster::start()?;
+fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
     let folder = c.dir().join("disk");
     fs::create_dir(&folder)?;
     fs::write(folder.join("image"), "raw ".repeat(1024))?;
@@ -108,3 +106,8 @@ fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not() -> Result<()> 
     ensure!(folder.join("image").exists(), "the data of a volume went with its pod");
     Ok(())
 }
+
+on_both_drivers!(
+    a_statefulset_keeps_its_data_until_its_claim_is_deleted,
+    pods_get_folders_and_disks_of_their_node_or_are_told_why_not
+);

@@ -1,5 +1,6 @@
 //! What the runtime is told about one container.
 
+use super::confinement;
 use super::env::expand;
 use super::sandbox::{POD_NAME, POD_NAMESPACE, POD_UID, namespaces};
 use crate::config::NodeConfig;
@@ -87,6 +88,7 @@ pub(crate) fn container_config(
         working_dir: spec.working_dir.clone().unwrap_or_default(),
         mounts: inputs.mounts,
         devices: Vec::new(),
+        cdi_devices: Vec::new(),
         labels: labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into(),
         annotations: annotations.map(|(k, v)| (k.to_owned(), v)).into(),
         log_path: log_path(&spec.name, inputs.attempt),
@@ -94,7 +96,7 @@ pub(crate) fn container_config(
         stdin_once: spec.stdin_once == Some(true),
         tty: spec.tty == Some(true),
         resources: resources(spec_of(pod), spec, inputs.memory_capacity),
-        security_context: security(spec_of(pod), spec),
+        security_context: security(pod, spec),
         stop_signal: spec.lifecycle.as_ref().and_then(|l| l.stop_signal.clone()).unwrap_or_default(),
         envs: inputs.env,
     }
@@ -127,7 +129,8 @@ fn profile(profile: Option<&SeccompProfile>) -> Option<SecurityProfile> {
     })
 }
 
-fn security(pod: &PodSpec, spec: &Container) -> ContainerSecurityContext {
+fn security(pod: &Pod, spec: &Container) -> ContainerSecurityContext {
+    let (apparmor, pod) = (confinement::app_armor(pod, spec), spec_of(pod));
     let p = pod.security_context.as_ref();
     let c = spec.security_context.as_ref();
     let capabilities = c.and_then(|c| c.capabilities.as_ref());
@@ -156,6 +159,8 @@ fn security(pod: &PodSpec, spec: &Container) -> ContainerSecurityContext {
         no_new_privs: c.is_some_and(|c| c.allow_privilege_escalation == Some(false)),
         masked_paths: unmasked.then(Vec::new),
         readonly_paths: unmasked.then(Vec::new),
+        apparmor,
+        selinux_options: confinement::se_linux(pod, Some(spec)),
         seccomp,
     }
 }

@@ -33,10 +33,10 @@ pub(crate) fn namespaces(spec: &PodSpec) -> NamespaceOption {
         pid,
         ipc: node_if(spec.host_ipc),
         target_id: String::new(),
+        users: None,
     }
 }
 
-/// Limits of the pod's cgroup.
 /// The limits of the pod as a whole.
 pub(crate) fn pod_resources(spec: &PodSpec) -> LinuxContainerResources {
     let limits = qos::limits_of(spec);
@@ -103,6 +103,7 @@ pub(crate) fn config(
         },
         log_directory: node.pod_log_dir(&namespace, &name, uid),
         dns_config: Some(dns),
+        runtime_handler: String::new(),
         port_mappings: port_mappings(spec),
         annotations: pod.metadata.annotations.clone().unwrap_or_default(),
         labels,
@@ -112,7 +113,11 @@ pub(crate) fn config(
             .and_then(|c| c.sysctls.as_ref())
             .map(|list| list.iter().map(|s| (s.name.clone(), s.value.clone())).collect())
             .unwrap_or_default(),
-        security_context: SandboxSecurityContext { namespace_options: namespaces(spec), privileged },
+        security_context: SandboxSecurityContext {
+            namespace_options: namespaces(spec),
+            privileged,
+            selinux_options: super::confinement::se_linux(spec, None),
+        },
         metadata: PodSandboxMetadata { name, uid: uid.to_owned(), namespace, attempt },
     }
 }

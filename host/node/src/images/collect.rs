@@ -85,6 +85,7 @@ enum CollectError {
 }
 
 /// See the module.
+#[derive(Clone)]
 pub(crate) struct Collector {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) registry: Arc<Registry>,
@@ -108,6 +109,14 @@ impl Collector {
                 self.report(error, failed);
             }
             failed = result.is_err();
+        }
+    }
+
+    /// Removes all that may go, so that pods need not.
+    pub(crate) async fn remove_unused(&self) {
+        if self.limits.high_threshold_percent < 100 {
+            // As on a disk that stays full. Who asks looks at the real one.
+            let _ = self.collect(|| Ok(Disk { capacity: 100, available: 0 }), Timestamp::now()).await;
         }
     }
 

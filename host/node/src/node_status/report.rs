@@ -103,6 +103,7 @@ pub(crate) struct Reporter {
     pub(crate) capacity: Capacity,
     pub(crate) port: Option<u16>,
     pub(crate) uid: watch::Sender<String>,
+    pub(crate) node: Arc<crate::pod::actions::Shared>,
 }
 
 impl Reporter {
@@ -115,6 +116,7 @@ impl Reporter {
         let mut failures: u32 = 0;
         let mut last = None;
         let mut began = false;
+        let mut pressures = self.node.pressures.subscribe();
         let info = self.system_info().await;
         let period = self.config.status_update_frequency;
         loop {
@@ -147,15 +149,18 @@ impl Reporter {
             };
             let is_ready = last.as_ref().is_none_or(|sent: &Sent| is_ready(&sent.status));
             let change = async {
-                if is_ready {
+                if is_ready || self.config.shutdown.begun.is_cancelled() {
                     std::future::pending::<()>().await;
                 }
                 while !ready(&self.runtime_status().await).0 {
                     tokio::time::sleep(READY_POLL).await;
                 }
             };
-            // Either is a reason to look again.
-            let _ = tokio::time::timeout(pause, change).await;
+            tokio::select! {
+                _ = tokio::time::timeout(pause, change) => {}
+                _ = pressures.changed() => {}
+                () = self.node.devices.changed.notified() => {}
+            }
         }
     }
 
@@ -176,7 +181,8 @@ impl Reporter {
         Inputs {
             config: &self.config,
             capacity: self.capacity,
-            available: host_facts::available(&self.config.root_dir),
+            pressures: self.node.pressures.borrow().clone(),
+            devices: self.node.devices.counts(),
             runtime,
             info: info.clone(),
             images: images.unwrap_or_default(),

@@ -7,6 +7,7 @@ pub(crate) use start::{StartError, StartInputs, start};
 use super::lifecycle;
 use super::model::{Instance, PodModel, Role, State, spec_at, spec_of};
 use super::probe::{Answer, ProbeKind};
+use crate::allocations::Allocations;
 use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
 use crate::container::config::message_file;
@@ -14,18 +15,19 @@ use crate::container::fields::PodFacts;
 use crate::container::{dns, sandbox};
 use crate::events::{Recorder, Severity, Subject};
 use crate::images::{self, ImageFailure};
-use crate::logs;
 use crate::objects::Objects;
 use crate::pods::Registry;
 use crate::quantity::Resources;
 use crate::usage::Usage;
 use crate::volumes::{Mounted, VolumeError, VolumeSet};
+use crate::{api, logs, notes};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, ApiError, Cache};
 use orlop_container::cri::{
     ContainerState, ContainerStatus, LinuxContainerResources, PodSandboxState, PodSandboxStatus,
+    RuntimeFeatures,
 };
 use orlop_container::{Runtime, RuntimeError};
 use std::net::IpAddr;
@@ -57,6 +59,16 @@ pub(crate) struct Shared {
     /// Bounds how many sandboxes and containers are made at a time.
     pub(crate) starts: Semaphore,
     pub(crate) usage: Usage,
+    pub(crate) devices: Arc<crate::devices::Devices>,
+    /// The conditions that say what the node is short of.
+    pub(crate) pressures: tokio::sync::watch::Sender<Vec<&'static str>>,
+    /// How many there were, by signal.
+    pub(crate) evictions: parking_lot::Mutex<std::collections::BTreeMap<&'static str, u64>>,
+    pub(crate) allocations: Allocations,
+    /// What the runtime can do.
+    pub(crate) features: RuntimeFeatures,
+    /// What stands before the ids of its containers.
+    pub(crate) runtime_name: String,
     /// The pods of this node, for who asks how much room they leave.
     pub(crate) registry: Arc<Registry>,
 }
@@ -170,6 +182,22 @@ async fn last_words(shared: &Shared, uid: &str, status: &ContainerStatus) -> Str
     read.await.unwrap_or_default()
 }
 
+/// The handler of the pod's RuntimeClass. The pod keeps it, also when no master answers.
+async fn runtime_handler(shared: &Shared, pod: &Pod, uid: &str) -> Result<String, String> {
+    let Some(class) = spec_of(pod).runtime_class_name.as_deref().filter(|name| !name.is_empty()) else {
+        return Ok(String::new());
+    };
+    let note = shared.config.pod_dir(uid).join("handler.json");
+    if let Some(handler) = notes::read(&note) {
+        return Ok(handler);
+    }
+    let class = api::get(shared.client.as_ref(), &api::RUNTIME_CLASSES, "", class)
+        .await
+        .map_err(|e| e.to_string())?;
+    let handler = class.to_value()["handler"].as_str().unwrap_or_default().to_owned();
+    notes::write(&note, &handler).map(|()| handler).map_err(|e| e.to_string())
+}
+
 pub(crate) async fn create_sandbox(
     shared: Arc<Shared>,
     pod: Arc<Pod>,
@@ -186,8 +214,14 @@ pub(crate) async fn create_sandbox(
     for message in dns.warnings {
         shared.event(&pod, &uid, None, Severity::Warning, "DNSConfigForming", message);
     }
-    let config = sandbox::config(&pod, &uid, attempt, &shared.config, dns.config);
+    let mut config = sandbox::config(&pod, &uid, attempt, &shared.config, dns.config);
     let result = async {
+        config.runtime_handler =
+            runtime_handler(&shared, &pod, &uid).await.map_err(RuntimeError::Unavailable)?;
+        if spec_of(&pod).host_users == Some(false) {
+            let users = shared.allocations.users(&shared.registry, &uid).await;
+            config.security_context.namespace_options.users = Some(users.map_err(RuntimeError::Unavailable)?);
+        }
         let id = shared.runtime.run_pod_sandbox(config).await?;
         shared.runtime.pod_sandbox_status(&id).await
     }

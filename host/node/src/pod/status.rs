@@ -17,7 +17,9 @@ mod tests;
 
 /// What of the node a pod's status tells.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HostFacts {
+pub(crate) struct HostFacts<'a> {
+    pub(crate) runtime: &'a str,
+    pub(crate) recursive_read_only: bool,
     pub(crate) ip: IpAddr,
 }
 
@@ -32,8 +34,22 @@ fn waiting(reason: &str, message: Option<String>) -> core::ContainerState {
     core::ContainerState { waiting: Some(waiting), ..Default::default() }
 }
 
-fn container_id(id: &str) -> String {
-    if id.contains("://") { id.to_owned() } else { format!("runc://{id}") }
+/// Adds what depends on the runtime.
+fn of_runtime(mut status: core::ContainerStatus, host: HostFacts<'_>) -> core::ContainerStatus {
+    let ended = status
+        .state
+        .iter_mut()
+        .chain(&mut status.last_state)
+        .filter_map(|s| s.terminated.as_mut()?.container_id.as_mut());
+    for id in ended.chain(&mut status.container_id).filter(|id| !id.contains("://")) {
+        *id = format!("{}://{id}", host.runtime);
+    }
+    for mode in status.volume_mounts.iter_mut().flatten().filter_map(|m| m.recursive_read_only.as_mut()) {
+        if mode == "IfPossible" {
+            *mode = if host.recursive_read_only { "Enabled" } else { "Disabled" }.to_owned();
+        }
+    }
+    status
 }
 
 fn terminated(i: &Instance) -> core::ContainerState {
@@ -41,7 +57,7 @@ fn terminated(i: &Instance) -> core::ContainerState {
     let reason =
         if i.reason.is_empty() { if i.exit_code == 0 { "Completed" } else { "Error" } } else { &i.reason };
     let terminated = core::ContainerStateTerminated {
-        container_id: Some(container_id(&i.id)),
+        container_id: Some(i.id.to_string()),
         exit_code: i.exit_code,
         finished_at: i.finished_at.map(time),
         message: none_if_empty(&i.message),
@@ -108,7 +124,7 @@ fn container_status(m: &PodModel, at: usize, now: Timestamp) -> Option<core::Con
             _ => spec.image.clone().unwrap_or_default(),
         },
         image_id: c.current.as_ref().map(|i| i.image_ref.to_string()).unwrap_or_default(),
-        container_id: c.current.as_ref().map(|i| container_id(&i.id)),
+        container_id: c.current.as_ref().map(|i| i.id.to_string()),
         state: Some(state),
         last_state: Some(last_state.unwrap_or_default()),
         ready,
@@ -135,7 +151,10 @@ fn container_status(m: &PodModel, at: usize, now: Timestamp) -> Option<core::Con
                     name: v.name.clone(),
                     mount_path: v.mount_path.clone(),
                     read_only: v.read_only.filter(|r| *r),
-                    recursive_read_only: v.read_only.filter(|r| *r).map(|_| "Disabled".to_owned()),
+                    recursive_read_only: v
+                        .read_only
+                        .filter(|r| *r)
+                        .map(|_| v.recursive_read_only.as_deref().unwrap_or("Disabled").to_owned()),
                     ..Default::default()
                 })
                 .collect()
@@ -398,7 +417,7 @@ fn readiness_gates(m: &PodModel, old: &[core::PodCondition]) -> Result<(), (&'st
 /// others are not repeated here.
 pub(crate) fn pod_status(
     m: &PodModel,
-    host: HostFacts,
+    host: HostFacts<'_>,
     old_conditions: &[core::PodCondition],
     now: Timestamp,
 ) -> core::PodStatus {
@@ -409,6 +428,7 @@ pub(crate) fn pod_status(
             .enumerate()
             .filter(|(_, c)| belongs(c.role) && !m.rejected)
             .filter_map(|(at, _)| container_status(m, at, now))
+            .map(|status| of_runtime(status, host))
             .collect()
     };
     let (mut init, mut main) = (group(Role::is_init), group(|role| role == Role::Main));

@@ -154,17 +154,23 @@ impl Worker {
             let grace = self.deletion_grace.unwrap_or_else(|| self.model.grace());
             self.stop(StopKind::Gone, after(now, grace));
         }
-        if let Some(Failure { reason, message, disruption }) = inbox.failure
+        // One that is ending anyway only ends sooner.
+        if let Some((stop, grace)) =
+            self.model.stop.zip(inbox.failure.as_ref().and_then(|failure| failure.grace))
+        {
+            self.stop(stop.kind, after(now, grace.min(self.model.grace())));
+        }
+        if let Some(Failure { reason, message, disruption, grace }) = inbox.failure
             && self.model.stop.is_none()
         {
             let (pod, uid) = (&self.model.pod, &self.model.uid);
             self.shared.event(pod, uid, None, Severity::Warning, reason.as_ref(), message.as_ref());
-            self.model.rejected = disruption.is_none();
+            self.model.rejected = grace.is_none();
             let message =
                 if self.model.rejected { format!("Pod was rejected: {message}").into() } else { message };
             self.model.failure = Some((reason, message));
             self.model.disruption = disruption;
-            self.stop(StopKind::Failed, after(now, self.model.grace()));
+            self.stop(StopKind::Failed, after(now, self.model.grace().min(grace.unwrap_or(0))));
         }
         for id in inbox.containers {
             self.ops.push(Box::pin(actions::see_container(self.shared.clone(), self.model.uid.clone(), id)));
@@ -311,7 +317,11 @@ impl Worker {
     // === status ===
 
     fn compute(&self, now: Timestamp) -> PodStatus {
-        let host = HostFacts { ip: self.shared.config.node_ip };
+        let host = HostFacts {
+            runtime: &self.shared.runtime_name,
+            recursive_read_only: self.shared.features.recursive_read_only_mounts,
+            ip: self.shared.config.node_ip,
+        };
         let known = self.api.as_ref().map(|a| &a.status).or(self.last_status.as_deref());
         let old = known.and_then(|s| s.conditions.as_deref()).unwrap_or_default();
         let mut status = pod_status(&self.model, host, old, now);
@@ -386,6 +396,7 @@ impl Worker {
             status: Some(status),
             sandbox_id: m.sandbox.as_ref().filter(|s| s.ready).map(|s| s.id.clone()),
             containers,
+            mounted: self.mounted.clone(),
             over: m.stop.is_some() && m.containers.iter().all(|c| !c.is_live() && c.op.is_none()),
         });
     }

@@ -7,8 +7,6 @@ mod preemption;
 
 use super::{PATIENCE, Pods, Registry, has_ended};
 use crate::api::NODES;
-use crate::host_facts;
-use crate::node_status::pressures;
 use crate::pod::model::spec_of;
 use crate::pod::worker::{Failure, Handle, Update};
 use crate::qos::{QosClass, class_of};
@@ -91,11 +89,18 @@ impl Pods {
             return Ok(());
         }
         let config = &self.shared.config;
+        if config.shutdown.begun.is_cancelled() {
+            return Err(if is_static {
+                Refusal::Waits
+            } else {
+                Refusal::new("NodeShutdown", "the node is shutting down")
+            });
+        }
         let critical = is_static || spec_of(pod).priority.is_some_and(|p| p >= CRITICAL);
         if !critical {
-            under_pressure(pod, &pressures(host_facts::available(&config.root_dir)))?;
+            under_pressure(pod, &self.shared.pressures.borrow())?;
         }
-        if let Some((reason, why)) = crate::container::admit::refusal(pod, config) {
+        if let Some((reason, why)) = crate::container::admit::refusal(pod, config, &self.shared.features) {
             return Err(Refusal::new(reason, why));
         }
         if !is_static && !self.goes_alone {
@@ -143,7 +148,16 @@ impl Pods {
     }
 
     fn misfits(&self, pod: &Pod, is_static: bool, node: Option<&Node>, others: &[Other]) -> Vec<Misfit> {
-        let host = Host { name: &self.shared.config.node_name, allocatable: &self.shared.allocatable, node };
+        // A pod waits for its devices: their plugin may start after it.
+        let mut allocatable = self.shared.allocatable.clone();
+        allocatable.extend(
+            self.shared
+                .devices
+                .counts()
+                .into_keys()
+                .map(|name| (name, crate::quantity::from_bytes(i64::MAX))),
+        );
+        let host = Host { name: &self.shared.config.node_name, allocatable: &allocatable, node };
         let others: Vec<&Pod> = others.iter().map(|o| o.pod.as_ref()).collect();
         misfits(pod, is_static, host, &others)
     }
@@ -182,6 +196,7 @@ fn preempt(pod: &Pod, lacking: &[Misfit], others: &[Other]) -> Refusal {
                     reason: "Preempting".into(),
                     message: "Preempted in order to admit critical pod".into(),
                     disruption: Some("Pod was preempted by Kubelet to accommodate a critical pod.".into()),
+                    grace: Some(i64::MAX),
                 });
             }
             Refusal::Waits
@@ -196,7 +211,7 @@ fn preempt(pod: &Pod, lacking: &[Misfit], others: &[Other]) -> Refusal {
     }
 }
 
-fn is_critical(pod: &Pod) -> bool {
+pub(crate) fn is_critical(pod: &Pod) -> bool {
     spec_of(pod).priority.is_some_and(|p| p >= CRITICAL)
 }
 

@@ -1,13 +1,40 @@
 //! `/metrics`: what the agent says of itself, in the kubelet's words.
 
 use super::Server;
+use super::exposition::{Exposition, labels};
 use crate::pod::worker::Published;
+use crate::volumes::space;
 use axum::extract::State;
-use std::fmt::Write as _;
+
+/// With their fields in `/stats/summary`.
+const VOLUME_STATS: [(&str, &str); 6] = [
+    ("kubelet_volume_stats_available_bytes", "availableBytes"),
+    ("kubelet_volume_stats_capacity_bytes", "capacityBytes"),
+    ("kubelet_volume_stats_used_bytes", "usedBytes"),
+    ("kubelet_volume_stats_inodes_free", "inodesFree"),
+    ("kubelet_volume_stats_inodes", "inodes"),
+    ("kubelet_volume_stats_inodes_used", "inodesUsed"),
+];
 
 pub(super) async fn metrics(State(server): State<Server>) -> String {
     let all: Vec<Published> = server.registry.all().iter().map(|h| h.published()).collect();
-    text(&server.shared.config.node_name, &all)
+    let (mut out, mut seen) = (Exposition::default(), std::collections::HashSet::new());
+    for (pod, claims) in all.iter().zip(futures::future::join_all(all.iter().map(space::of_claims)).await) {
+        for claim in claims {
+            let of = labels(&[
+                ("namespace", pod.pod.metadata.namespace.as_deref().unwrap_or_default()),
+                ("persistentvolumeclaim", &claim.claim),
+            ]);
+            let figures = super::stats::filesystem(&claim.space);
+            if seen.insert(of.clone()) {
+                VOLUME_STATS.iter().for_each(|(name, field)| out.add(name, &of, &figures[field]));
+            }
+        }
+    }
+    for (signal, count) in server.shared.evictions.lock().iter() {
+        out.add("kubelet_evictions", &labels(&[("eviction_signal", signal)]), count);
+    }
+    text(&server.shared.config.node_name, &all) + &out.text()
 }
 
 fn text(node: &str, pods: &[Published]) -> String {
@@ -16,22 +43,13 @@ fn text(node: &str, pods: &[Published]) -> String {
         let current = pods.iter().flat_map(|p| &p.containers).filter_map(|c| c.current.as_ref());
         current.filter(|(_, _, runs)| *runs == running).count()
     };
-    let mut out = String::new();
-    let mut gauge = |name: &str, help: &str, samples: &[(&str, &str, usize)]| {
-        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
-        for (label, value, amount) in samples {
-            let labels = if label.is_empty() { String::new() } else { format!("{{{label}=\"{value}\"}}") };
-            let _ = writeln!(out, "{name}{labels} {amount}");
-        }
-    };
-    gauge("kubelet_node_name", "The node's name. The count is always 1.", &[("node", node, 1)]);
-    gauge("kubelet_running_pods", "Number of pods that have a running pod sandbox", &[("", "", sandboxes)]);
-    gauge(
-        "kubelet_running_containers",
-        "Number of containers currently running",
-        &[("container_state", "exited", containers(false)), ("container_state", "running", containers(true))],
-    );
-    out
+    let mut out = Exposition::default();
+    out.add("kubelet_node_name", &labels(&[("node", node)]), 1);
+    out.add("kubelet_running_pods", "", sandboxes);
+    for (state, runs) in [("exited", false), ("running", true)] {
+        out.add("kubelet_running_containers", &labels(&[("container_state", state)]), containers(runs));
+    }
+    out.text()
 }
 
 #[cfg(test)]
@@ -58,9 +76,9 @@ mod tests {
             samples,
             [
                 "kubelet_node_name{node=\"n\"} 1",
-                "kubelet_running_pods 1",
                 "kubelet_running_containers{container_state=\"exited\"} 1",
                 "kubelet_running_containers{container_state=\"running\"} 2",
+                "kubelet_running_pods 1",
             ]
         );
     }

@@ -1,7 +1,7 @@
 //! What each path of the node's API answers.
 
 use super::streams::{self, Wants};
-use super::{Server, auth, metrics, stats, system_logs};
+use super::{Server, auth, cadvisor, manifests, metrics, stats, system_logs};
 use crate::logs::{LogOptions, follow};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::worker::{Handle, PublishedContainer};
@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Request, State};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get, post};
+use axum::routing::{any, delete, get, post};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{StatusCode, header};
@@ -122,6 +122,9 @@ pub(super) fn router(server: Server) -> Router {
         .route("/logs/", get(system_logs::root))
         .route("/logs/{*path}", get(system_logs::below))
         .route("/metrics", get(metrics::metrics))
+        .route("/manifests", get(manifests::list).post(manifests::push))
+        .route("/manifests/{namespace}/{name}", delete(manifests::remove))
+        .route("/metrics/cadvisor", get(cadvisor::metrics))
         .route("/metrics/resource", get(stats::resource_metrics))
         .fallback(|| async { (StatusCode::NOT_FOUND, "404 page not found") })
         .layer(from_fn_with_state(server.clone(), auth::authorize))

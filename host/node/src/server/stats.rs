@@ -2,21 +2,29 @@
 
 use super::Server;
 use super::routes::{Answer, Query, Refusal, json_answer};
+use crate::eviction::storage::Storage;
 use crate::host_facts;
 use crate::usage::Usage;
+use crate::volumes::space;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use http::StatusCode;
 use jiff::Timestamp;
-use orlop_container::cri::{CpuUsage, MemoryUsage, PodSandboxFilter, PodSandboxStats};
+use nix::sys::statvfs::{Statvfs, statvfs};
+use orlop_container::cri::{
+    CpuUsage, FilesystemUsage, MemoryUsage, PodSandboxFilter, PodSandboxState, PodSandboxStats,
+};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 
-async fn usage(server: &Server) -> Result<Vec<PodSandboxStats>, Refusal> {
+pub(super) async fn usage(server: &Server) -> Result<Vec<PodSandboxStats>, Refusal> {
     server
         .shared
         .runtime
-        .list_pod_sandbox_stats(PodSandboxFilter::default())
+        .list_pod_sandbox_stats(PodSandboxFilter {
+            state: Some(PodSandboxState::Ready),
+            ..PodSandboxFilter::default()
+        })
         .await
         .map_err(|e| (StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))
 }
@@ -67,14 +75,63 @@ fn pod(rates: &Usage, p: &PodSandboxStats, everything: bool) -> Value {
     out
 }
 
+pub(super) fn filesystem(s: &Statvfs) -> Value {
+    let [(left, all), (inodes_left, inodes)] = host_facts::room(s);
+    let used = s.blocks().saturating_sub(s.blocks_free()).saturating_mul(s.fragment_size());
+    json!({
+        "time": Timestamp::now(), "availableBytes": left, "capacityBytes": all, "usedBytes": used,
+        "inodesFree": inodes_left, "inodes": inodes, "inodesUsed": inodes - inodes_left,
+    })
+}
+
+async fn add_storage(server: &Server, stats: &PodSandboxStats, out: &mut Value) {
+    let Some(pod) = server.registry.get(&stats.metadata.uid).map(|pod| pod.published()) else { return };
+    let storage = Storage::measure(&server.shared, &pod.pod, stats).await;
+    let used = |(bytes, inodes): (u64, u64)| json!({"time": Timestamp::now(), "usedBytes": bytes, "inodesUsed": inodes});
+    let folder = |usage: &FilesystemUsage| used((usage.used_bytes, usage.inodes_used));
+    out["startTime"] = json!(pod.status.as_ref().map(|status| &status.start_time));
+    out["ephemeral-storage"] = used(storage.total());
+    for (at, c) in stats.containers.iter().enumerate() {
+        out["containers"][at]["rootfs"] = storage.layers.get(&c.metadata.name).map(folder).into();
+        out["containers"][at]["logs"] = storage.logs.get(&c.metadata.name).map(folder).into();
+    }
+    let mut volumes: Vec<_> =
+        storage.empty_dirs.iter().map(|(name, usage)| (name.clone(), folder(usage))).collect();
+    for claim in space::of_claims(&pod).await {
+        let mut volume = filesystem(&claim.space);
+        volume["pvcRef"] = json!({"name": claim.claim, "namespace": stats.metadata.namespace});
+        volumes.push((claim.volume, volume));
+    }
+    out["volume"] = volumes
+        .into_iter()
+        .map(|(name, mut volume)| {
+            volume["name"] = name.into();
+            volume
+        })
+        .collect();
+}
+
 pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answer {
     let everything = !query.flag(&["only_cpu_and_memory"]);
     let rates = &server.shared.usage;
-    let pods: Vec<Value> = usage(&server).await?.iter().map(|p| pod(rates, p, everything)).collect();
-    let node = json!({
+    let stats = usage(&server).await?;
+    let mut pods: Vec<Value> = stats.iter().map(|p| pod(rates, p, everything)).collect();
+    let mut node = json!({
         "nodeName": server.shared.config.node_name,
         "cpu": cpu(rates, "", host_facts::cpu_usage()), "memory": memory(&host_facts::memory_usage()),
     });
+    if everything {
+        futures::future::join_all(
+            pods.iter_mut().zip(&stats).map(|(out, stats)| add_storage(&server, stats, out)),
+        )
+        .await;
+        let (root, (left, all)) = (&server.shared.config.root_dir, host_facts::pids());
+        let images = server.shared.runtime.image_folder().await;
+        node["fs"] = statvfs(root).map(|s| filesystem(&s)).unwrap_or_default();
+        node["runtime"]["imageFs"] =
+            statvfs(images.as_ref().unwrap_or(root)).map(|s| filesystem(&s)).unwrap_or_default();
+        node["rlimit"] = json!({"maxpid": all, "curproc": all - left});
+    }
     Ok(json_answer(&json!({"node": node, "pods": pods})))
 }
 

@@ -9,7 +9,6 @@ mod websocket;
 
 use super::Server;
 use super::routes::{Answer, Query, Refusal};
-use super::spdy::SpdyError;
 use crate::pod::actions::{Shared, chain};
 use axum::body::Body;
 use axum::extract::Request;
@@ -20,6 +19,7 @@ use http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBS
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use hyper_util::rt::TokioIo;
 use orlop_container::cri::{AttachRequest, ExecRequest, ExecSession, TerminalSize};
+use orlop_spdy::SpdyError;
 use serde_json::json;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};

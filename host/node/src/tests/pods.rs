@@ -10,7 +10,7 @@ async fn a_pod_lives_and_goes() {
     let pod = c.until_ready("web").await;
     assert_eq!(pod["status"]["phase"], "Running");
     assert_eq!(pod["status"]["podIP"], "10.0.0.7");
-    assert_eq!(pod["status"]["containerStatuses"][0]["containerID"], "runc://container-2");
+    assert_eq!(pod["status"]["containerStatuses"][0]["containerID"], "fake://container-2");
     let id = c.runtime.running("c").remove(0);
     let config = c.runtime.config_of(&id);
     let env: Vec<String> = config.envs.iter().map(|e| format!("{}={}", e.key, e.value)).collect();

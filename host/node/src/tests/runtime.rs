@@ -236,6 +236,7 @@ impl Runtime for FakeRuntime {
             message: String::new(),
         };
         Ok(RuntimeStatus {
+            features: Default::default(),
             conditions: vec![condition(RUNTIME_READY, true), condition(NETWORK_READY, network)],
         })
     }

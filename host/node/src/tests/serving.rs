@@ -192,7 +192,12 @@ fn shared_for_tests(c: &Cluster, cancel: &CancellationToken) -> Arc<Shared> {
         orlop_client::ListOptions::default(),
     );
     Arc::new(Shared {
-        volumes: crate::volumes::VolumeSet::new(config.clone(), objects.clone(), c.client()),
+        volumes: crate::volumes::VolumeSet::new(
+            config.clone(),
+            objects.clone(),
+            c.client(),
+            recorder.clone(),
+        ),
         config,
         runtime: Arc::new(c.runtime.clone()),
         client: c.client(),
@@ -202,6 +207,12 @@ fn shared_for_tests(c: &Cluster, cancel: &CancellationToken) -> Arc<Shared> {
         services: informer.start(cancel.clone()).0,
         allocatable: std::collections::BTreeMap::new(),
         memory_capacity: 1,
+        devices: crate::devices::Devices::load(&c.config.root_dir),
+        pressures: Default::default(),
+        evictions: Default::default(),
+        allocations: crate::allocations::Allocations::load(&c.config),
+        features: Default::default(),
+        runtime_name: String::new(),
         starts: tokio::sync::Semaphore::new(1),
         usage: crate::usage::Usage::default(),
         registry: Arc::default(),

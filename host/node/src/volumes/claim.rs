@@ -5,17 +5,23 @@
 
 use super::kind::{self, Access, Context, Kind, Place, Prepared};
 use crate::api::{CLAIMS, NODES, VOLUMES};
-use crate::objects::FIRST_READ;
+use crate::notes;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
     EphemeralVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
 };
-use orlop_apimachinery::{Gvr, NodeSelector, Object};
-use orlop_client::ResourceRef;
-use serde::Deserialize;
-use std::sync::Arc;
+use orlop_apimachinery::NodeSelector;
+use serde::{Deserialize, Serialize};
+
+/// The PersistentVolume of a claim.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Bound {
+    pub(super) claim: String,
+    pub(super) name: String,
+    pub(super) spec: PersistentVolumeSpec,
+}
 
 #[async_trait]
 impl Kind for PersistentVolumeClaimVolumeSource {
@@ -53,10 +59,17 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         }
         return Ok((Place { path, access }, Box::new(|| Ok(()))));
     }
-    let namespace = cx.pod.metadata.namespace.as_deref().unwrap_or_default();
-    let volume = bound(cx, namespace, claim, is_own).await;
-    let volume = volume.map_err(|why| format!("error processing PVC {namespace}/{claim}: {why}"))?;
-    let kind = kind::of_persistent(&volume)?;
+    // What the node mounts is mounted again after the machine's restart, from the same description.
+    let (namespace, description) = (cx.namespace(), note.with_extension("json"));
+    let bound = match notes::read(&description) {
+        Some(bound) => bound,
+        None => bound(cx, namespace, claim, is_own)
+            .await
+            .map_err(|why| format!("error processing PVC {namespace}/{claim}: {why}"))?,
+    };
+    let volume = &bound.spec;
+    let is_remote = volume.csi.is_some() || volume.nfs.is_some();
+    let kind = kind::of_persistent(volume)?;
     match volume.volume_mode.as_deref() == Some("Block") {
         true if is_mounted(cx) => {
             return Err("it has volumeMode Block, but is specified in volumeMounts".to_owned());
@@ -64,37 +77,31 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         false if is_device(cx) => {
             return Err("it has volumeMode Filesystem, but is specified in volumeDevices".to_owned());
         }
-        _ if volume.mount_options.iter().flatten().next().is_some() => {
+        _ if !is_remote && volume.mount_options.iter().flatten().next().is_some() => {
             return Err(
                 "mountOptions are not supported for this type: give them to the disk on the node".to_owned()
             );
         }
         _ => {}
     }
-    let (Place { path, .. }, step) = kind.prepare(cx).await?;
+    let (Place { path, access: own }, step) = kind.prepare(&Context { bound: Some(&bound), ..*cx }).await?;
+    let access = if own == Access::Writable { access } else { own };
     let place = Place { path: path.clone(), access };
     let step = move || {
         step()?;
+        if is_remote {
+            return notes::write(&description, &bound);
+        }
         note.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         std::os::unix::fs::symlink(path, note)
     };
     Ok((place, Box::new(step)))
 }
 
-async fn get(cx: &Context<'_>, gvr: &Gvr, namespace: &str, name: &str) -> Result<Arc<Object>, String> {
-    let answer =
-        tokio::time::timeout(FIRST_READ, cx.set.client.get(ResourceRef::new(gvr, namespace, name))).await;
-    answer.map_err(|_| "the API does not answer")?.map_err(|error| error.to_string())
-}
-
 /// The volume of a claim, where the two name each other and it is for this node.
-async fn bound(
-    cx: &Context<'_>,
-    namespace: &str,
-    name: &str,
-    is_own: bool,
-) -> Result<PersistentVolumeSpec, String> {
-    let claim = get(cx, &CLAIMS, namespace, name).await?;
+async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> Result<Bound, String> {
+    let claim_name = name.to_owned();
+    let claim = cx.get(&CLAIMS, namespace, name).await?;
     if claim.is_being_deleted() {
         return Err("PVC is being deleted".to_owned());
     }
@@ -104,17 +111,18 @@ async fn bound(
     let claim = claim.to_value();
     let name = claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
     let name = name.ok_or("PVC is not bound; `kubectl describe pvc` says what it waits for")?;
-    let spec = get(cx, &VOLUMES, "", name).await?.to_value()["spec"].take();
+    let spec = cx.get(&VOLUMES, "", name).await?.to_value()["spec"].take();
     if spec["claimRef"]["uid"] != claim["metadata"]["uid"] {
         return Err(format!("volume {name} belongs to another claim"));
     }
     if let Some(required) = spec["nodeAffinity"].get("required") {
-        let node = get(cx, &NODES, "", &cx.set.config.node_name).await?;
+        let node = cx.get(&NODES, "", &cx.set.config.node_name).await?;
         if !NodeSelector::from_value(required)
             .is_ok_and(|wanted| wanted.matches(node.name(), |key| node.label(key)))
         {
             return Err(format!("the node affinity of volume {name} does not match this node"));
         }
     }
-    PersistentVolumeSpec::deserialize(spec).map_err(|error| error.to_string())
+    let spec = PersistentVolumeSpec::deserialize(spec).map_err(|error| error.to_string())?;
+    Ok(Bound { claim: claim_name, name: name.to_owned(), spec })
 }

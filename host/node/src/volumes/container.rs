@@ -4,6 +4,7 @@ use super::kind::{Access, Place};
 use super::{ImageVolumes, Mounted, VolumeSet, nested, subpath, teardown};
 use crate::container::config::message_path;
 use k8s_openapi::api::core::v1::{Container, VolumeDevice, VolumeMount};
+use nix::mount::MsFlags;
 use orlop_container::cri::{Device, Mount, MountPropagation};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,11 @@ impl Mounted {
         let missing =
             || format!("cannot find volume {volume:?} to mount into container {:?}", container.name);
         self.0.get(volume).ok_or_else(missing)
+    }
+
+    /// Where a volume is.
+    pub(crate) fn path(&self, volume: &str) -> Option<&Path> {
+        self.0.get(volume).map(|place| place.path.as_path())
     }
 
     /// The block devices of a container.
@@ -65,6 +71,17 @@ impl VolumeSet {
                 continue;
             }
             let Place { path: host, access } = mounted.place(&vm.name, container)?;
+            // A start that hangs in it could not be ended.
+            if *access != Access::Managed && super::space::space(host).await.is_none() {
+                return Err(format!("volume {:?} does not answer: check its server or disk", vm.name));
+            }
+            if vm.mount_propagation.as_deref().is_some_and(|mode| mode != "None")
+                && host.starts_with(&self.config.kubelet_dir)
+            {
+                share(&self.config.kubelet_dir).map_err(|e| {
+                    format!("cannot let mounts pass through {}: {e}", self.config.kubelet_dir.display())
+                })?;
+            }
             let host_path = match sub {
                 None => host.clone(),
                 Some(sub) => {
@@ -122,6 +139,25 @@ impl VolumeSet {
         .await
         .map_err(|e| e.to_string())?
     }
+}
+
+/// Makes what a storage driver mounts in its container show on the node. With systemd all mounts are like that.
+fn share(dir: &Path) -> io::Result<()> {
+    static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _turn = TURN.lock();
+    let table = std::fs::read_to_string("/proc/self/mountinfo")?;
+    let above = table
+        .lines()
+        .filter_map(|line| Some((line.split(' ').nth(4).filter(|point| dir.starts_with(point))?, line)));
+    if above.max_by_key(|(point, _)| point.len()).is_some_and(|(_, line)| line.contains(" shared:")) {
+        return Ok(());
+    }
+    let mount =
+        |flags| nix::mount::mount(Some(dir), dir, None::<&str>, flags | MsFlags::MS_REC, None::<&str>);
+    if !teardown::is_mount(dir)? {
+        mount(MsFlags::MS_BIND)?;
+    }
+    Ok(mount(MsFlags::MS_SHARED)?)
 }
 
 fn repin(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {

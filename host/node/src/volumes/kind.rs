@@ -1,5 +1,6 @@
 //! What all kinds of volumes do, and which ones there are.
 
+use super::claim::Bound;
 use super::{VolumeSet, memory};
 use crate::container::env::Sources;
 use crate::container::fields::PodFacts;
@@ -8,8 +9,10 @@ use crate::qos;
 use crate::quantity::bytes_of;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
+use orlop_apimachinery::{Gvr, Object};
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Who writes to a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +41,7 @@ pub(super) type Prepared = Result<(Place, Step), String>;
 /// The source of a volume.
 #[async_trait]
 pub(super) trait Kind: Sync {
-    /// Gathers what the volume needs of the API, and changes nothing yet.
+    /// Does what takes the API, a driver or a server. It is called again while the pod runs.
     async fn prepare(&self, cx: &Context<'_>) -> Prepared;
 }
 
@@ -51,12 +54,34 @@ pub(super) struct Context<'a> {
     pub(super) sources: &'a Sources,
     /// Of the volume.
     pub(super) name: &'a str,
+    /// Where it comes from a claim.
+    pub(super) bound: Option<&'a Bound>,
 }
 
 impl Context<'_> {
     /// Its place in the folder of the pod, which goes with the pod.
     pub(super) fn path(&self, plugin: &str) -> PathBuf {
         self.set.path(self.uid, plugin, self.name)
+    }
+
+    pub(super) fn namespace(&self) -> &str {
+        self.pod.metadata.namespace.as_deref().unwrap_or_default()
+    }
+
+    pub(super) async fn get(&self, gvr: &Gvr, namespace: &str, name: &str) -> Result<Arc<Object>, String> {
+        crate::api::get(self.set.client.as_ref(), gvr, namespace, name).await.map_err(|e| e.to_string())
+    }
+
+    /// Whether the pod only reads its claim, under whichever name.
+    pub(super) fn is_read_only(&self) -> bool {
+        let claims =
+            spec_of(self.pod).volumes.iter().flatten().filter_map(|v| v.persistent_volume_claim.as_ref());
+        let own = claims.filter(|c| self.bound.is_some_and(|bound| bound.claim == c.claim_name));
+        own.map(|c| c.read_only == Some(true)).min().unwrap_or(false)
+    }
+
+    pub(super) fn mount_options(&self) -> Vec<String> {
+        self.bound.and_then(|bound| bound.spec.mount_options.clone()).unwrap_or_default()
     }
 
     /// The group that is to own its files.
@@ -79,10 +104,12 @@ fn some(source: &Option<impl Kind>) -> Option<&dyn Kind> {
 pub(super) fn of(v: &Volume) -> Result<&dyn Kind, String> {
     let kinds = [
         some(&v.config_map),
+        some(&v.csi),
         some(&v.downward_api),
         some(&v.empty_dir),
         some(&v.ephemeral),
         some(&v.host_path),
+        some(&v.nfs),
         some(&v.persistent_volume_claim),
         some(&v.projected),
         some(&v.secret),
@@ -92,7 +119,11 @@ pub(super) fn of(v: &Volume) -> Result<&dyn Kind, String> {
 
 /// The source of a PersistentVolume.
 pub(super) fn of_persistent(v: &PersistentVolumeSpec) -> Result<&dyn Kind, String> {
-    some(&v.host_path).or(some(&v.local)).ok_or_else(|| unsupported(&serde_json::json!(v)))
+    some(&v.host_path)
+        .or(some(&v.local))
+        .or(some(&v.nfs))
+        .or(some(&v.csi))
+        .ok_or_else(|| unsupported(&serde_json::json!(v)))
 }
 
 fn unsupported(volume: &serde_json::Value) -> String {
@@ -110,8 +141,8 @@ mod tests {
 
     #[test]
     fn what_is_not_supported_says_so() {
-        let volume = json!({"name": "v", "capacity": {}, "nfs": {"server": "s", "path": "/"}});
-        let said = "volumes of type nfs are not supported by this node";
+        let volume = json!({"name": "v", "capacity": {}, "fc": {}});
+        let said = "volumes of type fc are not supported by this node";
         assert_eq!(of(&from_value(volume.clone()).unwrap()).err().unwrap(), said);
         assert_eq!(of_persistent(&from_value(volume).unwrap()).err().unwrap(), said);
     }

@@ -40,10 +40,11 @@ fn unescape(field: &[u8]) -> PathBuf {
     PathBuf::from(std::ffi::OsString::from_vec(out))
 }
 
-/// Whether something is mounted at `path`.
+/// Whether something is mounted at `path`, without asking what is there: its server may be gone.
 pub(crate) fn is_mount(path: &Path) -> io::Result<bool> {
-    let path = match path.canonicalize() {
-        Ok(path) => path,
+    let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(true) };
+    let path = match parent.canonicalize() {
+        Ok(parent) => parent.join(name),
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(e) => return Err(e),
     };
@@ -58,7 +59,11 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
         Err(e) => return Err(e),
     };
     for point in mounts_below(&dir)?.iter().rev() {
-        umount2(point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;
+        // The mount goes at once, but the call may then wait for a server that is gone.
+        let (point, (tell, told)) = (point.clone(), std::sync::mpsc::channel());
+        std::thread::Builder::new()
+            .spawn(move || tell.send(umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)))?;
+        told.recv_timeout(std::time::Duration::from_secs(5)).unwrap_or(Ok(()))?;
     }
     if !mounts_below(&dir)?.is_empty() {
         return Err(io::Error::new(

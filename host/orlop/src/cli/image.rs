@@ -1,11 +1,12 @@
 //! `orlop image`.
 
 use super::Folders;
+use crate::driver::{self, Driver};
 use crate::folders::Layout;
 use crate::image_service::{self, Answer, ListedImage, Request};
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
-use orlop_container::{RuncConfig, RuncRuntime, RuntimeError};
+use orlop_container::{RemoteRuntime, RuncConfig, RuncRuntime, RuntimeError};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -78,7 +79,12 @@ async fn answer(layout: &Layout, request: Request) -> Result<Answer> {
         if let Some(answer) = image_service::ask(&layout.image_socket(), &request).await? {
             return Ok(answer);
         }
-        let config = RuncConfig::new(layout.containers(), layout.run(), layout.programs());
+        if let Driver::Remote(socket) = Driver::choose(None, layout).await? {
+            let images = RemoteRuntime::open(driver::remote(&socket, layout)).await?;
+            return Ok(image_service::perform(images.as_ref(), request).await);
+        }
+        let mut config = RuncConfig::new(layout.containers(), layout.run(), layout.programs());
+        config.registries = super::runtime::registries(layout);
         match RuncRuntime::open(config).await {
             Ok(images) => return Ok(image_service::perform(&images, request).await),
             Err(RuntimeError::FailedPrecondition(_)) if Instant::now() < deadline => {

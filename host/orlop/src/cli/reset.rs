@@ -1,8 +1,10 @@
 //! `orlop reset`: what a server left in the kernel, and its containers and images.
 
 use super::Folders;
+use crate::driver::{self, Driver};
 use crate::folders::Layout;
 use anyhow::{Context, Result, bail};
+use orlop_container::RemoteRuntime;
 use orlop_container::cgroups::Cgroups;
 use orlop_network::Network;
 use orlop_network_policy::PolicyController;
@@ -28,6 +30,18 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
         bail!("a server runs on {}; stop it first", args.folders.data_dir.display());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    if let Some(Driver::Remote(socket)) = Driver::remembered(&layout)? {
+        // Pods that go on would lose their volumes and their network.
+        let removed = runtime.block_on(async {
+            RemoteRuntime::open(driver::remote(&socket, &layout)).await?.cleanup_all().await
+        });
+        removed.with_context(|| {
+            format!(
+                "cannot remove the pods (delete {} if their runtime is gone for good)",
+                layout.driver().display()
+            )
+        })?;
+    }
     let containers = orlop_container::cleanup_all(&layout.containers(), &layout.run())
         .context("cannot remove every container");
     let rules =

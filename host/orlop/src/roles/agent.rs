@@ -21,11 +21,12 @@ const AGENT: &str = concat!("orlop-agent/", env!("CARGO_PKG_VERSION"));
 pub(crate) fn run(args: &AgentArgs) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
-    requirements::check()?;
+    requirements::check(&args.node)?;
     let settings = NodeSettings::new(&args.node)?;
     block_on(async {
         let tasks = Tasks::default();
-        let ended = until_signalled(&tasks, start(args, &settings, &tasks)).await;
+        let ended =
+            until_signalled(&tasks, settings.config.shutdown.clone(), start(args, &settings, &tasks)).await;
         tasks.end("the node").await;
         ended
     })

@@ -40,7 +40,7 @@ struct Settings {
 pub(crate) fn run(args: Box<ServerArgs>) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
-    requirements::check()?;
+    requirements::check(&args.node)?;
     let settings = Settings::new(*args)?;
     block_on(serve(settings))
 }
@@ -149,7 +149,12 @@ async fn serve(mut settings: Settings) -> Result<()> {
     })?;
     // The store ends last, so that the others can write to their end.
     let (tasks, store_tasks) = (Tasks::default(), Tasks::default());
-    let ended = until_signalled(&tasks, start(&mut settings, listener, &tasks, &store_tasks)).await;
+    let ended = until_signalled(
+        &tasks,
+        settings.node.config.shutdown.clone(),
+        start(&mut settings, listener, &tasks, &store_tasks),
+    )
+    .await;
     tasks.end("the server").await;
     store_tasks.end("the store").await;
     ended

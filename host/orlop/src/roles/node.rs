@@ -3,35 +3,30 @@
 use super::Tasks;
 use super::dns::{ClusterDns, Told};
 use super::pod_network::PodBridge;
+use super::runtime::Chosen;
 use super::settings::{ClusterSettings, NodeSettings};
-use crate::{embedded, image_service};
+use crate::image_service;
 use anyhow::{Context, Result};
 use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_client::ApiClient;
-use orlop_container::{RuncConfig, RuncRuntime, Runtime, RuntimeError};
+use orlop_container::Runtime;
 use orlop_dns::Dns;
-use orlop_network::{Cidr, Network, RouteController};
+use orlop_network::{Cidr, Mode, Network, RouteController};
 use orlop_network_policy::{Isolation, PolicyController};
-use orlop_node::{Node, NodeConfig, NodeServer, SysctlAllowlist};
+use orlop_node::{Node, NodeServer};
 use orlop_pki::Clients;
 use orlop_proxy::Proxy;
 use rustls::pki_types::UnixTime;
-use std::fs::DirBuilder;
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::DirBuilderExt;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::net::UnixStream;
-
-/// How long a command about images is waited for.
-const PATIENCE: Duration = Duration::from_secs(20);
 
 /// What only one process of a machine may hold.
 pub(super) struct Machine {
     runtime: Arc<dyn Runtime>,
     network: Network,
     isolation: Isolation,
+    /// CNI plugins connect the pods, to other nodes too, and enforce policies.
+    foreign_pods: bool,
     /// The node's podCIDR where it was said; else the cluster gives it one.
     pod_cidr: Option<Cidr>,
     cluster: ClusterSettings,
@@ -64,6 +59,8 @@ impl Machine {
         tasks: &Tasks,
     ) -> Result<Self> {
         let layout = &settings.layout;
+        let chosen = Chosen::new(settings, tasks).await?;
+        let foreign_pods = chosen.has_network;
         let mut network = layout.network(pod_cidr);
         network.direct = vec![cluster.pods()?];
         network.service_cidr = cluster.service_cidr.parse().ok();
@@ -71,18 +68,19 @@ impl Machine {
         network.node_address = Some(settings.ip);
         let dns = ClusterDns::new(&settings.args.dns, cluster);
         network.dns = dns.own;
+        if foreign_pods {
+            // The bridge is only where the DNS listens, and keeps out of the addresses of pods.
+            (network.pod_cidr, network.mode, network.foreign_pods) =
+                ("169.254.250.0/29".parse().ok(), Mode::None, true);
+        }
         let network = Network::open(network).await.context("cannot make the pod network")?;
-        let shim = embedded::extract_shim(&layout.programs())?;
-        let mut config = RuncConfig::new(layout.containers(), layout.run(), shim);
         let isolation = Isolation::default();
-        config.network = Some(Arc::new(PodBridge::new(network.clone(), isolation.clone())));
-        config.tracker = tasks.tracker.clone();
-        config.cancel = tasks.cancel.clone();
-        let runtime: Arc<dyn Runtime> = Arc::new(containers(config, &layout.image_socket()).await?);
+        let runtime =
+            chosen.start(settings, PodBridge::new(network.clone(), isolation.clone()), tasks).await?;
         image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
         // Pods that run need it before any master is there.
         let names = dns.start(settings, cluster, tasks)?;
-        Ok(Self { runtime, network, isolation, pod_cidr, cluster: cluster.clone(), dns, names })
+        Ok(Self { runtime, network, foreign_pods, isolation, pod_cidr, cluster: cluster.clone(), dns, names })
     }
 
     /// Starts everything else. A part that cannot run ends all.
@@ -96,7 +94,7 @@ impl Machine {
         access: Access,
         tasks: &Tasks,
     ) -> Result<()> {
-        let mut config = node_config(settings)?;
+        let mut config = settings.config.clone();
         config.pod_cidr = self.pod_cidr.map(|cidr| cidr.to_string());
         config.cluster_dns = self.dns.servers;
         config.cluster_domain = self.dns.domain;
@@ -111,10 +109,18 @@ impl Machine {
                 Some(orlop_node::User { name, uid, groups, extra })
             }),
         });
-        let routes = RouteController::new(node.clone(), self.network, &settings.name);
-        tasks.tracker.spawn(routes.run(tasks.cancel.clone()));
-        let policies = PolicyController::new(node.clone(), &settings.name, &self.isolation);
-        tasks.tracker.spawn(policies.run(tasks.cancel.clone()));
+        if self.foreign_pods {
+            let (network, cancel) = (self.network, tasks.cancel.clone());
+            tasks.tracker.spawn(async move {
+                cancel.cancelled().await;
+                drop(network);
+            });
+        } else {
+            let routes = RouteController::new(node.clone(), self.network, &settings.name);
+            tasks.tracker.spawn(routes.run(tasks.cancel.clone()));
+            let policies = PolicyController::new(node.clone(), &settings.name, &self.isolation);
+            tasks.tracker.spawn(policies.run(tasks.cancel.clone()));
+        }
 
         let api = node.clone();
         let node = Node::new(config, node, self.runtime);
@@ -141,39 +147,4 @@ impl Machine {
         });
         Ok(())
     }
-}
-
-/// Opens the containers' folder. A command about images may have it for a moment; another server is not waited for.
-async fn containers(config: RuncConfig, image_socket: &Path) -> Result<RuncRuntime> {
-    let until = Instant::now() + PATIENCE;
-    loop {
-        match RuncRuntime::open(config.clone()).await {
-            Err(RuntimeError::FailedPrecondition(_))
-                if Instant::now() < until && UnixStream::connect(image_socket).await.is_err() =>
-            {
-                tokio::time::sleep(Duration::from_millis(50)).await;
-            }
-            opened => return opened.context("cannot open the container runtime"),
-        }
-    }
-}
-
-fn node_config(settings: &NodeSettings) -> Result<NodeConfig> {
-    let args = &settings.args;
-    let mut config = NodeConfig::new(settings.name.clone(), settings.ip, settings.layout.node());
-    config.log_rotation = args.disk.log_rotation();
-    config.image_collection = args.disk.image_collection()?;
-    config.resolv_conf = args.resolv_conf.clone().into();
-    let manifests = args.manifests.clone().unwrap_or_else(|| settings.layout.manifests());
-    std::fs::create_dir_all(&manifests).with_context(|| format!("cannot create {}", manifests.display()))?;
-    let volumes = args.local_path_dir.clone().unwrap_or_else(|| settings.layout.data().join("volumes"));
-    let made =
-        DirBuilder::new().recursive(true).mode(0o700).create(&volumes).and_then(|()| volumes.canonicalize());
-    config.local_path_dir = made.with_context(|| {
-        format!("cannot use {} for volumes; choose a folder by --local-path-dir", volumes.display())
-    })?;
-    config.static_pod_dir = Some(manifests);
-    config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)
-        .context("cannot use --allowed-unsafe-sysctls")?;
-    Ok(config)
 }

@@ -1,5 +1,7 @@
 //! Programs without which a node cannot run containers or Services.
 
+use crate::cli::NodeArgs;
+use crate::driver::Driver;
 use anyhow::{Result, bail};
 use std::path::Path;
 
@@ -11,13 +13,18 @@ const PROGRAMS: &[(&str, &str)] =
 ///
 /// # Errors
 /// Where a program is missing, or we are not root.
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check(node: &NodeArgs) -> Result<()> {
+    // A runtime behind a socket brings its own.
+    let is_remote = matches!(node.runtime.runtime, Some(Driver::Remote(_))) || Driver::has_socket();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = |program: &str| {
         std::env::split_paths(&path).any(|dir: std::path::PathBuf| Path::new(&dir).join(program).is_file())
     };
-    let mut missing: Vec<(&str, &str)> =
-        PROGRAMS.iter().copied().filter(|(program, _)| !found(program)).collect();
+    let mut missing: Vec<(&str, &str)> = PROGRAMS
+        .iter()
+        .copied()
+        .filter(|(program, _)| !(found(program) || is_remote && *program == "runc"))
+        .collect();
     if !missing.is_empty() {
         let programs: Vec<&str> = missing.iter().map(|(program, _)| *program).collect();
         let programs = programs.join(", ");

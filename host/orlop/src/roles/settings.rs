@@ -7,9 +7,12 @@ use anyhow::{Context, Result, anyhow, bail};
 use orlop_apiserver::ServiceNetwork;
 use orlop_client::https::ServerAddress;
 use orlop_network::{Cidr, Mode};
+use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
 use serde::{Deserialize, Serialize};
-use std::fs;
+use std::fs::{self, DirBuilder};
 use std::net::IpAddr;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
 
 /// What all nodes of a cluster have in common. Machines that join learn it from the masters and keep it in the data folder;
 /// the first master has it from its command line.
@@ -85,6 +88,7 @@ pub(super) struct NodeSettings {
     pub(super) name: String,
     pub(super) ip: IpAddr,
     pub(super) layout: Layout,
+    pub(super) config: NodeConfig,
 }
 
 impl NodeSettings {
@@ -99,6 +103,35 @@ impl NodeSettings {
         }
         let layout = Layout::new(&args.folders.data_dir)?;
         let ip = args.node_ip.unwrap_or_else(address::detect);
-        Ok(Self { args: args.clone(), name, ip, layout })
+        Ok(Self { args: args.clone(), config: node_config(args, &name, ip, &layout)?, name, ip, layout })
     }
+}
+
+fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Result<NodeConfig> {
+    let mut config = NodeConfig::new(name, ip, layout.node());
+    config.log_rotation = args.disk.log_rotation();
+    config.image_collection = args.disk.image_collection()?;
+    config.resolv_conf = args.resolv_conf.clone().into();
+    let manifests = args.manifests.clone().unwrap_or_else(|| layout.manifests());
+    std::fs::create_dir_all(&manifests).with_context(|| format!("cannot create {}", manifests.display()))?;
+    let volumes = args.local_path_dir.clone().unwrap_or_else(|| layout.data().join("volumes"));
+    let made =
+        DirBuilder::new().recursive(true).mode(0o700).create(&volumes).and_then(|()| volumes.canonicalize());
+    config.local_path_dir = made.with_context(|| {
+        format!("cannot use {} for volumes; choose a folder by --local-path-dir", volumes.display())
+    })?;
+    config.static_pod_dir = Some(manifests);
+    config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)
+        .context("cannot use --allowed-unsafe-sysctls")?;
+    args.resources.apply(&mut config)?;
+    let url = args.manifest_url.as_ref().map(|url| ManifestUrl::new(url, &args.manifest_url_header));
+    config.manifest_url = url.transpose().map_err(|why| anyhow!("--manifest-url: {why}"))?;
+    match &args.kubelet_dir {
+        Some(dir) => config.kubelet_dir = std::path::absolute(dir)?,
+        None if args.folders.data_dir == Path::new("/var/lib/orlop") => {
+            config.kubelet_dir = "/var/lib/kubelet".into()
+        }
+        None => {}
+    }
+    Ok(config)
 }

@@ -122,7 +122,13 @@ fn start(machine: Machine, token: Option<&str>) -> Result<()> {
     command.arg(artifacts::binary(Profile::Release));
     command.arg(if machine.role == Role::Master { "server" } else { "agent" });
     command.arg("--data-dir").arg(process.data());
-    command.args(["--node-name", &machine.name(), "--node-ip", &machine.address().to_string()]);
+    command.args([
+        "--runtime=runc",
+        "--node-name",
+        &machine.name(),
+        "--node-ip",
+        &machine.address().to_string(),
+    ]);
     if machine.role == Role::Master {
         command.arg("--policies").arg(root().join("policies"));
         command.arg("--plugin-cache").arg(artifacts::folder().join("plugin-cache"));

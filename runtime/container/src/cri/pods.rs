@@ -24,6 +24,21 @@ pub struct VersionResponse {
 pub struct RuntimeStatus {
     /// `RuntimeReady` and `NetworkReady`, perhaps more.
     pub conditions: Vec<RuntimeCondition>,
+    /// What it can do on this machine.
+    pub features: RuntimeFeatures,
+}
+
+/// What not every runtime does. One that does not know a field ignores it, so nobody may send it one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RuntimeFeatures {
+    /// What RuntimeClasses may name.
+    pub handlers: Vec<String>,
+    /// [`NamespaceOption::users`]
+    pub user_namespaces: bool,
+    /// [`Mount::recursive_read_only`]
+    pub recursive_read_only_mounts: bool,
+    /// [`SupplementalGroupsPolicy::Strict`]
+    pub supplemental_groups_policy: bool,
 }
 
 impl RuntimeStatus {
@@ -72,6 +87,8 @@ pub struct PodSandboxMetadata {
 pub struct PodSandboxConfig {
     /// Identity of the sandbox.
     pub metadata: PodSandboxMetadata,
+    /// The handler of the pod's RuntimeClass; empty for the default one.
+    pub runtime_handler: String,
     /// Host name in the pod; empty with the host's network.
     pub hostname: String,
     /// Folder that the containers' `log_path` is relative to. Created when missing.
@@ -101,6 +118,8 @@ pub struct PodSandboxConfig {
 pub struct SandboxSecurityContext {
     /// Which namespaces the pod has for itself.
     pub namespace_options: NamespaceOption,
+    /// The pod's own label.
+    pub selinux_options: Option<SeLinuxOption>,
     /// Sandbox may run privileged containers.
     pub privileged: bool,
 }
@@ -131,6 +150,25 @@ pub struct NamespaceOption {
     pub ipc: NamespaceMode,
     /// Container whose pid namespace is joined when `pid` is `Target`.
     pub target_id: String,
+    /// With a user namespace of the pod's own: the first of the [`USERS`] ids of the node that are its users and groups.
+    pub users: Option<u32>,
+}
+
+/// Ids in a pod's user namespace.
+pub const USERS: u32 = 1 << 16;
+
+/// CRI's SELinuxOption; an empty part is the default one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SeLinuxOption {
+    /// User.
+    pub user: String,
+    /// Role.
+    pub role: String,
+    /// Type.
+    pub r#type: String,
+    /// Level.
+    pub level: String,
 }
 
 impl Default for NamespaceOption {
@@ -140,6 +178,7 @@ impl Default for NamespaceOption {
             pid: NamespaceMode::Container,
             ipc: NamespaceMode::Pod,
             target_id: String::new(),
+            users: None,
         }
     }
 }
@@ -293,6 +332,8 @@ pub struct ContainerConfig {
     pub mounts: Vec<Mount>,
     /// Host devices.
     pub devices: Vec<Device>,
+    /// Devices by their names in the Container Device Interface.
+    pub cdi_devices: Vec<String>,
     /// For filters.
     pub labels: BTreeMap<String, String>,
     /// Opaque to the runtime.
@@ -346,6 +387,8 @@ pub struct Mount {
     pub readonly: bool,
     /// Also the mounts below it are read-only.
     pub recursive_read_only: bool,
+    /// Its files are to get the SELinux label of the container.
+    pub selinux_relabel: bool,
     /// Propagation.
     pub propagation: MountPropagation,
     /// An image to mount in place of `host_path`: read-only, and nothing in it can be executed. It must be present.
@@ -424,6 +467,10 @@ pub struct ContainerSecurityContext {
     pub readonly_paths: Option<Vec<String>>,
     /// seccomp.
     pub seccomp: SecurityProfile,
+    /// AppArmor, where the pod says something of it. The path of a profile is its name.
+    pub apparmor: Option<SecurityProfile>,
+    /// SELinux, where the pod says something of it.
+    pub selinux_options: Option<SeLinuxOption>,
 }
 
 /// CRI's SupplementalGroupsPolicy.

@@ -139,6 +139,12 @@ pub struct CpuUsage {
     pub timestamp: i64,
     /// CPU time used since creation, ns.
     pub usage_core_nano_seconds: u64,
+    /// Periods in which it ran under a quota.
+    pub periods: u64,
+    /// Those in which it used the quota up.
+    pub throttled_periods: u64,
+    /// How long it waited then, ns.
+    pub throttled_nano_seconds: u64,
 }
 
 /// CRI's MemoryUsage, in bytes.
@@ -154,6 +160,10 @@ pub struct MemoryUsage {
     pub usage_bytes: u64,
     /// Anonymous memory.
     pub rss_bytes: u64,
+    /// Page cache.
+    pub cache_bytes: u64,
+    /// Swapped out.
+    pub swap_bytes: u64,
     /// Minor page faults.
     pub page_faults: u64,
     /// Major page faults.
@@ -173,6 +183,21 @@ pub struct FilesystemUsage {
     pub inodes_used: u64,
 }
 
+/// What was read from and written to one block device.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IoUsage {
+    /// Such as `/dev/sda`.
+    pub device: String,
+    /// Bytes read.
+    pub read_bytes: u64,
+    /// Bytes written.
+    pub write_bytes: u64,
+    /// Requests to read.
+    pub reads: u64,
+    /// Requests to write.
+    pub writes: u64,
+}
+
 /// CRI's ContainerStats.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ContainerStats {
@@ -188,7 +213,9 @@ pub struct ContainerStats {
     pub cpu: CpuUsage,
     /// Memory.
     pub memory: MemoryUsage,
-    /// Writable layer; measured at most once a minute, `None` until first measured.
+    /// Of each disk.
+    pub io: Vec<IoUsage>,
+    /// Writable layer, as it was at most a minute ago; `None` until first measured.
     pub writable_layer: Option<FilesystemUsage>,
     /// Processes.
     pub pids: u64,
@@ -207,6 +234,14 @@ pub struct NetworkInterfaceUsage {
     pub tx_bytes: u64,
     /// Send errors.
     pub tx_errors: u64,
+    /// Packets received.
+    pub rx_packets: u64,
+    /// Packets dropped on their way in.
+    pub rx_dropped: u64,
+    /// Packets sent.
+    pub tx_packets: u64,
+    /// Packets dropped on their way out.
+    pub tx_dropped: u64,
 }
 
 /// CRI's PodSandboxStats.
@@ -251,6 +286,15 @@ pub struct Image {
     pub pinned: bool,
     /// When it was last pulled, imported, or used by a container. Not of CRI: 0 where the runtime does not say.
     pub used_at: i64,
+}
+
+/// How far a pull has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct PullProgress {
+    /// Bytes that have arrived.
+    pub current: u64,
+    /// Bytes of all layers that were missing.
+    pub total: u64,
 }
 
 /// CRI's AuthConfig. Its `Debug` shows no secret.

@@ -3,6 +3,7 @@
 use super::manifest::Descriptor;
 use super::pull;
 use super::reference::ImageName;
+use super::registries::Registries;
 use super::store::digest_of;
 use crate::error::RuntimeError;
 use futures::TryStreamExt;
@@ -42,7 +43,7 @@ struct Manifest {
 /// one layer with a module, or bytes are not those of their digest.
 pub async fn pull_module(reference: &str, insecure: &[String], most: u64) -> Result<Artifact, RuntimeError> {
     let name = ImageName::parse(reference.strip_prefix("oci://").unwrap_or(reference))?;
-    let client = pull::client(&name, insecure);
+    let endpoint = Registries { insecure: insecure.to_vec(), ..Registries::default() }.origin(&name)?;
     let at = match (&name.digest, &name.tag) {
         (Some(digest), _) => Reference::with_digest(name.domain.clone(), name.path.clone(), digest.clone()),
         (None, tag) => Reference::with_tag(
@@ -52,7 +53,7 @@ pub async fn pull_module(reference: &str, insecure: &[String], most: u64) -> Res
         ),
     };
     let failed = |e| pull::classify(&name, &e);
-    let manifests = pull::manifests(&name, insecure).map_err(failed)?;
+    let (client, manifests) = pull::clients(&endpoint).map_err(failed)?;
     let bytes = pull::manifest(&manifests, &client, &at, &RegistryAuth::Anonymous).await.map_err(failed)?;
     let digest = digest_of(&bytes);
     if name.digest.as_ref().is_some_and(|wanted| *wanted != digest) {

@@ -3,23 +3,27 @@
 //! Registries on loopback and those listed as insecure are spoken to over plain HTTP. Failures of the
 //! network are tried again; what the registry refuses is not.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use oci_client::client::{ClientConfig, ClientProtocol};
+use oci_client::client::{Certificate, CertificateEncoding, ClientConfig, ClientProtocol};
 use oci_client::errors::OciDistributionError;
 use oci_client::secrets::RegistryAuth;
 use oci_client::{Client, Reference};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 
-use super::manifest::{Descriptor, ImageConfig, Manifest, choose};
+use super::manifest::{Descriptor, ImageConfig, Manifest, architecture, choose};
 use super::manifest_download::Manifests;
 use super::reference::ImageName;
+use super::registries::{Endpoint, Registries};
 use super::store::{ImageStore, NewImage, digest_of};
-use crate::cri::AuthConfig;
+use crate::cri::{AuthConfig, PullProgress};
 use crate::error::RuntimeError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,31 +40,44 @@ const ACCEPTED: [&str; 4] = [
     "application/vnd.docker.distribution.manifest.v2+json",
 ];
 
-/// How far a pull has come.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PullProgress {
-    /// Digest of the layer.
-    pub layer: String,
-    /// Bytes of it so far.
-    pub current: u64,
-    /// Bytes of it in all.
-    pub total: u64,
-}
-
-/// Receives progress, about every MiB; must not block.
-pub type ProgressFn = Arc<dyn Fn(PullProgress) + Send + Sync>;
-
-/// Pulls into a store.
+/// Pulls into a store. Different images come side by side, and a layer that several pulls want comes once.
 pub struct Puller {
     store: Arc<ImageStore>,
-    insecure: Vec<String>,
-    progress: Option<ProgressFn>,
+    registries: Registries,
+    /// By diff id.
+    layers: Mutex<HashMap<String, Weak<Download>>>,
+    /// What is missing of an image, by its name.
+    images: Mutex<HashMap<String, Weak<Vec<Arc<Download>>>>>,
+}
+
+/// A layer that somebody waits for.
+#[derive(Default)]
+struct Download {
+    turn: tokio::sync::Mutex<()>,
+    arrived: AtomicU64,
+    size: u64,
+}
+
+/// The entry that somebody else still holds, or a new one.
+fn shared<T>(all: &Mutex<HashMap<String, Weak<T>>>, key: &str, new: impl FnOnce() -> T) -> Arc<T> {
+    let mut all = all.lock();
+    all.retain(|_, entry| entry.strong_count() > 0);
+    let entry = all.get(key).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(new()));
+    all.insert(key.to_owned(), Arc::downgrade(&entry));
+    entry
 }
 
 impl Puller {
-    /// `insecure`: registries (`host:port`) spoken to over HTTP, besides those on loopback.
-    pub fn new(store: Arc<ImageStore>, insecure: Vec<String>, progress: Option<ProgressFn>) -> Self {
-        Self { store, insecure, progress }
+    /// Touches nothing yet.
+    pub fn new(store: Arc<ImageStore>, registries: Registries) -> Self {
+        Self { store, registries, layers: Mutex::default(), images: Mutex::default() }
+    }
+
+    /// How far the pull of an image has come; `None` until its size is known.
+    pub fn progress(&self, image: &str) -> Option<PullProgress> {
+        let layers = self.images.lock().get(&ImageName::parse(image).ok()?.to_string())?.upgrade()?;
+        let sum = |of: fn(&Arc<Download>) -> u64| layers.iter().map(of).fold(0, u64::saturating_add);
+        Some(PullProgress { current: sum(|l| l.arrived.load(Relaxed)), total: sum(|l| l.size) })
     }
 
     /// Pulls an image and returns its id.
@@ -70,20 +87,38 @@ impl Puller {
     /// visible; layers that did arrive are used by the next try.
     pub async fn pull(&self, image: &str, auth: Option<AuthConfig>) -> Result<String, RuntimeError> {
         let name = ImageName::parse(image)?;
-        let client = client(&name, &self.insecure);
-        let auth = registry_auth(auth);
-        let failed = |e: OciDistributionError| classify(&name, &e);
+        let mut refusals = String::new();
+        for mirror in self.registries.mirrors_of(&name)? {
+            match self.pull_from(&mirror, &name).await {
+                Err(error) if !matches!(error, RuntimeError::Io { .. }) => {
+                    tracing::warn!(image, mirror = mirror.name.domain, %error, "a mirror failed, asking on");
+                    refusals.push_str(&format!("; at the mirror {}: {error}", mirror.name.domain));
+                }
+                done => return done,
+            }
+        }
+        let mut origin = self.registries.origin(&name)?;
+        origin.auth = auth.or(origin.auth);
+        self.pull_from(&origin, &name).await.map_err(|mut error| {
+            if let RuntimeError::ImagePull { message, .. }
+            | RuntimeError::RegistryUnavailable { message, .. } = &mut error
+            {
+                message.push_str(&refusals);
+            }
+            error
+        })
+    }
+
+    async fn pull_from(&self, endpoint: &Endpoint, name: &ImageName) -> Result<String, RuntimeError> {
+        let auth = registry_auth(endpoint.auth.clone());
+        let failed = |e: OciDistributionError| classify(name, &e);
+        let (client, manifests) = clients(endpoint).map_err(failed)?;
+        let ImageName { domain, path, tag, digest } = endpoint.name.clone();
         // By digest where there is one: the tag then is only a remark.
-        let reference = match (&name.digest, &name.tag) {
-            (Some(digest), _) => {
-                Reference::with_digest(name.domain.clone(), name.path.clone(), digest.clone())
-            }
-            (None, tag) => {
-                let tag = tag.clone().unwrap_or_else(|| "latest".to_owned());
-                Reference::with_tag(name.domain.clone(), name.path.clone(), tag)
-            }
+        let reference = match digest {
+            Some(digest) => Reference::with_digest(domain, path, digest),
+            None => Reference::with_tag(domain, path, tag.unwrap_or_else(|| "latest".to_owned())),
         };
-        let manifests = manifests(&name, &self.insecure).map_err(failed)?;
         let top = manifest(&manifests, &client, &reference, &auth).await.map_err(failed)?;
         let top_digest = digest_of(&top);
         if name.digest.as_ref().is_some_and(|d| *d != top_digest) {
@@ -93,15 +128,9 @@ impl Puller {
         let (bytes, parsed) = if parsed.config.is_some() {
             (top, parsed)
         } else {
-            let fitting = choose(&parsed.manifests).ok_or_else(|| RuntimeError::ImagePull {
-                image: name.to_string(),
-                message: format!(
-                    "no match for platform linux/{} in manifest",
-                    super::manifest::architecture()
-                ),
-            })?;
-            let reference =
-                Reference::with_digest(name.domain.clone(), name.path.clone(), fitting.digest.clone());
+            let fitting =
+                choose(&parsed.manifests).ok_or_else(|| for_another_machine(name, "other machines"))?;
+            let reference = reference.clone_with_digest(fitting.digest.clone());
             let bytes = manifest(&manifests, &client, &reference, &auth).await.map_err(failed)?;
             if digest_of(&bytes) != fitting.digest {
                 return Err(RuntimeError::InvalidImage(format!("manifest {} is damaged", fitting.digest)));
@@ -109,7 +138,7 @@ impl Puller {
             let parsed = ImageStore::parse_manifest(&bytes)?;
             (bytes, parsed)
         };
-        self.pull_content(&client, &reference, &name, &top_digest, &bytes, &parsed).await
+        self.pull_content(&client, &reference, name, &top_digest, &bytes, &parsed).await
     }
 
     async fn pull_content(
@@ -125,12 +154,26 @@ impl Puller {
             .config
             .as_ref()
             .ok_or_else(|| RuntimeError::InvalidImage("the manifest names no configuration".to_owned()))?;
-        let path = self.download(client, reference, name, config_of).await?;
+        if !(1..=super::manifest_download::MOST as u64).contains(&config_of.size) {
+            return Err(RuntimeError::InvalidImage(format!(
+                "its configuration has {} bytes",
+                config_of.size
+            )));
+        }
+        let path = self.download(client, reference, name, config_of, &AtomicU64::new(0)).await?;
         let config =
-            tokio::fs::read(&path).await.map_err(|e| RuntimeError::io("read the configuration", e))?;
-        let _ = tokio::fs::remove_file(&path).await;
+            tokio::fs::read(&path.0).await.map_err(|e| RuntimeError::io("read the configuration", e))?;
         let parsed: ImageConfig = serde_json::from_slice(&config)
             .map_err(|e| RuntimeError::InvalidImage(format!("cannot read the image's configuration: {e}")))?;
+        // An image without a command may be mere data, for a volume.
+        let has_command = !parsed.config.entrypoint.is_empty() || !parsed.config.cmd.is_empty();
+        let runs =
+            matches!((architecture(), &*parsed.architecture), (_, "") | ("amd64", "386") | ("arm64", "arm"))
+                || parsed.architecture == architecture()
+                || emulates();
+        if has_command && !(runs && matches!(&*parsed.os, "" | "linux")) {
+            return Err(for_another_machine(name, &format!("{}/{}", parsed.os, parsed.architecture)));
+        }
         let diff_ids = parsed.rootfs.diff_ids;
         if diff_ids.len() != manifest.layers.len() {
             return Err(RuntimeError::InvalidImage(format!(
@@ -142,21 +185,28 @@ impl Puller {
         let _lease = self.store.lease(&diff_ids);
         let missing: Vec<(&String, &Descriptor)> =
             diff_ids.iter().zip(&manifest.layers).filter(|(id, _)| !self.store.has_layer(id)).collect();
+        let wanted = |id: &str, size| shared(&self.layers, id, || Download { size, ..Download::default() });
+        let _progress = shared(&self.images, &name.to_string(), || {
+            missing.iter().map(|(id, layer)| wanted(id, layer.size)).collect()
+        });
         futures::stream::iter(missing.into_iter().map(Ok))
             .try_for_each_concurrent(PARALLEL, |(diff_id, layer)| async move {
-                let path = self.download(client, reference, name, layer).await?;
-                let (store, diff_id, file) = (self.store.clone(), diff_id.clone(), path.clone());
-                let result = blocking(move || {
+                let download = wanted(diff_id, layer.size);
+                let _turn = download.turn.lock().await;
+                if self.store.has_layer(diff_id) {
+                    return Ok(());
+                }
+                let path = self.download(client, reference, name, layer, &download.arrived).await?;
+                let (store, diff_id) = (self.store.clone(), diff_id.clone());
+                blocking(move || {
                     let opened =
-                        std::fs::File::open(&file).map_err(|e| RuntimeError::io("open a layer", e))?;
+                        std::fs::File::open(&path.0).map_err(|e| RuntimeError::io("open a layer", e))?;
                     store.add_layer(&diff_id, opened)
                 })
-                .await;
-                let _ = tokio::fs::remove_file(&path).await;
-                result
+                .await
             })
             .await?;
-        let size = manifest.layers.iter().map(|l| l.size).sum::<u64>() + config.len() as u64;
+        let size = manifest.layers.iter().map(|l| l.size).fold(config.len() as u64, u64::saturating_add);
         let tags = if name.digest.is_some() { Vec::new() } else { name.tagged().into_iter().collect() };
         let digests = vec![name.with_digest(top_digest)];
         let (store, bytes) = (self.store.clone(), bytes.to_vec());
@@ -175,14 +225,15 @@ impl Puller {
         reference: &Reference,
         name: &ImageName,
         blob: &Descriptor,
-    ) -> Result<PathBuf, RuntimeError> {
+        arrived: &AtomicU64,
+    ) -> Result<Temporary, RuntimeError> {
         if !super::reference::is_digest(&blob.digest) {
             return Err(RuntimeError::InvalidImage(format!("\"{}\" is not a sha256 digest", blob.digest)));
         }
-        let path = self.store.temporary();
+        let path = Temporary(self.store.temporary());
         let mut attempt = 1;
         loop {
-            match self.download_once(client, reference, blob, &path).await {
+            match self.download_once(client, reference, blob, &path.0, arrived).await {
                 Ok(()) => return Ok(path),
                 Err(Failed::Registry(e)) if attempt < ATTEMPTS && is_transient(&e) => {
                     tracing::warn!(image = %name, attempt, error = %e, "layer download failed, trying again");
@@ -190,7 +241,6 @@ impl Puller {
                     attempt += 1;
                 }
                 Err(failed) => {
-                    let _ = tokio::fs::remove_file(&path).await;
                     return Err(match failed {
                         Failed::Registry(e) => classify(name, &e),
                         Failed::Disk(e) => RuntimeError::io(format!("store a layer of {name}"), e),
@@ -210,6 +260,7 @@ impl Puller {
         reference: &Reference,
         blob: &Descriptor,
         path: &std::path::Path,
+        arrived: &AtomicU64,
     ) -> Result<(), Failed> {
         let mut file = tokio::fs::File::create(path).await.map_err(Failed::Disk)?;
         let descriptor = oci_client::manifest::OciDescriptor {
@@ -220,7 +271,7 @@ impl Puller {
         };
         let mut stream = client.pull_blob_stream(reference, &descriptor).await.map_err(Failed::Registry)?;
         let mut hash = Sha256::new();
-        let (mut current, mut told) = (0u64, 0u64);
+        let mut current = 0u64;
         while let Some(chunk) =
             stream.try_next().await.map_err(|e| Failed::Registry(OciDistributionError::IoError(e)))?
         {
@@ -230,12 +281,7 @@ impl Puller {
             if blob.size != 0 && current > blob.size {
                 return Err(Failed::Content("something longer".to_owned()));
             }
-            if let Some(progress) =
-                self.progress.as_ref().filter(|_| current - told >= 1 << 20 || current == blob.size)
-            {
-                told = current;
-                progress(PullProgress { layer: blob.digest.clone(), current, total: blob.size });
-            }
+            arrived.store(current, Relaxed);
         }
         file.flush().await.map_err(Failed::Disk)?;
         let got = format!("sha256:{}", hex::encode(hash.finalize()));
@@ -243,27 +289,47 @@ impl Puller {
     }
 }
 
-/// A client for the registry of `name`; plain HTTP on loopback and where `insecure` lists it.
-pub(super) fn client(name: &ImageName, insecure: &[String]) -> Client {
+/// Clients for the blobs and the manifests of a registry. Both take their proxy from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+pub(super) fn clients(endpoint: &Endpoint) -> Result<(Client, Manifests), OciDistributionError> {
     // Whoever runs us may have installed a provider already; either is fine.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    Client::new(ClientConfig {
-        protocol: if is_plain(name, insecure) { ClientProtocol::Http } else { ClientProtocol::Https },
+    let authorities = || endpoint.authorities.iter();
+    let blobs = Client::try_from(ClientConfig {
+        protocol: if endpoint.plain { ClientProtocol::Http } else { ClientProtocol::Https },
         connect_timeout: Some(CONNECT_TIMEOUT),
         read_timeout: Some(READ_TIMEOUT),
         user_agent: USER_AGENT,
+        extra_root_certificates: authorities()
+            .map(|ca| Certificate { encoding: CertificateEncoding::Der, data: ca.to_vec() })
+            .collect(),
         ..ClientConfig::default()
-    })
-}
-
-fn is_plain(name: &ImageName, insecure: &[String]) -> bool {
-    is_loopback(&name.domain) || insecure.contains(&name.domain)
-}
-
-/// The manifests of the same registry. Needs [`client`] to have been made.
-pub(super) fn manifests(name: &ImageName, insecure: &[String]) -> Result<Manifests, OciDistributionError> {
+    })?;
     let http = reqwest::Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(READ_TIMEOUT);
-    Ok(Manifests::new(http.user_agent(USER_AGENT).build()?, is_plain(name, insecure)))
+    let http = http.tls_certs_merge(authorities().flat_map(|ca| reqwest::Certificate::from_der(ca)));
+    Ok((blobs, Manifests::new(http.user_agent(USER_AGENT).build()?, endpoint.plain)))
+}
+
+fn for_another_machine(name: &ImageName, which: &str) -> RuntimeError {
+    let own = architecture();
+    let message = format!("no match for platform linux/{own} in manifest: the image is for {which}");
+    RuntimeError::ImagePull { image: name.to_string(), message }
+}
+
+/// Whether the kernel hands programs of other processors to an emulator.
+fn emulates() -> bool {
+    let formats = std::fs::read_dir("/proc/sys/fs/binfmt_misc").into_iter().flatten().flatten();
+    formats
+        .map(|entry| entry.file_name())
+        .any(|name| name.as_encoded_bytes().starts_with(b"qemu-") || name == "rosetta")
+}
+
+/// A download, which is removed also when another layer's failure cuts it short.
+struct Temporary(PathBuf);
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0);
+    }
 }
 
 enum Failed {
@@ -337,22 +403,12 @@ fn registry_auth(auth: Option<AuthConfig>) -> RegistryAuth {
     if !auth.username.is_empty() {
         return RegistryAuth::Basic(auth.username, auth.password);
     }
-    let decoded = base64_decode(&auth.auth).and_then(|b| String::from_utf8(b).ok());
-    match decoded.as_deref().and_then(|text| text.split_once(':')) {
-        Some((user, password)) => {
-            RegistryAuth::Basic(user.to_owned(), password.trim_end_matches('\0').to_owned())
-        }
-        None => RegistryAuth::Anonymous,
-    }
-}
-
-fn base64_decode(text: &str) -> Option<Vec<u8>> {
-    use base64::Engine;
-    base64::engine::general_purpose::STANDARD.decode(text.trim()).ok().filter(|b| !b.is_empty())
+    super::credentials::user_and_password(&auth.auth)
+        .map_or(RegistryAuth::Anonymous, |(user, password)| RegistryAuth::Basic(user, password))
 }
 
 /// Whether a registry is on this machine, which Docker and containerd take for insecure.
-fn is_loopback(domain: &str) -> bool {
+pub(super) fn is_loopback(domain: &str) -> bool {
     let host = match domain.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|b| b.is_ascii_digit()) => host,
         _ => domain,

@@ -45,6 +45,10 @@ pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     if let Ok(parent) = std::fs::read_to_string(root.join(CGROUP_ROOT)) {
         cgroups.prune(&parent);
     }
+    for id in folders_in(&folders.mapped()).unwrap_or_default() {
+        note(super::users::unmount(&folders.mapped().join(id)));
+    }
+    note(super::users::unmount(&folders.mapped()));
     for folder in [root, run] {
         match mounts::below(folder) {
             Ok(points) => points.iter().for_each(|point| note(mounts::unmount(point))),

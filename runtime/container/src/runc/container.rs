@@ -9,7 +9,9 @@ use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE};
 
 use super::records::{ContainerRecord, SandboxRecord, VERSION, save};
 use super::sandbox::KILLED;
-use super::{Container, Inner, Phase, blocking, facts, mounts, new_id, now, shim, volumes};
+use super::selinux::Labels;
+use super::users::{self, Mapped};
+use super::{Container, Inner, Phase, apparmor, blocking, facts, mounts, new_id, now, shim, volumes};
 use crate::cri::{
     ContainerConfig, ContainerEventType, ContainerState, ContainerStatus, LinuxContainerResources,
     NamespaceMode, SecurityProfile,
@@ -42,10 +44,7 @@ pub(crate) async fn create(
         let id = new_id()?;
         let made = prepare(&on_thread, &pod, &id, config);
         if made.is_err() {
-            let folder = on_thread.folders.container(&id);
-            let _ = volumes::unmount(&folder);
-            let _ = mounts::unmount(&folder.join("rootfs"));
-            let _ = mounts::remove_folder(&folder);
+            let _ = clear(&on_thread, &id, "");
         }
         made
     })
@@ -62,6 +61,9 @@ fn prepare(
     id: &str,
     mut config: ContainerConfig,
 ) -> Result<Arc<Container>, RuntimeError> {
+    if !config.cdi_devices.is_empty() {
+        return Err(RuntimeError::Unimplemented("a device that its plugin names by CDI alone"));
+    }
     let (image, lease) = inner.store.acquire(&config.image.image)?;
     let folder = inner.folders.container(id);
     let rootfs = folder.join("rootfs");
@@ -73,9 +75,19 @@ fn prepare(
     set_mode(&folder.join("upper"), 0o755)?;
     set_mode(&folder, 0o711)?;
     let lowers = ImageStore::lower_dirs(&image.layers);
-    mounts::overlay(&inner.store.layers_dir(), &lowers, Some(&folder), &rootfs)?;
+    let confined = Some(&config.security_context).filter(|context| !context.privileged);
+    let labels = Labels::of(confined.and_then(|c| c.selinux_options.as_ref()), &pod.config.metadata.uid)?;
+    let profile = apparmor::profile(confined.and_then(|c| c.apparmor.as_ref()), &folder)?;
+    let label = labels.as_ref().map(|labels| labels.files.as_str());
+    let users = pod.config.security_context.namespace_options.users;
+    let mapped = users.map(|first| Mapped::new(&inner.folders.mapped(), id, pod.pause, first)).transpose()?;
+    let overlay = |layers: &Path| mounts::overlay(layers, &lowers, Some(&folder), &rootfs, label);
+    match &mapped {
+        Some(mapped) => mapped.root(&inner.store.layers_dir(), &folder.join("upper"), overlay)?,
+        None => overlay(&inner.store.layers_dir())?,
+    }
     let mut layers = image.layers.clone();
-    let volumes = volumes::mount(&inner.store, &folder, &mut config)?;
+    let volumes = volumes::mount(&inner.store, &folder, &mut config, label)?;
     let lease = if volumes.is_empty() {
         lease
     } else {
@@ -102,7 +114,21 @@ fn prepare(
         fs::create_dir_all(parent)
             .map_err(|e| RuntimeError::io(format!("create {}", parent.display()), e))?;
     }
-    let spec = spec(inner, pod, &config, &image.config, &user, &rootfs, &cgroup)?;
+    let mut spec = spec(inner, pod, &config, &image.config, &user, &rootfs, &cgroup)?;
+    if let Some(profile) = profile {
+        spec["process"]["apparmorProfile"] = profile.into();
+    }
+    if let Some(labels) = labels {
+        let of_pod =
+            ["hostname", "resolv.conf", "shm"].map(|name| inner.folders.sandbox_run(&pod.id).join(name));
+        let own = config.mounts.iter().filter(|mount| mount.selinux_relabel).map(|mount| &mount.host_path);
+        own.chain(&of_pod).filter(|path| path.exists()).try_for_each(|path| labels.relabel(path))?;
+        spec["process"]["selinuxLabel"] = labels.process.into();
+        spec["linux"]["mountLabel"] = labels.files.into();
+    }
+    if let Some(mapped) = mapped {
+        mapped.apply(&mut spec)?;
+    }
     let bytes = serde_json::to_vec(&spec).map_err(|e| RuntimeError::Internal(e.to_string()))?;
     fs::write(folder.join("config.json"), bytes).map_err(|e| RuntimeError::io("write config.json", e))?;
     let signal = if config.stop_signal.is_empty() { &image.config.stop_signal } else { &config.stop_signal };
@@ -150,7 +176,7 @@ fn spec(
     let pod_options = &pod.config.security_context.namespace_options;
     let options = &config.security_context.namespace_options;
     let pid_of = match options.pid {
-        NamespaceMode::Pod if pod.pause == 0 => {
+        NamespaceMode::Pod if pod_options.pid != NamespaceMode::Pod => {
             return Err(RuntimeError::InvalidArgument(
                 "the sandbox has no pid namespace to share".to_owned(),
             ));
@@ -402,6 +428,7 @@ pub(crate) fn clear(inner: &Inner, id: &str, cgroup: &str) -> Result<(), Runtime
     if !cgroup.is_empty() {
         inner.cgroups.remove(cgroup)?;
     }
+    users::unmount(&inner.folders.mapped().join(id))?;
     volumes::unmount(&folder)?;
     mounts::unmount(&folder.join("rootfs"))?;
     mounts::remove_folder(&inner.folders.runc_root().join(id))?;

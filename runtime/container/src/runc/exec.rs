@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -29,8 +28,6 @@ use crate::error::RuntimeError;
 const OUTPUT: usize = 16 * 1024 * 1024;
 /// How long output may still come after a command has ended, when it left processes behind.
 const DRAIN: Duration = Duration::from_secs(2);
-/// How long a connection inside the pod may take to be made.
-const CONNECT: Duration = Duration::from_secs(10);
 
 static SERIAL: AtomicU64 = AtomicU64::new(0);
 
@@ -337,32 +334,5 @@ pub(crate) async fn port_forward(
     }
     let own = sandbox.record.lock().config.security_context.namespace_options.network == NamespaceMode::Pod;
     let netns = own.then(|| inner.folders.sandbox_run(sandbox_id).join(NETNS));
-    let (answer, made) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new()
-        .name("port-forward".to_owned())
-        .stack_size(64 * 1024)
-        .spawn(move || {
-            // The caller may have gone: nothing to tell then.
-            let _ = answer.send(connect_in(netns.as_deref(), port));
-        })
-        .map_err(|e| RuntimeError::io("start a thread", e))?;
-    let stream =
-        made.await.map_err(|_| RuntimeError::Internal("the port-forward thread died".to_owned()))?.map_err(
-            |e| RuntimeError::io(format!("failed to connect to localhost:{port} inside the pod"), e),
-        )?;
-    let stream =
-        tokio::net::TcpStream::from_std(stream).map_err(|e| RuntimeError::io("use the connection", e))?;
-    Ok(Box::new(stream))
-}
-
-fn connect_in(netns: Option<&Path>, port: u16) -> io::Result<std::net::TcpStream> {
-    if let Some(netns) = netns {
-        let file = fs::File::open(netns)?;
-        nix::sched::setns(&file, nix::sched::CloneFlags::CLONE_NEWNET)?;
-    }
-    let to = |ip: IpAddr| std::net::TcpStream::connect_timeout(&SocketAddr::new(ip, port), CONNECT);
-    let stream =
-        to(Ipv4Addr::LOCALHOST.into()).or_else(|first| to(Ipv6Addr::LOCALHOST.into()).map_err(|_| first))?;
-    stream.set_nonblocking(true)?;
-    Ok(stream)
+    crate::loopback::connect(netns, port).await
 }

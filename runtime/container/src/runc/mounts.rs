@@ -14,7 +14,7 @@ use crate::error::RuntimeError;
 const OPTIONS: usize = 4095;
 
 /// Mounts the overlay of `lowers` (folder names under `layers`, highest first) over `target`. What is written goes to
-/// `upper` in `folder`; without one nothing can be written.
+/// `upper` in `folder`; without one nothing can be written. All files have SELinux' `label`.
 ///
 /// # Errors
 /// `Unavailable` where the kernel or the file system cannot do it, saying what to do.
@@ -23,16 +23,18 @@ pub(crate) fn overlay(
     lowers: &[String],
     folder: Option<&Path>,
     target: &Path,
+    label: Option<&str>,
 ) -> Result<(), RuntimeError> {
+    let context = label.map(|label| format!(",context=\"{label}\"")).unwrap_or_default();
     let absolute: Vec<String> =
         lowers.iter().map(|l| layers.join(l).to_string_lossy().into_owned()).collect();
-    let options = overlay_options(&absolute, folder);
+    let options = overlay_options(&absolute, folder) + &context;
     let result = if options.len() <= OPTIONS {
         mount_overlay(&options, target)
     } else {
         // Too long: name the layers relative to their folder, from a thread with a working directory of
         // its own.
-        let options = overlay_options(lowers, folder);
+        let options = overlay_options(lowers, folder) + &context;
         if options.len() > OPTIONS {
             return Err(RuntimeError::InvalidImage(format!(
                 "the image has too many layers ({})",

@@ -31,7 +31,7 @@ pub(crate) struct SandboxRecord {
     pub(crate) cgroup: String,
     pub(crate) created_at: i64,
     pub(crate) ips: Vec<IpAddr>,
-    /// Pid of the pod's init; 0 when pid namespaces are not shared.
+    /// Pid of the pod's init; 0 when neither processes nor users have a namespace of the pod.
     pub(crate) pause: i32,
     /// Pid of the shim.
     pub(crate) shim: i32,
@@ -90,6 +90,11 @@ impl Folders {
 
     pub(crate) fn container_record(&self, id: &str) -> PathBuf {
         self.container(id).join("container.json")
+    }
+
+    /// What containers with user namespaces are made of. It lies beside `run`, which only root may enter.
+    pub(crate) fn mapped(&self) -> PathBuf {
+        self.run.with_extension("mapped")
     }
 
     pub(crate) fn runc_root(&self) -> PathBuf {

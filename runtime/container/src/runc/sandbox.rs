@@ -11,17 +11,14 @@ use super::records::{SandboxRecord, VERSION, save};
 use super::shim::{self, Connection, Launch, ShimIds};
 use super::{Container, Inner, Phase, Sandbox, blocking, container, mounts, new_id, now};
 use crate::cri::{
-    ContainerEventType, NamespaceMode, PodKey, PodSandboxConfig, PodSandboxState, PodSandboxStatus,
+    ContainerEventType, NamespaceMode, PodKey, PodSandboxConfig, PodSandboxState, PodSandboxStatus, USERS,
 };
 use crate::error::RuntimeError;
 
 /// Longest wait for killed processes to be gone.
 pub(crate) const KILLED: Duration = Duration::from_secs(30);
-/// containerd's defaults for pods with a network of their own.
-const SYSCTLS: [(&str, &str); 2] =
-    [("net.ipv4.ip_unprivileged_port_start", "0"), ("net.ipv4.ping_group_range", "0 2147483647")];
 
-fn namespaces(config: &PodSandboxConfig) -> Vec<&'static str> {
+fn namespaces(config: &PodSandboxConfig) -> Vec<String> {
     let options = &config.security_context.namespace_options;
     let mut list = Vec::new();
     if options.network == NamespaceMode::Pod {
@@ -34,14 +31,27 @@ fn namespaces(config: &PodSandboxConfig) -> Vec<&'static str> {
     if options.pid == NamespaceMode::Pod {
         list.push("pid");
     }
-    list
+    list.into_iter()
+        .map(str::to_owned)
+        .chain(options.users.map(|first| format!("user={first}:{USERS}")))
+        .collect()
 }
 
 fn sysctls(config: &PodSandboxConfig) -> Vec<String> {
     let mut all = config.sysctls.clone();
     if config.security_context.namespace_options.network == NamespaceMode::Pod {
-        for (name, value) in SYSCTLS {
-            all.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+        // The supervisor sets them, and counts groups as the node does.
+        let groups = config
+            .security_context
+            .namespace_options
+            .users
+            .map_or((0, u32::MAX >> 1), |first| (first, first + (USERS - 1)));
+        // containerd's defaults.
+        for (name, value) in [
+            ("net.ipv4.ip_unprivileged_port_start", "0".to_owned()),
+            ("net.ipv4.ping_group_range", format!("{} {}", groups.0, groups.1)),
+        ] {
+            all.entry(name.to_owned()).or_insert(value);
         }
     }
     all.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
@@ -145,7 +155,7 @@ async fn make(inner: &Arc<Inner>, record: &mut SandboxRecord) -> Result<Connecti
 }
 
 fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeError> {
-    let (runc, _) = inner.runc()?;
+    let runc = inner.handler(&record.config.runtime_handler)?;
     let config = &record.config;
     let create = |folder: &Path| {
         fs::create_dir_all(folder).map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))
@@ -263,6 +273,9 @@ fn after_end(inner: &Arc<Inner>, container: &Arc<Container>) {
         // Whoever shares a pid namespace does not die with the first process.
         if let Err(error) = on_thread.cgroups.remove(&cgroup) {
             tracing::warn!(container = %id, %error, "cannot remove the cgroup of an ended container");
+        }
+        if let Err(error) = super::users::unmount(&on_thread.folders.mapped().join(&id)) {
+            tracing::warn!(container = %id, %error, "cannot let go of the volumes of an ended container");
         }
         if let Err(error) = mounts::remove_folder(&on_thread.folders.runc_root().join(&id)) {
             tracing::warn!(container = %id, %error, "cannot remove the runc state of an ended container");

@@ -85,7 +85,15 @@ impl Runtime for RuncRuntime {
             reason: if ready.is_ok() { String::new() } else { "NetworkPluginNotReady".to_owned() },
             message: ready.err().unwrap_or_default(),
         };
-        Ok(RuntimeStatus { conditions: vec![runtime, network] })
+        let others = self.inner.config.handlers.keys().filter(|name| *name != "runc").cloned();
+        let features = RuntimeFeatures {
+            handlers: others.chain(["runc".to_owned()]).collect(),
+            // The ids in a tmpfs, where tokens are, can be mapped since then.
+            user_namespaces: crate::kernel::version() >= (6, 3),
+            recursive_read_only_mounts: crate::kernel::version() >= (5, 12),
+            supplemental_groups_policy: true,
+        };
+        Ok(RuntimeStatus { conditions: vec![runtime, network], features })
     }
 
     async fn run_pod_sandbox(&self, config: PodSandboxConfig) -> Result<String> {
@@ -271,6 +279,16 @@ impl Runtime for RuncRuntime {
         .await
     }
 
+    async fn limit_cgroup(&self, path: &str, resources: LinuxContainerResources) -> Result<()> {
+        let (inner, path) = (self.inner.clone(), path.to_owned());
+        blocking(move || inner.cgroups.create(&path).and_then(|()| inner.cgroups.apply(&path, &resources)))
+            .await
+    }
+
+    fn cgroup_stats(&self, path: &str) -> Option<CgroupStats> {
+        self.inner.cgroups.stats(path, super::now())
+    }
+
     fn get_container_events(&self) -> BoxStream<'static, ContainerEvent> {
         let events = self.inner.events.subscribe();
         futures::stream::unfold(events, |mut events| async move {
@@ -302,6 +320,10 @@ impl ImageService for RuncRuntime {
             pulled.unwrap_or_else(|| Err(RuntimeError::Unavailable("the node is stopping".to_owned())))
         })
         .await
+    }
+
+    fn pull_progress(&self, image: &ImageSpec) -> Option<PullProgress> {
+        self.inner.puller.progress(&image.image)
     }
 
     async fn import_image(&self, archive: PathBuf) -> Result<Vec<String>> {

@@ -31,7 +31,7 @@ pub(crate) struct Launch<'a> {
     pub(crate) folder: &'a Path,
     pub(crate) runc: &'a Path,
     pub(crate) runc_root: &'a Path,
-    pub(crate) namespaces: &'a [&'static str],
+    pub(crate) namespaces: &'a [String],
     pub(crate) hostname: &'a str,
     pub(crate) sysctls: Vec<String>,
 }

@@ -24,6 +24,7 @@ pub(crate) fn mount(
     store: &ImageStore,
     folder: &Path,
     config: &mut ContainerConfig,
+    label: Option<&str>,
 ) -> Result<Vec<(Arc<ImageRecord>, Lease)>, RuntimeError> {
     let mut images = Vec::new();
     for (number, mount) in config.mounts.iter_mut().enumerate() {
@@ -36,7 +37,7 @@ pub(crate) fn mount(
             lowers.push("empty".to_owned());
         }
         if !image.layers.is_empty() {
-            mounts::overlay(&store.layers_dir(), &lowers, None, &root)?;
+            mounts::overlay(&store.layers_dir(), &lowers, None, &root, label)?;
         }
         mount.host_path = match mount.image_sub_path.as_str() {
             "" => root,

@@ -2,15 +2,21 @@
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::body::Bytes;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use orlop_container::Registries;
 use orlop_container::RuntimeError;
 use orlop_container::cri::*;
+use orlop_container::image::pull::Puller;
+use orlop_container::image::store::ImageStore;
 use serde_json::json;
+use tokio::io::AsyncReadExt;
 
 use crate::support::*;
 
@@ -172,4 +178,60 @@ async fn a_registry_that_is_not_there() {
     let error =
         f.runtime.pull_image(&ImageSpec::new(format!("127.0.0.1:{port}/x:1")), None).await.unwrap_err();
     assert!(matches!(error, RuntimeError::RegistryUnavailable { .. }), "{error:?}");
+}
+
+/// Leads to a registry, and hangs up after 100 kB of an answer for as long as it is `broken`. Counts the bytes that pass.
+async fn relay(to: String, broken: Arc<AtomicBool>, passed: Arc<AtomicUsize>) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        loop {
+            let (mut asks, mut hears) = listener.accept().await.unwrap().0.into_split();
+            let (says, mut listens) = tokio::net::TcpStream::connect(&to).await.unwrap().into_split();
+            let (most, passed) = (if broken.load(SeqCst) { 100_000 } else { u64::MAX }, passed.clone());
+            let mut says = tokio_util::io::InspectReader::new(says.take(most), move |bytes| {
+                passed.fetch_add(bytes.len(), SeqCst);
+            });
+            tokio::spawn(async move { tokio::io::copy(&mut asks, &mut listens).await });
+            tokio::spawn(async move { tokio::io::copy(&mut says, &mut hears).await });
+        }
+    });
+    address
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mirror_has_its_own_password_may_fail_half_way_and_sends_a_layer_once() {
+    let (origin, mirror, dir) =
+        (Registry::start(false).await, Registry::start(true).await, tempfile::tempdir().unwrap());
+    let image = parts(&[busybox_layer()], Packing::Gzip, json!({}));
+    mirror.push("cache/app", "v1", &image, true).await;
+    let (broken, passed) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
+    let at = relay(mirror.address.clone(), broken.clone(), passed.clone()).await;
+    let logins = dir.path().join("config.json");
+    std::fs::write(&logins, json!({"auths": {&at: {"auth": "dXNlcjpzZWNyZXQ="}}}).to_string()).unwrap();
+    let registries = Registries {
+        mirrors: vec![format!("*=http://{at}/cache").parse().unwrap()],
+        credentials: vec![logins],
+        ..Registries::default()
+    };
+    let store = Arc::new(ImageStore::open(&dir.path().join("images")).unwrap());
+    let (puller, name) = (Puller::new(store.clone(), registries), format!("{}/app:v1", origin.address));
+    let error = puller.pull(&name, None).await.unwrap_err().to_string();
+    assert!(error.contains("at the mirror") && store.list().is_empty(), "{error}");
+    assert_eq!(std::fs::read_dir(store.temporary().parent().unwrap()).unwrap().count(), 0);
+
+    broken.store(false, SeqCst);
+    passed.store(0, SeqCst);
+    futures::future::try_join_all((0..4).map(|_| puller.pull(&name, None))).await.unwrap();
+    assert!(store.find(&name).unwrap().is_some() && passed.load(SeqCst) < 2 * image.layers[0].len());
+
+    let mut foreign = parts(&[tar(&[file("f", b"x")])], Packing::Gzip, json!({"Cmd": ["f"]}));
+    let config = String::from_utf8(foreign.config.clone()).unwrap().replace("linux", "plan9").into_bytes();
+    foreign.manifest = String::from_utf8(foreign.manifest)
+        .unwrap()
+        .replace(&digest(&foreign.config), &digest(&config))
+        .into_bytes();
+    origin.push("foreign", "v1", &Parts { config, ..foreign }, false).await;
+    let error = puller.pull(&format!("{}/foreign:v1", origin.address), None).await.unwrap_err().to_string();
+    assert!(error.contains("the image is for plan9/"), "{error}");
 }

@@ -155,6 +155,16 @@ async fn try_start(
         .container_mounts(uid, spec, &inputs.mounted, &volumes, |text| expand(text, lookup))
         .await
         .map_err(StartError::config)?;
+    for (mount, wanted) in mounts.iter_mut().zip(spec.volume_mounts.iter().flatten()) {
+        if wanted.recursive_read_only.as_deref() == Some("IfPossible") {
+            mount.recursive_read_only &= shared.features.recursive_read_only_mounts;
+        }
+        // What the machine or a server has keeps its labels.
+        let is_ours = [&shared.config.root_dir, &shared.config.local_path_dir]
+            .iter()
+            .any(|dir| inputs.mounted.path(&wanted.name).is_some_and(|path| path.starts_with(dir)));
+        mount.selinux_relabel = is_ours;
+    }
     mounts.extend(
         managed_files(shared, pod, uid, spec, &inputs, &ips)
             .await
@@ -173,6 +183,11 @@ async fn try_start(
         },
     );
     config.devices = inputs.mounted.devices(spec).map_err(StartError::config)?;
+    shared
+        .allocations
+        .equip(shared, uid, (spec_of(pod), spec, inputs.role), &mut config)
+        .await
+        .map_err(StartError::config)?;
     if let Some(target) = &inputs.target {
         let id = target
             .as_ref()
@@ -246,7 +261,12 @@ async fn managed_files(
                 // In place: other containers have this very file mounted.
                 std::fs::write(&path, text)?;
             }
-            mounts.push(Mount { container_path: "/etc/hosts".into(), host_path: path, ..Mount::default() });
+            mounts.push(Mount {
+                container_path: "/etc/hosts".into(),
+                host_path: path,
+                selinux_relabel: true,
+                ..Mount::default()
+            });
         }
         if with_message {
             use std::os::unix::fs::PermissionsExt;
@@ -255,7 +275,12 @@ async fn managed_files(
             }
             std::fs::write(&message, b"")?;
             std::fs::set_permissions(&message, std::fs::Permissions::from_mode(0o666))?;
-            mounts.push(Mount { container_path: message_at, host_path: message, ..Mount::default() });
+            mounts.push(Mount {
+                container_path: message_at,
+                host_path: message,
+                selinux_relabel: true,
+                ..Mount::default()
+            });
         }
         Ok(mounts)
     })

@@ -47,7 +47,7 @@ fn put(m: &mut PodModel, at_: usize, attempt: u32, state: State, code: i32) {
 }
 
 fn status(m: &PodModel, old: &[core::PodCondition], seconds: i64) -> Value {
-    let host = HostFacts { ip: "192.0.2.1".parse().unwrap() };
+    let host = HostFacts { runtime: "runc", recursive_read_only: true, ip: "192.0.2.1".parse().unwrap() };
     serde_json::to_value(pod_status(m, host, old, at(seconds))).unwrap()
 }
 

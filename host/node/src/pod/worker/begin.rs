@@ -58,10 +58,13 @@ impl Worker {
                 }
                 self.ops.push(Box::pin(actions::remove_container(shared, uid, *at, id.clone())));
             }
+            // It would bring back what is taken away.
+            Action::UnmountVolumes if self.refreshing => return false,
             Action::UnmountVolumes => {
                 self.model.volumes = Volumes::Leaving;
-                self.ops
-                    .push(Box::pin(async move { Outcome::Unmounted(shared.volumes.unmount(&uid).await) }));
+                self.ops.push(Box::pin(async move {
+                    Outcome::Unmounted(shared.volumes.unmount(&pod, &uid).await)
+                }));
             }
             Action::Finish => self.stop(StopKind::Finished, after(now, self.model.grace())),
             Action::FailDeadline => {

@@ -31,8 +31,10 @@ pub(crate) struct Failure {
     pub(crate) reason: Box<str>,
     /// `status.message`
     pub(crate) message: Box<str>,
-    /// What the condition `DisruptionTarget` says of a pod that ran; `None` for one that is refused.
+    /// What the condition `DisruptionTarget` says, where the pod is not at fault.
     pub(crate) disruption: Option<Box<str>>,
+    /// Most seconds in which it may end; `None` for one that is refused.
+    pub(crate) grace: Option<i64>,
 }
 
 #[derive(Default)]
@@ -52,6 +54,7 @@ pub(crate) struct Published {
     pub(crate) status: Option<Arc<PodStatus>>,
     pub(crate) sandbox_id: Option<Box<str>>,
     pub(crate) containers: Vec<PublishedContainer>,
+    pub(crate) mounted: Arc<crate::volumes::Mounted>,
     /// The pod is over: all its containers are done for good.
     pub(crate) over: bool,
 }

@@ -103,6 +103,8 @@ impl Worker {
                 Err(e) if e.is_not_found() => {
                     if let Some(at) = self.model.position_of_id(&id)
                         && let Some(c) = self.model.containers.get_mut(at)
+// Of a pod that is over it stays known how it ended.
+&& (self.model.stop.is_none() || c.is_live())
                     {
                         c.forget(&id);
                     }

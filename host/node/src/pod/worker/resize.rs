@@ -1,7 +1,9 @@
 //! Gives containers other amounts of processor time and memory while they run.
 
 use super::*;
+use crate::allocations::cpus::exclusive;
 use crate::container::{config, sandbox};
+use crate::pod::ephemeral::all_containers;
 use crate::pod::model::{ContainerModel, Role, spec_at, spec_of};
 use crate::pod::resize::{
     Resizing, Wanted, as_reported, changes, grows, needs_restart, wider, with_resources_of,
@@ -25,7 +27,14 @@ impl Worker {
             return pod;
         }
         let shared = &self.shared;
-        let room = if grows(&pod, &held) {
+        let own_cpus = |pod| all_containers(spec_of(pod)).map(move |c| exclusive(spec_of(pod), &c));
+        let room = if shared.config.static_cpus.is_some()
+            && own_cpus(&pod).zip(own_cpus(&held)).any(|(new, old)| new != old)
+        {
+            Room::Never(
+                "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"".to_owned(),
+            )
+        } else if grows(&pod, &held) {
             room(&shared.registry, &shared.allocatable, &self.model.uid, &pod)
         } else {
             Room::Fits

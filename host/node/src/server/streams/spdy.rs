@@ -6,10 +6,10 @@
 
 use super::{Forward, Forwarded, Input, Output, Wants, exit_status, join, terminal_size};
 use crate::pod::actions::chain;
-use crate::server::spdy::{Connection, Event, Headers, Reset, SpdyError, data, end, reset};
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt, stream};
 use orlop_container::cri::ExecSession;
+use orlop_spdy::{Connection, Event, Headers, Reset, SpdyError, data, end, reset};
 use std::collections::{HashMap, VecDeque};
 use std::future::ready;
 use std::io;
@@ -333,6 +333,7 @@ async fn connections<R: AsyncRead + Unpin>(
                     live.remove(&id);
                 }
             }
+            Event::Accepted { .. } => {}
             Event::End { id } => {
                 live.remove(&id);
             }

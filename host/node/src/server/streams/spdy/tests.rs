@@ -1,8 +1,8 @@
 //! Pairing of forwarded streams, and a command against frames that were made by hand.
 
 use super::*;
-use crate::server::spdy::testing;
 use orlop_container::RuntimeError;
+use orlop_spdy::testing;
 use tokio::io::AsyncReadExt;
 
 #[test]

@@ -1,19 +1,19 @@
-//! The server's side of SPDY/3.1, as far as Kubernetes' streams use it: a client opens streams,
+//! SPDY/3.1, as far as Kubernetes' streams use it: a client opens streams,
 //! both sides send data, either side ends its half or resets.
 //!
 //! Windows are neither kept nor granted, as in the implementation that the clients use: what holds
 //! a sender back is TCP. Payloads of data frames are handed on in pieces, so that a frame's length
 //! never decides how much memory it takes.
+#![forbid(unsafe_code)]
 
 mod frame;
 mod headers;
-#[cfg(test)]
-pub(super) mod testing;
+pub mod testing;
 #[cfg(test)]
 mod tests;
 
-pub(super) use frame::{Reset, data, end, reset};
-pub(super) use headers::Headers;
+pub use frame::{Reset, data, end, reset};
+pub use headers::Headers;
 
 use bytes::Bytes;
 use frame::{FIN, HEAD, Head, Kind};
@@ -30,7 +30,7 @@ const PIECE: usize = 32 * 1024;
 
 /// Why a connection cannot go on.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SpdyError {
+pub enum SpdyError {
     /// The transport failed, or ended inside a frame.
     #[error("cannot read a frame")]
     Read(#[source] std::io::Error),
@@ -48,11 +48,13 @@ pub(super) enum SpdyError {
     Headers(&'static str),
 }
 
-/// What a client did.
+/// What the other side did.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Event {
+pub enum Event {
     /// Opened a stream; it has been told that the stream is accepted.
     Open { id: u32, headers: Headers },
+    /// Accepted a stream that this side opened. What is sent on it earlier may be lost.
+    Accepted { id: u32 },
     /// Sent data, at most 32 KiB at a time.
     Data { id: u32, bytes: Bytes },
     /// Will send no more on this stream.
@@ -69,10 +71,10 @@ struct Rest {
     fin: bool,
 }
 
-/// Reads a client's frames and answers those that need no decision. What is sent into `out` goes
-/// to the client as it is, one item after another.
+/// Reads the other side's frames and answers those that need no decision. What is sent into `out` goes
+/// there as it is, one item after another.
 #[derive(Debug)]
-pub(super) struct Connection<R> {
+pub struct Connection<R> {
     reader: R,
     out: mpsc::Sender<Bytes>,
     inflate: headers::Reader,
@@ -88,7 +90,7 @@ pub(super) struct Connection<R> {
 impl<R: AsyncRead + Unpin> Connection<R> {
     /// # Errors
     /// [`SpdyError::Headers`] where zlib refuses the dictionary.
-    pub(super) fn new(reader: R, out: mpsc::Sender<Bytes>) -> Result<Self, SpdyError> {
+    pub fn new(reader: R, out: mpsc::Sender<Bytes>) -> Result<Self, SpdyError> {
         Ok(Self {
             reader,
             out,
@@ -101,8 +103,21 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         })
     }
 
-    /// What goes to the client.
-    pub(super) const fn out(&self) -> &mpsc::Sender<Bytes> {
+    /// Opens a stream, as a client does, and returns its number.
+    ///
+    /// # Errors
+    /// [`SpdyError::Headers`]
+    pub async fn open(&mut self, headers: &[(&str, &str)]) -> Result<u32, SpdyError> {
+        let id = (self.last + 1) | 1;
+        self.last = id;
+        self.open.insert(id);
+        let block = self.deflate.write(&Headers::of(headers))?;
+        self.send(frame::control(Kind::SynStream, 0, &[&id.to_be_bytes(), &[0; 6], &block])).await;
+        Ok(id)
+    }
+
+    /// What goes to the other side.
+    pub const fn out(&self) -> &mpsc::Sender<Bytes> {
         &self.out
     }
 
@@ -110,7 +125,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     ///
     /// # Errors
     /// See [`SpdyError`]; the client has been told to go away.
-    pub(super) async fn next(&mut self) -> Result<Option<Event>, SpdyError> {
+    pub async fn next(&mut self) -> Result<Option<Event>, SpdyError> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(Some(event));
@@ -127,7 +142,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     }
 
     /// Takes leave of the client.
-    pub(super) async fn close(mut self) {
+    pub async fn close(mut self) {
         self.send(frame::go_away(self.last, false)).await;
     }
 
@@ -223,9 +238,11 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             // A client that goes away opens no more streams; those that are open go on.
             Kind::GoAway | Kind::Settings | Kind::WindowUpdate => {}
             Kind::SynReply => {
-                // This side opens no streams, but the block belongs to the compression.
-                let (_, block) = frame::stream_id(payload).ok_or(SpdyError::Short)?;
+                let (id, block) = frame::stream_id(payload).ok_or(SpdyError::Short)?;
                 self.inflate.read(block)?;
+                if self.open.contains(&id) {
+                    self.ready.push_back(Event::Accepted { id });
+                }
             }
         }
         Ok(true)

@@ -1,4 +1,5 @@
-//! A client's side of SPDY, as far as tests need it.
+//! Frames as bytes, for tests of servers.
+#![expect(clippy::unwrap_used, clippy::panic, clippy::new_without_default, reason = "for tests")]
 
 use super::frame::{self, FIN, Head, Kind};
 use super::headers::{Headers, Writer};
@@ -6,18 +7,18 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// Opens streams.
-pub(in crate::server) struct Client(Writer);
+pub struct Client(Writer);
 
 impl Client {
-    pub(in crate::server) fn new() -> Self {
+    pub fn new() -> Self {
         Self(Writer::new().unwrap())
     }
 
-    pub(in crate::server) fn open(&mut self, id: u32, pairs: &[(&str, &str)]) -> Bytes {
+    pub fn open(&mut self, id: u32, pairs: &[(&str, &str)]) -> Bytes {
         self.open_with(id, 0, pairs)
     }
 
-    pub(in crate::server) fn open_and_end(&mut self, id: u32, pairs: &[(&str, &str)]) -> Bytes {
+    pub fn open_and_end(&mut self, id: u32, pairs: &[(&str, &str)]) -> Bytes {
         self.open_with(id, FIN, pairs)
     }
 
@@ -28,7 +29,7 @@ impl Client {
 }
 
 /// The data of each stream, and whether it has ended.
-pub(in crate::server) fn streams(mut bytes: &[u8]) -> BTreeMap<u32, (Vec<u8>, bool)> {
+pub fn streams(mut bytes: &[u8]) -> BTreeMap<u32, (Vec<u8>, bool)> {
     let mut all: BTreeMap<u32, (Vec<u8>, bool)> = BTreeMap::new();
     while let Some((head, rest)) = bytes.split_first_chunk() {
         let (Head::Data { length, .. } | Head::Control { length, .. }) = Head::parse(*head) else {

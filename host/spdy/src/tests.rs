@@ -106,6 +106,7 @@ proptest! {
         let mut open = std::collections::HashSet::new();
         for event in events {
             match event {
+Event::Accepted { .. } => {}
                 Event::Open { id, .. } => prop_assert!(open.insert(id)),
                 Event::Data { id, .. } => prop_assert!(open.contains(&id)),
                 Event::End { id } => prop_assert!(open.contains(&id)),

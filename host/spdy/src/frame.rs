@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 /// Length of a frame's head in bytes.
-pub(super) const HEAD: usize = 8;
+pub(crate) const HEAD: usize = 8;
 /// The sender ends its half of the stream.
-pub(super) const FIN: u8 = 1;
+pub(crate) const FIN: u8 = 1;
 
 const VERSION: u16 = 3;
 const CONTROL: u16 = 0x8000;
@@ -15,7 +15,7 @@ const ID: u32 = 0x7fff_ffff;
 /// Type of a control frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     SynStream = 1,
     SynReply = 2,
     RstStream = 3,
@@ -46,14 +46,14 @@ impl Kind {
 /// Why a stream is reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
-pub(in crate::server) enum Reset {
+pub enum Reset {
     ProtocolError = 1,
     RefusedStream = 3,
 }
 
 /// What a frame's head says. Lengths are at most 2^24 - 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Head {
+pub(crate) enum Head {
     /// `kind` is `None` where this side does not know the type.
     Control {
         kind: Option<Kind>,
@@ -70,7 +70,7 @@ pub(super) enum Head {
 }
 
 impl Head {
-    pub(super) fn parse(head: [u8; HEAD]) -> Self {
+    pub(crate) fn parse(head: [u8; HEAD]) -> Self {
         let [a, b, c, d, flags, l0, l1, l2] = head;
         let length = u32::from_be_bytes([0, l0, l1, l2]);
         let first = u16::from_be_bytes([a, b]);
@@ -85,13 +85,13 @@ impl Head {
 }
 
 /// Reads the number of a stream off the front of a payload.
-pub(super) fn stream_id(payload: &[u8]) -> Option<(u32, &[u8])> {
+pub(crate) fn stream_id(payload: &[u8]) -> Option<(u32, &[u8])> {
     let (first, rest) = payload.split_first_chunk::<4>()?;
     Some((u32::from_be_bytes(*first) & ID, rest))
 }
 
 /// A control frame. `parts` are together shorter than 2^24 bytes.
-pub(super) fn control(kind: Kind, flags: u8, parts: &[&[u8]]) -> Bytes {
+pub(crate) fn control(kind: Kind, flags: u8, parts: &[&[u8]]) -> Bytes {
     let length: usize = parts.iter().map(|p| p.len()).sum();
     let mut out = Vec::with_capacity(HEAD + length);
     out.extend_from_slice(&(CONTROL | VERSION).to_be_bytes());
@@ -102,12 +102,12 @@ pub(super) fn control(kind: Kind, flags: u8, parts: &[&[u8]]) -> Bytes {
 }
 
 /// A data frame. `data` is shorter than 2^24 bytes.
-pub(in crate::server) fn data(id: u32, data: &[u8]) -> Bytes {
+pub fn data(id: u32, data: &[u8]) -> Bytes {
     data_frame(id, 0, data)
 }
 
 /// An empty data frame that ends this side's half of the stream.
-pub(in crate::server) fn end(id: u32) -> Bytes {
+pub fn end(id: u32) -> Bytes {
     data_frame(id, FIN, &[])
 }
 
@@ -125,12 +125,12 @@ fn put_length(out: &mut Vec<u8>, flags: u8, length: usize) {
 }
 
 /// Refuses or gives up a stream.
-pub(in crate::server) fn reset(id: u32, why: Reset) -> Bytes {
+pub fn reset(id: u32, why: Reset) -> Bytes {
     control(Kind::RstStream, 0, &[&id.to_be_bytes(), &(why as u32).to_be_bytes()])
 }
 
 /// Says that no stream above `last` was or will be served.
-pub(super) fn go_away(last: u32, error: bool) -> Bytes {
+pub(crate) fn go_away(last: u32, error: bool) -> Bytes {
     control(Kind::GoAway, 0, &[&last.to_be_bytes(), &u32::from(error).to_be_bytes()])
 }
 

@@ -103,16 +103,15 @@ fn put(out: &mut Vec<u8>, text: &[u8]) {
 
 /// Headers of a stream: names in lower case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::server) struct Headers(Vec<(String, String)>);
+pub struct Headers(Vec<(String, String)>);
 
 impl Headers {
     /// The value of a header; empty where there is none.
-    pub(in crate::server) fn get(&self, name: &str) -> &str {
+    pub fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(n, _)| n == name).map(|(_, v)| v.as_str()).unwrap_or_default()
     }
 
-    #[cfg(test)]
-    pub(in crate::server) fn of(pairs: &[(&str, &str)]) -> Self {
+    pub fn of(pairs: &[(&str, &str)]) -> Self {
         Self(pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect())
     }
 
@@ -150,10 +149,10 @@ impl Headers {
 
 /// Reads the header blocks that a peer sends, in their order.
 #[derive(Debug)]
-pub(super) struct Reader(Decompress);
+pub(crate) struct Reader(Decompress);
 
 impl Reader {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Decompress::new(true))
     }
 
@@ -162,7 +161,7 @@ impl Reader {
     /// # Errors
     /// [`SpdyError::Headers`]: not zlib, another dictionary, too long, or not well-formed. The
     /// stream of blocks cannot be read on after that.
-    pub(super) fn read(&mut self, mut input: &[u8]) -> Result<Headers, SpdyError> {
+    pub(crate) fn read(&mut self, mut input: &[u8]) -> Result<Headers, SpdyError> {
         let mut block = Vec::new();
         while !input.is_empty() || block.len() == block.capacity() {
             if block.len() > MOST {
@@ -197,12 +196,12 @@ impl Reader {
 
 /// Writes header blocks, in the order in which they go out.
 #[derive(Debug)]
-pub(super) struct Writer(Compress);
+pub(crate) struct Writer(Compress);
 
 impl Writer {
     /// # Errors
     /// [`SpdyError::Headers`] where zlib refuses the dictionary.
-    pub(super) fn new() -> Result<Self, SpdyError> {
+    pub(crate) fn new() -> Result<Self, SpdyError> {
         let mut zlib = Compress::new(Compression::default(), true);
         zlib.set_dictionary(&DICTIONARY).map_err(|_| SpdyError::Headers("not compressible"))?;
         Ok(Self(zlib))
@@ -212,7 +211,7 @@ impl Writer {
     ///
     /// # Errors
     /// [`SpdyError::Headers`] where zlib fails.
-    pub(super) fn write(&mut self, headers: &Headers) -> Result<Vec<u8>, SpdyError> {
+    pub(crate) fn write(&mut self, headers: &Headers) -> Result<Vec<u8>, SpdyError> {
         let block = headers.encode();
         let mut input = block.as_slice();
         let mut out = Vec::new();

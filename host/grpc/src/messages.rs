@@ -1,0 +1,59 @@
+//! A short way to declare messages of protobuf.
+
+/// Declares structs that are messages: `Name { field: Type = NUMBER, }`. An enumeration is an `i32`, a message in another one an
+/// `Option`. The crate that uses this depends on `prost`.
+#[macro_export]
+macro_rules! messages {
+    ($($(#[$doc:meta])* $name:ident { $($fields:tt)* })*) => {
+        $($crate::message!([$(#[$doc])* $name] [] $($fields)*);)*
+    };
+}
+
+/// Moves one field after the other into the brackets, with its encoding.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! message {
+    ([$(#[$doc:meta])* $name:ident] [$(($f:ident, $type:ty, $n:tt, $($kind:tt)*))*]) => {
+        $(#[$doc])*
+        #[derive(Clone, PartialEq, ::prost::Message)]
+        pub(crate) struct $name {
+            $(#[prost($($kind)*, tag = $n)] pub(crate) $f: $type,)*
+        }
+    };
+    ($head:tt [$($done:tt)*] $f:ident: String = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, String, $n, string)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: bool = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, bool, $n, bool)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: i32 = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, i32, $n, int32)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: i64 = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, i64, $n, int64)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: u32 = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, u32, $n, uint32)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: u64 = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, u64, $n, uint64)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Vec<u8> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Vec<u8>, $n, bytes = "vec")] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Vec<String> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Vec<String>, $n, string, repeated)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Vec<i64> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Vec<i64>, $n, int64, repeated)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Map = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, $crate::Map, $n, btree_map = "string, string")] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Vec<$m:ident> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Vec<$m>, $n, message, repeated)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Option<$m:ident> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Option<$m>, $n, message, optional)] $($($rest)*)?);
+    };
+}

@@ -1,0 +1,132 @@
+//! The static CPU policy: which processors a container gets for itself.
+
+use crate::config::NodeConfig;
+use crate::qos::{QosClass, class_of};
+use crate::quantity::cpu_millis;
+use k8s_openapi::api::core::v1::{Container, PodSpec};
+use std::collections::{BTreeMap, BTreeSet};
+use std::{fmt, fs};
+
+/// Processors, written as `0-3,8`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CpuSet(pub BTreeSet<u16>);
+
+impl std::str::FromStr for CpuSet {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let range = |part: &str| {
+            let (first, last) = part.split_once('-').unwrap_or((part, part));
+            Some(first.trim().parse::<u16>().ok()?..=last.trim().parse().ok()?)
+                .filter(|range| !range.is_empty())
+        };
+        let ranges: Vec<_> =
+            text.split(',').map(range).collect::<Option<_>>().ok_or("write processors as 0-3,8")?;
+        Ok(Self(ranges.into_iter().flatten().collect()))
+    }
+}
+
+impl fmt::Display for CpuSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(u16::to_string).collect::<Vec<_>>().join(","))
+    }
+}
+
+impl CpuSet {
+    /// Those of this machine.
+    #[must_use]
+    pub fn online() -> Self {
+        read("/sys/devices/system/cpu/online")
+    }
+}
+
+fn read(file: &str) -> CpuSet {
+    fs::read_to_string(file).ok().and_then(|text| text.parse().ok()).unwrap_or_default()
+}
+
+/// How many a container is to have: the whole ones that it asks for in a Guaranteed pod.
+pub(crate) fn exclusive(pod: &PodSpec, container: &Container) -> usize {
+    let millis = cpu_millis(container.resources.as_ref().and_then(|r| r.limits.as_ref())).unwrap_or(0);
+    let is_entitled = class_of(pod) == QosClass::Guaranteed && pod.resources.is_none() && millis % 1000 == 0;
+    if is_entitled { usize::try_from(millis / 1000).unwrap_or(0) } else { 0 }
+}
+
+pub(super) struct Topology {
+    /// NUMA node and core of each processor.
+    places: BTreeMap<u16, (u16, u16)>,
+    reserved: BTreeSet<u16>,
+}
+
+impl Topology {
+    /// `None` without the policy.
+    pub(super) fn of(config: &NodeConfig) -> Option<Self> {
+        let reserved = config.static_cpus.clone()?.0;
+        let nodes = read("/sys/devices/system/node/online").0;
+        let place = |cpu: u16| {
+            let node = nodes.iter().find(|node| {
+                fs::exists(format!("/sys/devices/system/cpu/cpu{cpu}/node{node}")).unwrap_or(false)
+            });
+            let core = read(&format!("/sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list"))
+                .0
+                .pop_first();
+            (cpu, (node.copied().unwrap_or(0), core.unwrap_or(cpu)))
+        };
+        let mut this = Self { places: CpuSet::online().0.into_iter().map(place).collect(), reserved };
+        if this.reserved.is_empty() {
+            let count = usize::try_from(config.reserved_cpu_millis).unwrap_or(0).div_ceil(1000).max(1);
+            this.reserved = this.take(count.min(this.places.len()), &BTreeSet::new())?;
+        }
+        Some(this)
+    }
+
+    /// What all other containers run on.
+    pub(super) fn shared(&self, taken: &BTreeSet<u16>) -> CpuSet {
+        CpuSet(self.places.keys().filter(|cpu| !taken.contains(cpu)).copied().collect())
+    }
+
+    /// From as few NUMA nodes and cores as may be, and from the fullest that suffice.
+    pub(super) fn take(&self, count: usize, taken: &BTreeSet<u16>) -> Option<BTreeSet<u16>> {
+        let mut free: Vec<u16> = self.shared(taken).0.difference(&self.reserved).copied().collect();
+        let (mut chosen, mut node) = (BTreeSet::new(), Vec::new());
+        while let lacking @ 1.. = count - chosen.len() {
+            // A node that is begun is used up first.
+            if node.is_empty() {
+                node = best(&free, lacking, |cpu| self.places[&cpu].0)?;
+                free.retain(|cpu| !node.contains(cpu));
+            }
+            chosen.extend(best(&node, lacking, |cpu| self.places[&cpu].1)?.into_iter().take(lacking));
+            node.retain(|cpu| !chosen.contains(cpu));
+        }
+        Some(chosen)
+    }
+}
+
+/// The smallest group that has enough, else the largest.
+fn best(cpus: &[u16], count: usize, group: impl Fn(u16) -> u16) -> Option<Vec<u16>> {
+    let mut groups: BTreeMap<u16, Vec<u16>> = BTreeMap::new();
+    cpus.iter().for_each(|cpu| groups.entry(group(*cpu)).or_default().push(*cpu));
+    groups.into_values().min_by_key(|group| (group.len() < count, group.len().abs_diff(count)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn containers_get_whole_cores_of_one_node() {
+        // Two nodes of two cores, whose threads are n and n + 4.
+        let machine = Topology {
+            places: (0..8).map(|cpu| (cpu, (cpu % 4 / 2, cpu % 4))).collect(),
+            reserved: [0].into(),
+        };
+        let take = |count, taken: &str| {
+            machine.take(count, &taken.parse::<CpuSet>().unwrap().0).map(|cpus| CpuSet(cpus).to_string())
+        };
+        for (count, taken, wanted) in
+            [(1, "0", "4"), (2, "0", "1,5"), (4, "0", "2,3,6,7"), (5, "0", "2,3,4,6,7"), (3, "1", "2,3,6")]
+        {
+            assert_eq!(take(count, taken).unwrap(), wanted);
+        }
+        assert_eq!(take(5, "1-3"), None);
+    }
+}

@@ -1,0 +1,203 @@
+//! When a node is short of something: pure functions of readings and times.
+
+use crate::quantity::{milli, whole};
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+/// What is watched, in the order in which it is seen to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Signal {
+    Memory,
+    NodeFs,
+    NodeFsInodes,
+    ImageFs,
+    ImageFsInodes,
+    Pids,
+}
+
+const SIGNALS: [(Signal, &str); 6] = [
+    (Signal::Memory, "memory.available"),
+    (Signal::NodeFs, "nodefs.available"),
+    (Signal::NodeFsInodes, "nodefs.inodesFree"),
+    (Signal::ImageFs, "imagefs.available"),
+    (Signal::ImageFsInodes, "imagefs.inodesFree"),
+    (Signal::Pids, "pid.available"),
+];
+
+impl Signal {
+    /// As flags write it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        SIGNALS[self as usize].1
+    }
+
+    pub(crate) const fn condition(self) -> &'static str {
+        match self {
+            Self::Memory => "MemoryPressure",
+            Self::Pids => "PIDPressure",
+            _ => "DiskPressure",
+        }
+    }
+
+    pub(super) const fn resource(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::NodeFs | Self::ImageFs => "ephemeral-storage",
+            Self::NodeFsInodes | Self::ImageFsInodes => "inodes",
+            Self::Pids => "pids",
+        }
+    }
+}
+
+impl FromStr for Signal {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = SIGNALS.iter().find(|(_, name)| *name == text.trim()).map(|(signal, _)| *signal);
+        found.ok_or_else(|| format!("{text:?} is none of {}", SIGNALS.map(|(_, name)| name).join(", ")))
+    }
+}
+
+/// `memory.available<100Mi` or `nodefs.available<10%`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Threshold {
+    /// Of what.
+    pub signal: Signal,
+    amount: i64,
+    /// In thousandths of a percent.
+    share: i64,
+    /// For how long a soft one may be passed; `None` for a hard one.
+    pub grace: Option<Duration>,
+}
+
+impl FromStr for Threshold {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        const FORM: &str = "write it as memory.available<100Mi or nodefs.available<10%";
+        let (signal, value) = text.split_once('<').ok_or(FORM)?;
+        let (amount, share) = match value.trim().strip_suffix('%') {
+            // 100% switches it off, as with the kubelet.
+            Some(percent) => {
+                (0, milli(percent).filter(|share| (0..=100_000).contains(share)).ok_or(FORM)? % 100_000)
+            }
+            None => (whole(value.trim()).filter(|amount| *amount >= 0).ok_or(FORM)?, 0),
+        };
+        Ok(Self { signal: signal.parse()?, amount, share, grace: None })
+    }
+}
+
+impl Threshold {
+    pub(super) fn of(&self, capacity: i64) -> i64 {
+        self.amount + i64::try_from(i128::from(capacity) * i128::from(self.share) / 100_000).unwrap_or(0)
+    }
+}
+
+/// When pods are ended because the machine runs short.
+#[derive(Clone, Debug)]
+pub struct Eviction {
+    /// Hard and soft ones.
+    pub thresholds: Vec<Threshold>,
+    /// Most seconds in which a pod may end for a soft one.
+    pub max_pod_grace_period: i64,
+    /// For how long a condition stays after its cause.
+    pub pressure_transition_period: Duration,
+}
+
+impl Default for Eviction {
+    fn default() -> Self {
+        Self {
+            thresholds: Self::HARD.split(',').flat_map(str::parse).collect(),
+            max_pod_grace_period: 0,
+            pressure_transition_period: Duration::from_secs(300),
+        }
+    }
+}
+
+impl Eviction {
+    /// The default thresholds.
+    pub const HARD: &str = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<10%,imagefs.inodesFree<5%,pid.available<5%";
+
+    /// What pods can never have.
+    pub(crate) fn kept_free(&self, signal: Signal, capacity: i64) -> i64 {
+        self.thresholds
+            .iter()
+            .filter(|t| t.signal == signal && t.grace.is_none())
+            .map(|t| t.of(capacity))
+            .max()
+            .unwrap_or(0)
+    }
+}
+
+/// What is left, and of how much.
+pub(super) type Readings = BTreeMap<Signal, (i64, i64)>;
+
+/// What earlier readings showed.
+#[derive(Default)]
+pub(super) struct History {
+    /// Since when each threshold is passed, by its number.
+    since: BTreeMap<usize, Instant>,
+    /// When each condition last had a cause.
+    pub(super) conditions: BTreeMap<&'static str, Instant>,
+}
+
+impl History {
+    /// The threshold that a pod has to go for.
+    pub(super) fn observe(
+        &mut self,
+        policy: &Eviction,
+        readings: &Readings,
+        now: Instant,
+    ) -> Option<Threshold> {
+        self.conditions.retain(|_, last| now - *last < policy.pressure_transition_period);
+        let mut due = Vec::new();
+        for (at, threshold) in policy.thresholds.iter().enumerate() {
+            // Some file systems count no inodes.
+            if readings.get(&threshold.signal).is_some_and(|&(left, all)| all > 0 && left < threshold.of(all))
+            {
+                self.conditions.insert(threshold.signal.condition(), now);
+                due.extend(
+                    (now - *self.since.entry(at).or_insert(now) >= threshold.grace.unwrap_or_default())
+                        .then_some(*threshold),
+                );
+            } else {
+                self.since.remove(&at);
+            }
+        }
+        due.into_iter().min_by_key(|threshold| (threshold.signal, threshold.grace))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn soft_thresholds_wait_and_conditions_linger() {
+        let soft =
+            Threshold { grace: Some(Duration::from_secs(30)), .."nodefs.available<20.5%".parse().unwrap() };
+        let hard = "nodefs.available<50".parse().unwrap();
+        let policy = Eviction { thresholds: vec![soft, hard], ..Eviction::default() };
+        let (mut history, start) = (History::default(), Instant::now());
+        for (second, left, due, conditions) in [
+            (0, 205, None, 0),
+            (1, 204, None, 1),
+            (20, 900, None, 1),
+            (40, 204, None, 1),
+            (70, 204, Some(soft), 1),
+            (71, 49, Some(hard), 1),
+            (371, 900, None, 0),
+        ] {
+            let found = history.observe(
+                &policy,
+                &[(Signal::NodeFs, (left, 1000))].into(),
+                start + Duration::from_secs(second),
+            );
+            assert_eq!((found, history.conditions.len()), (due, conditions), "{second}");
+        }
+        for bad in ["", "memory<1", "pid.available>1", "pid.available<-1", "pid.available<101%"] {
+            assert!(bad.parse::<Threshold>().is_err(), "{bad}");
+        }
+    }
+}

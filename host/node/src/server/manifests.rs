@@ -1,0 +1,61 @@
+//! `/manifests`: static pods that are pushed to the node.
+
+use super::Server;
+use super::routes::{Answer, Refusal, json_answer};
+use crate::notes;
+use crate::static_pods::{MOST_BYTES, parse, received};
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use http::StatusCode;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+const PREFIX: &str = "pushed_";
+
+fn bad(why: impl std::fmt::Display) -> Refusal {
+    (StatusCode::BAD_REQUEST, format!("{why}\n"))
+}
+
+fn file(server: &Server, namespace: &str, name: &str) -> PathBuf {
+    received(&server.shared.config).join(format!("{PREFIX}{namespace}_{name}.json").replace('/', "_"))
+}
+
+pub(super) async fn list(State(server): State<Server>) -> Answer {
+    let files = std::fs::read_dir(received(&server.shared.config)).into_iter().flatten().flatten();
+    let items: Vec<Value> = files
+        .filter(|file| file.file_name().to_string_lossy().starts_with(PREFIX))
+        .filter_map(|file| notes::read(&file.path()))
+        .collect();
+    Ok(json_answer(&json!({"apiVersion": "v1", "kind": "PodList", "items": items})))
+}
+
+pub(super) async fn push(State(server): State<Server>, body: Body) -> Answer {
+    let too_large =
+        |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("a manifest has {MOST_BYTES} bytes at most\n"));
+    let text = axum::body::to_bytes(body, MOST_BYTES as usize).await.map_err(too_large)?;
+    let manifest = parse(&text, "".as_ref(), &server.shared.config.node_name).map_err(bad)?;
+    if !manifest.remark.is_empty() {
+        return Err(bad(format!("send one Pod, with each field once: {}", manifest.remark)));
+    }
+    let (pod, _) = orlop_yaml::documents(&text)
+        .next()
+        .ok_or_else(|| bad("it is empty"))?
+        .map_err(bad)?
+        .to_value()
+        .map_err(bad)?;
+    let (namespace, name) = manifest.key;
+    let kept =
+        notes::write(&file(&server, &namespace, pod["metadata"]["name"].as_str().unwrap_or_default()), &pod);
+    kept.map_err(|e| (StatusCode::INSUFFICIENT_STORAGE, format!("cannot keep the manifest: {e}\n")))?;
+    Ok((StatusCode::ACCEPTED, format!("{namespace}/{name}\n")).into_response())
+}
+
+pub(super) async fn remove(
+    State(server): State<Server>,
+    Path((namespace, name)): Path<(String, String)>,
+) -> Answer {
+    std::fs::remove_file(file(&server, &namespace, &name))
+        .map_err(|e| (StatusCode::NOT_FOUND, format!("the manifest {namespace}/{name}: {e}\n")))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

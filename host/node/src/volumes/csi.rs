@@ -1,0 +1,307 @@
+//! `csi`: what a storage driver stages and publishes, of a PersistentVolume or for one pod alone.
+
+use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::ownership::Group;
+use crate::api::{self, CLAIMS, VOLUMES};
+use crate::csi::{Driver, Use, digest, wire};
+use crate::pod::model::spec_of;
+use async_trait::async_trait;
+use k8s_openapi::api::core::v1::{
+    CSIPersistentVolumeSource as Source, CSIVolumeSource, Secret, SecretReference,
+};
+use orlop_apimachinery::Gvr;
+use orlop_client::{ResourceRef, WriteOptions};
+use orlop_grpc::Map;
+use serde_json::{Value, json};
+use std::path::Path;
+use std::time::Duration;
+
+static DRIVERS: Gvr = Gvr::new("storage.k8s.io", "v1", "csidrivers");
+static ATTACHMENTS: Gvr = Gvr::new("storage.k8s.io", "v1", "volumeattachments");
+static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
+
+#[async_trait]
+impl Kind for CSIVolumeSource {
+    async fn prepare(&self, cx: &Context<'_>) -> Prepared {
+        let Self { driver, fs_type, node_publish_secret_ref, read_only, volume_attributes } = self.clone();
+        let node_publish_secret_ref = node_publish_secret_ref.map(|secret| SecretReference {
+            name: Some(secret.name),
+            namespace: cx.pod.metadata.namespace.clone(),
+        });
+        let volume_handle = format!("csi-{}", digest(&[cx.uid, cx.name].concat()));
+        Source {
+            driver,
+            fs_type,
+            node_publish_secret_ref,
+            read_only,
+            volume_attributes,
+            volume_handle,
+            ..Source::default()
+        }
+        .prepare(cx)
+        .await
+    }
+}
+
+#[async_trait]
+impl Kind for Source {
+    async fn prepare(&self, cx: &Context<'_>) -> Prepared {
+        let (csi, top) = (&cx.set.csi, cx.set.config.kubelet_dir.display());
+        let name = cx.bound.map_or(cx.name, |bound| &bound.name);
+        let target = if is_block(cx) {
+            format!("{top}/plugins/kubernetes.io/csi/volumeDevices/publish/{name}/{}", cx.uid)
+        } else {
+            format!("{top}/pods/{}/volumes/kubernetes.io~csi/{name}/mount", cx.uid)
+        };
+        let readonly = self.read_only == Some(true) || cx.is_read_only();
+        let _turn = csi.turn(&self.volume_handle).await;
+        let (used, again) = match csi.published(&target) {
+            Some(used) if used.republishes => (used, publish(cx, self, &target, readonly).await.err()),
+            Some(used) => (used, None),
+            None => (publish(cx, self, &target, readonly).await?, None),
+        };
+        // The pod has its volume, and goes on without these.
+        for (reason, why) in
+            [("FailedMount", again), ("VolumeResizeFailed", expand(cx, self, &used).await.err())]
+        {
+            why.into_iter()
+                .for_each(|why| cx.set.warn(cx.pod, cx.uid, reason, format!("volume {name:?}: {why}")));
+        }
+        let access = if readonly { Access::ReadOnly } else { Access::Writable };
+        Ok((Place { path: target.into(), access }, Box::new(|| Ok(()))))
+    }
+}
+
+fn is_block(cx: &Context<'_>) -> bool {
+    cx.bound.is_some_and(|bound| bound.spec.volume_mode.as_deref() == Some("Block"))
+}
+
+fn access_mode<'a>(cx: &Context<'a>) -> &'a str {
+    cx.bound
+        .and_then(|bound| bound.spec.access_modes.as_ref()?.first())
+        .map_or("ReadWriteOnce", String::as_str)
+}
+
+fn capability(cx: &Context<'_>, source: &Source, driver: &Driver) -> wire::VolumeCapability {
+    let value = match (access_mode(cx), driver.can(wire::SINGLE_NODE_MULTI_WRITER)) {
+        ("ReadOnlyMany", _) => 3,
+        ("ReadWriteMany", _) => 5,
+        ("ReadWriteOncePod", true) => 6,
+        (_, true) => 7,
+        (_, false) => 1,
+    };
+    let group = cx.fs_group().filter(|_| driver.can(wire::VOLUME_MOUNT_GROUP));
+    let mount = wire::Mount {
+        fs_type: source.fs_type.clone().unwrap_or_default(),
+        mount_flags: cx.mount_options(),
+        volume_mount_group: group.map(|gid| gid.to_string()).unwrap_or_default(),
+    };
+    wire::VolumeCapability {
+        block: is_block(cx).then_some(wire::Block {}),
+        mount: (!is_block(cx)).then_some(mount),
+        access_mode: Some(wire::Number { value }),
+    }
+}
+
+async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool) -> Result<Use, String> {
+    let (csi, name, volume_id) = (&cx.set.csi, &source.driver, &source.volume_handle);
+    let (driver, is_new) = (csi.driver(name)?, csi.published(target).is_none());
+    let wishes = match api::get(cx.set.client.as_ref(), &DRIVERS, "", name).await {
+        Err(e) if e.is_not_found() => Value::Null,
+        found => found.map_err(|e| e.to_string())?.to_value()["spec"].take(),
+    };
+    let mode = if cx.bound.is_some() { "Persistent" } else { "Ephemeral" };
+    if !wishes["volumeLifecycleModes"].as_array().map_or(cx.bound.is_some(), |all| all.contains(&json!(mode)))
+    {
+        return Err(format!(
+            "volume mode {mode:?} not supported by driver {name}: see volumeLifecycleModes of its CSIDriver"
+        ));
+    }
+    let stages = cx.bound.is_some() && driver.can(wire::STAGE_UNSTAGE_VOLUME);
+    let staging = format!(
+        "{}/plugins/kubernetes.io/csi/{name}/{}/globalmount",
+        cx.set.config.kubelet_dir.display(),
+        digest(volume_id)
+    );
+    let mut used = Use {
+        pod: cx.uid.to_owned(),
+        driver: name.clone(),
+        handle: volume_id.clone(),
+        target: target.to_owned(),
+        staging: if stages { staging } else { String::new() },
+        is_attached: cx.bound.is_some() && wishes["attachRequired"] != false,
+        republishes: wishes["requiresRepublish"] == true,
+        published_in: String::new(),
+    };
+    let create = |folder: &Path| {
+        std::fs::create_dir_all(folder).map_err(|e| format!("cannot create {}: {e}", folder.display()))
+    };
+    if is_new {
+        // A use lasts as long as this folder.
+        create(&cx.set.config.pod_dir(cx.uid))?;
+        csi.note(&used)?;
+    }
+    let publish_context = if used.is_attached { attachment(cx, source).await? } else { Map::new() };
+    let (volume_capability, mut volume_context) =
+        (Some(capability(cx, source, &driver)), source.volume_attributes.clone().unwrap_or_default());
+    if stages && is_new {
+        let request = wire::Stage {
+            volume_id: volume_id.clone(),
+            publish_context: publish_context.clone(),
+            staging_target_path: used.staging.clone(),
+            volume_capability: volume_capability.clone(),
+            secrets: secrets(cx, &source.node_stage_secret_ref).await?,
+            volume_context: volume_context.clone(),
+        };
+        if !super::teardown::is_mount(used.staging.as_ref()).unwrap_or(false) {
+            create(used.staging.as_ref())?;
+        }
+        driver.call::<()>("NodeStageVolume", &request).await?;
+    }
+    let mut secrets = secrets(cx, &source.node_publish_secret_ref).await?;
+    // Drivers trust these names, and the author of a pod writes the attributes of its own volumes.
+    volume_context.retain(|key, _| cx.bound.is_some() || !key.starts_with("csi.storage.k8s.io/"));
+    volume_context.extend(pod_info(cx).filter(|_| wishes["podInfoOnMount"] == true));
+    let carrier =
+        if wishes["serviceAccountTokenInSecrets"] == true { &mut secrets } else { &mut volume_context };
+    carrier.extend(tokens(cx, &wishes["tokenRequests"]).await?);
+    Path::new(target).parent().map_or(Ok(()), create)?;
+    let request = wire::Publish {
+        volume_id: volume_id.clone(),
+        publish_context,
+        staging_target_path: used.staging.clone(),
+        target_path: target.to_owned(),
+        volume_capability,
+        readonly,
+        secrets,
+        volume_context,
+    };
+    driver.call::<()>("NodePublishVolume", &request).await?;
+    let gets_group = match wishes["fsGroupPolicy"].as_str() {
+        Some("None") => false,
+        Some("File") => true,
+        _ => {
+            source.fs_type.as_ref().is_some_and(|kind| !kind.is_empty())
+                && access_mode(cx).starts_with("ReadWriteOnce")
+        }
+    };
+    if gets_group
+        && is_new
+        && !readonly
+        && !driver.can(wire::VOLUME_MOUNT_GROUP)
+        && let Some(group) = Group::of(cx)
+    {
+        let given = tokio::task::spawn_blocking(move || group.give(request.target_path.as_ref())).await;
+        given.map_err(|e| e.to_string())?.map_err(|e| format!("fsGroup: {e}"))?;
+    }
+    used.published_in.clone_from(&csi.boot);
+    csi.note(&used).map(|()| used)
+}
+
+/// What the controller of the driver said when it attached the volume. It is reported as in use first, so that it stays attached.
+async fn attachment(cx: &Context<'_>, source: &Source) -> Result<Map, String> {
+    cx.set.csi.report().await?;
+    let name = format!(
+        "csi-{}",
+        digest(&[&*source.volume_handle, &source.driver, &cx.set.config.node_name].concat())
+    );
+    let mut status = Value::Null;
+    for pause in [0, 100, 200, 400, 800, 1500, 2000] {
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+        let found = cx.get(&ATTACHMENTS, "", &name).await.ok().filter(|found| !found.is_being_deleted());
+        status = found.map(|found| found.to_value()["status"].take()).unwrap_or_default();
+        if status["attached"] == true {
+            return Ok(serde_json::from_value(status["attachmentMetadata"].take()).unwrap_or_default());
+        }
+    }
+    let why = status["attachError"]["message"].as_str().unwrap_or("see whether the driver's attacher runs");
+    Err(format!("VolumeAttachment {name} is not attached yet: {why}"))
+}
+
+async fn secrets(cx: &Context<'_>, reference: &Option<SecretReference>) -> Result<Map, String> {
+    let Some(SecretReference { name: Some(name), namespace: Some(namespace) }) = reference else {
+        return Ok(Map::new());
+    };
+    let secret: Secret = cx
+        .get(&SECRETS, namespace, name)
+        .await?
+        .parse()
+        .map_err(|_| format!("secret {name} cannot be read"))?;
+    Ok(secret
+        .data
+        .into_iter()
+        .flatten()
+        .map(|(key, value)| (key, String::from_utf8_lossy(&value.0).into_owned()))
+        .collect())
+}
+
+fn account<'a>(cx: &Context<'a>) -> &'a str {
+    spec_of(cx.pod).service_account_name.as_deref().unwrap_or_default()
+}
+
+fn pod_info(cx: &Context<'_>) -> impl Iterator<Item = (String, String)> {
+    let all = [
+        ("pod.name", cx.pod.metadata.name.as_deref().unwrap_or_default()),
+        ("pod.namespace", cx.namespace()),
+        ("pod.uid", cx.uid),
+        ("serviceAccount.name", account(cx)),
+        ("ephemeral", if cx.bound.is_some() { "false" } else { "true" }),
+    ];
+    all.map(|(key, value)| (format!("csi.storage.k8s.io/{key}"), value.to_owned())).into_iter()
+}
+
+async fn tokens(cx: &Context<'_>, requests: &Value) -> Result<Option<(String, String)>, String> {
+    let mut all = Value::Null;
+    for request in requests.as_array().into_iter().flatten() {
+        let audience = request["audience"].as_str().unwrap_or_default();
+        let pod = json!({"kind": "Pod", "apiVersion": "v1", "name": cx.pod.metadata.name, "uid": cx.uid});
+        let audiences = (!audience.is_empty()).then_some([audience]);
+        let spec = json!({"audiences": audiences, "expirationSeconds": request["expirationSeconds"], "boundObjectRef": pod});
+        let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
+        let at = ResourceRef::new(&crate::tokens::SERVICE_ACCOUNTS, cx.namespace(), account(cx))
+            .subresource("token");
+        let answer = cx.set.client.create(at, body.to_string().into(), &WriteOptions::default()).await;
+        all[audience] =
+            answer.map_err(|e| format!("failed to fetch token: {e}"))?.to_value()["status"].take();
+    }
+    Ok(all.is_object().then(|| ("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), all.to_string())))
+}
+
+/// Grows the file system where the volume has grown, and its claim waits for that.
+async fn expand(cx: &Context<'_>, source: &Source, used: &Use) -> Result<(), String> {
+    let driver = cx.set.csi.driver(&source.driver).ok().filter(|driver| driver.can(wire::EXPAND_VOLUME));
+    let Some((bound, driver)) = cx.bound.zip(driver).filter(|_| !cx.is_read_only()) else { return Ok(()) };
+    let Ok(claim) = cx.get(&CLAIMS, cx.namespace(), &bound.claim).await.map(|claim| claim.to_value()) else {
+        return Ok(());
+    };
+    if !claim["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|c| c["type"] == "FileSystemResizePending")
+    {
+        return Ok(());
+    }
+    let size = cx.get(&VOLUMES, "", &bound.name).await?.to_value()["spec"]["capacity"]["storage"].take();
+    let request = wire::Expand {
+        volume_id: used.handle.clone(),
+        volume_path: used.target.clone(),
+        capacity_range: size.as_str().and_then(crate::quantity::whole).map(|value| wire::Number { value }),
+        staging_target_path: used.staging.clone(),
+        volume_capability: Some(capability(cx, source, &driver)),
+        secrets: secrets(cx, &source.node_expand_secret_ref).await?,
+    };
+    driver.call::<()>("NodeExpandVolume", &request).await?;
+    let over = ["FileSystemResizePending", "Resizing"].map(|kind| json!({"type": kind, "$patch": "delete"}));
+    let status =
+        json!({"capacity": {"storage": size}, "conditions": over, "allocatedResourceStatuses": null});
+    let patch =
+        json!({"metadata": {"resourceVersion": claim["metadata"]["resourceVersion"]}, "status": status});
+    api::patch(
+        cx.set.client.as_ref(),
+        ResourceRef::new(&CLAIMS, cx.namespace(), &bound.claim).subresource("status"),
+        &patch,
+    )
+    .await
+    .map(drop)
+}

@@ -1,0 +1,100 @@
+//! Which container runtime a node uses. The data folder remembers it: pods of one are not seen by another.
+
+use crate::folders::Layout;
+use anyhow::{Context, Result, anyhow, ensure};
+use orlop_container::cri::PodSandboxFilter;
+use orlop_container::{RemoteConfig, RemoteRuntime, Runtime};
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
+
+const SOCKETS: [&str; 2] = ["/run/containerd/containerd.sock", "/run/crio/crio.sock"];
+
+/// See the module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Driver {
+    Runc,
+    Remote(PathBuf),
+}
+
+impl std::str::FromStr for Driver {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text.strip_prefix("unix://").unwrap_or(text) {
+            "runc" => Ok(Self::Runc),
+            path if path.starts_with('/') => Ok(Self::Remote(path.into())),
+            _ => Err(format!("say runc, or a socket such as unix://{}", SOCKETS[0])),
+        }
+    }
+}
+
+impl fmt::Display for Driver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Runc => f.write_str("runc"),
+            Self::Remote(socket) => write!(f, "unix://{}", socket.display()),
+        }
+    }
+}
+
+impl Driver {
+    /// The one that this folder was last used with. A folder of 0.1.0 does not say, but has containers.
+    pub(crate) fn remembered(layout: &Layout) -> Result<Option<Self>> {
+        match fs::read_to_string(layout.driver()) {
+            Ok(text) => {
+                text.trim().parse().map(Some).map_err(|e| anyhow!("{}: {e}", layout.driver().display()))
+            }
+            Err(_) => Ok(layout.containers().exists().then_some(Self::Runc)),
+        }
+    }
+
+    /// Whether there is one to ask.
+    pub(crate) fn has_socket() -> bool {
+        SOCKETS.iter().any(|socket| Path::new(socket).exists())
+    }
+
+    /// What was said, else what was used, else what the machine has.
+    pub(crate) async fn choose(said: Option<&Self>, layout: &Layout) -> Result<Self> {
+        let before = Self::remembered(layout)?;
+        if let Some((said, before)) = said.zip(before.as_ref()).filter(|(said, before)| said != before) {
+            ensure!(
+                !before.has_pods(layout).await,
+                "this node has pods in {before}: drain it and run `orlop reset` before it uses {said}"
+            );
+        }
+        if let Some(chosen) = said.cloned().or(before) {
+            return Ok(chosen);
+        }
+        for socket in SOCKETS {
+            if RemoteRuntime::answers(Path::new(socket)).await {
+                return Ok(Self::Remote(socket.into()));
+            }
+        }
+        Ok(Self::Runc)
+    }
+
+    pub(crate) fn remember(&self, layout: &Layout) -> Result<()> {
+        if Self::remembered(layout)?.as_ref() == Some(self) {
+            return Ok(());
+        }
+        fs::write(layout.driver(), format!("{self}\n"))
+            .with_context(|| format!("cannot write {}", layout.driver().display()))
+    }
+
+    async fn has_pods(&self, layout: &Layout) -> bool {
+        let Self::Remote(socket) = self else {
+            return fs::read_dir(layout.containers().join("sandboxes"))
+                .is_ok_and(|mut all| all.next().is_some());
+        };
+        let config = remote(socket, layout);
+        let _ends = config.cancel.clone().drop_guard();
+        let Ok(runtime) = RemoteRuntime::open(config).await else { return false };
+        runtime.list_pod_sandbox(PodSandboxFilter::default()).await.is_ok_and(|all| !all.is_empty())
+    }
+}
+
+/// The runtime at a socket, as this node sees it.
+pub(crate) fn remote(socket: &Path, layout: &Layout) -> RemoteConfig {
+    let registries = crate::cli::runtime::registries(layout);
+    RemoteConfig { socket: socket.to_owned(), owner: layout.id(), registries, ..RemoteConfig::default() }
+}

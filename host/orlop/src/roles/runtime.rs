@@ -1,0 +1,113 @@
+//! Opens the container runtime of a node: first far enough to know who connects its pods.
+
+use super::Tasks;
+use super::pod_network::PodBridge;
+use super::settings::NodeSettings;
+use crate::cli::runtime::registries;
+use crate::driver::{self, Driver};
+use crate::embedded;
+use anyhow::{Context, Result, ensure};
+use orlop_container::{
+    Registries, RemoteConfig, RemoteRuntime, RuncConfig, RuncRuntime, Runtime, RuntimeError,
+};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::net::UnixStream;
+
+/// How long a command about images is waited for, or a runtime that starts with the machine.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+pub(super) struct Chosen {
+    /// `None` for the embedded one.
+    remote: Option<Arc<RemoteRuntime>>,
+    /// It has CNI plugins of its own.
+    pub(super) has_network: bool,
+}
+
+impl Chosen {
+    pub(super) async fn new(settings: &NodeSettings, tasks: &Tasks) -> Result<Self> {
+        let (args, layout) = (&settings.args.runtime, &settings.layout);
+        let driver = Driver::choose(args.runtime.as_ref(), layout).await?;
+        let Driver::Remote(socket) = &driver else {
+            ensure!(!args.cni, "--cni takes containerd or CRI-O: name its socket by --runtime");
+            driver.remember(layout)?;
+            return Ok(Self { remote: None, has_network: false });
+        };
+        ensure!(
+            args.runtime_handler.is_empty()
+                && args.registry_mirror.is_empty()
+                && args.insecure_registry.is_empty(),
+            "{driver} has its handlers, mirrors and insecure registries in its own configuration: move them there, or say --runtime runc"
+        );
+        ensure!(
+            UnixStream::connect(layout.image_socket()).await.is_err(),
+            "{} is in use by another process",
+            layout.data().display()
+        );
+        let config = RemoteConfig {
+            tracker: tasks.tracker.clone(),
+            cancel: tasks.cancel.clone(),
+            ..driver::remote(socket, layout)
+        };
+        // One that never answered is more likely misspelt than slow.
+        let was_there = Driver::remembered(layout)?.as_ref() == Some(&driver);
+        let until = Instant::now() + if was_there { PATIENCE } else { PATIENCE / 10 };
+        let remote = loop {
+            match RemoteRuntime::open(config.clone()).await {
+                Err(_) if Instant::now() < until => tokio::time::sleep(Duration::from_millis(100)).await,
+                opened => break opened.with_context(|| format!("cannot use --runtime {driver}"))?,
+            }
+        };
+        driver.remember(layout)?;
+        let cni = remote.own_network();
+        tracing::info!(runtime = %driver, ?cni, "pods run by CRI");
+        Ok(Self { has_network: args.cni || cni.is_some(), remote: Some(remote) })
+    }
+
+    pub(super) async fn start(
+        self,
+        settings: &NodeSettings,
+        bridge: PodBridge,
+        tasks: &Tasks,
+    ) -> Result<Arc<dyn Runtime>> {
+        let (args, layout) = (settings.args.runtime.clone(), &settings.layout);
+        let shim = embedded::extract_shim(&layout.programs())?;
+        if let Some(remote) = self.remote {
+            if self.has_network {
+                remote.withdraw_network()?;
+            } else {
+                remote.offer_network(Arc::new(bridge), &shim, &layout.run().join("cni.sock"))?;
+            }
+            return Ok(remote);
+        }
+        let config = RuncConfig {
+            network: Some(Arc::new(bridge)),
+            registries: Registries {
+                insecure: args.insecure_registry,
+                mirrors: args.registry_mirror,
+                ..registries(layout)
+            },
+            handlers: args.runtime_handler.into_iter().collect(),
+            tracker: tasks.tracker.clone(),
+            cancel: tasks.cancel.clone(),
+            ..RuncConfig::new(layout.containers(), layout.run(), shim)
+        };
+        Ok(Arc::new(containers(config, &layout.image_socket()).await?))
+    }
+}
+
+/// Opens the containers' folder. A command about images may have it for a moment; another server is not waited for.
+async fn containers(config: RuncConfig, image_socket: &Path) -> Result<RuncRuntime> {
+    let until = Instant::now() + PATIENCE;
+    loop {
+        match RuncRuntime::open(config.clone()).await {
+            Err(RuntimeError::FailedPrecondition(_))
+                if Instant::now() < until && UnixStream::connect(image_socket).await.is_err() =>
+            {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            opened => return opened.context("cannot open the container runtime"),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Credentials for registries, as `docker login` writes them and image pull secrets hold them.
+
+use super::reference::ImageName;
+use crate::cri::AuthConfig;
+use base64::Engine;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// The entries of one file.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Keyring {
+    auths: BTreeMap<String, Entry>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct Entry {
+    username: String,
+    password: String,
+    auth: String,
+    identitytoken: String,
+    registrytoken: String,
+}
+
+impl Keyring {
+    /// Reads a `config.json`. Why it cannot is not told: that might quote a password.
+    pub fn parse(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json)).ok()
+    }
+
+    /// Reads a `.dockercfg`.
+    pub fn parse_legacy(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json).ok().map(|auths| Self { auths })
+    }
+
+    /// Those for an image, the most specific first.
+    pub fn lookup(&self, image: &ImageName) -> Vec<AuthConfig> {
+        let all = self.auths.iter().map(|(key, entry)| (scope(key), entry));
+        let mut found: Vec<_> = all.filter(|(scope, _)| covers(*scope, image)).collect();
+        found.sort_by_key(|((host, path), _)| (std::cmp::Reverse(path.len()), host.contains('*')));
+        // An empty entry stands for what a credential helper keeps.
+        found
+            .into_iter()
+            .map(|(_, entry)| entry.clone().into())
+            .filter(|auth| *auth != AuthConfig::default())
+            .collect()
+    }
+}
+
+/// Host and path of a key.
+fn scope(key: &str) -> (&str, &str) {
+    let key = key.split_once("://").map_or(key, |(_, rest)| rest).trim_end_matches('/');
+    let key = key.strip_suffix("/v1").or(key.strip_suffix("/v2")).unwrap_or(key);
+    match key.split_once('/').unwrap_or((key, "")) {
+        ("index.docker.io" | "registry-1.docker.io", path) => ("docker.io", path),
+        scope => scope,
+    }
+}
+
+/// A `*` stands for one label of the host.
+fn covers((host, path): (&str, &str), image: &ImageName) -> bool {
+    let (wanted, labels) = (host.split('.'), image.domain.split('.'));
+    wanted.clone().count() == labels.clone().count()
+        && wanted.zip(labels).all(|(wanted, label)| wanted == "*" || wanted == label)
+        && std::path::Path::new(&image.path).starts_with(path)
+}
+
+impl From<Entry> for AuthConfig {
+    fn from(Entry { mut username, mut password, auth, identitytoken, registrytoken }: Entry) -> Self {
+        if username.is_empty()
+            && let Some(pair) = user_and_password(&auth)
+        {
+            (username, password) = pair;
+        }
+        Self { username, password, auth, identity_token: identitytoken, registry_token: registrytoken }
+    }
+}
+
+/// What is in [`AuthConfig::auth`].
+pub(super) fn user_and_password(auth: &str) -> Option<(String, String)> {
+    let plain =
+        String::from_utf8(base64::engine::general_purpose::STANDARD.decode(auth.trim()).ok()?).ok()?;
+    plain
+        .split_once(':')
+        .map(|(user, password)| (user.to_owned(), password.trim_end_matches('\0').to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn credentials_go_to_their_registry_alone() {
+        let keyring = Keyring::parse(
+            br#"{"auths": {
+            "*.example.com": {"username": "any"}, "https://a.example.com/v2/": {"auth": "aG9zdDpw"},
+            "a.example.com/team": {"username": "team"}, "helped.test": {}}}"#,
+        )
+        .unwrap();
+        for (image, users) in [
+            ("a.example.com/team/app", "team host any"),
+            ("a.example.com/teammate/app", "host any"),
+            ("b.a.example.com/app", ""),
+            ("a.example.com.test/app", ""),
+            ("a.example.com:5000/app", ""),
+            ("helped.test/app", ""),
+        ] {
+            let found = keyring.lookup(&ImageName::parse(image).unwrap());
+            assert_eq!(found.into_iter().map(|a| a.username).collect::<Vec<_>>().join(" "), users, "{image}");
+        }
+    }
+}

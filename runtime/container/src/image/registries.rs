@@ -1,0 +1,155 @@
+//! How this machine reaches registries. Files are read at each pull, so that a new password or CA needs no restart.
+
+use super::credentials::Keyring;
+use super::reference::ImageName;
+use crate::cri::{AuthConfig, Result, RuntimeError};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// How much of a file is read.
+const MOST: u64 = 4 << 20;
+
+/// See the module.
+#[derive(Clone, Debug, Default)]
+pub struct Registries {
+    /// Those (`host:port`) that are spoken to over plain HTTP, besides those on loopback.
+    pub insecure: Vec<String>,
+    /// Asked in their order, before the registry itself.
+    pub mirrors: Vec<Mirror>,
+    /// Folders with `HOST/*.crt`: CAs that are trusted for that registry, beside the machine's.
+    pub certificates: Vec<PathBuf>,
+    /// Files of `docker login`. The first that knows a registry counts; one that is missing knows none.
+    pub credentials: Vec<PathBuf>,
+}
+
+/// `REGISTRY=http[s]://HOST[:PORT][/PATH]`, where `*` is any registry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mirror {
+    of: String,
+    plain: bool,
+    domain: String,
+    /// Empty, or with a `/` at its end.
+    prefix: String,
+}
+
+impl std::str::FromStr for Mirror {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = || {
+            let (of, url) = text.split_once('=').filter(|(of, _)| !of.is_empty() && !of.contains('/'))?;
+            let url = reqwest::Url::parse(url)
+                .ok()
+                .filter(|url| matches!(url.scheme(), "http" | "https") && !url.authority().contains('@'))?;
+            let parts = url.path_segments()?.filter(|part| !part.is_empty()).skip_while(|part| *part == "v2");
+            let prefix = parts.flat_map(|part| [part, "/"]).collect();
+            Some(Self {
+                of: of.to_owned(),
+                plain: url.scheme() == "http",
+                domain: url.authority().to_owned(),
+                prefix,
+            })
+        };
+        parse().ok_or(
+            "write REGISTRY=URL without a password, such as registry.example=https://mirror.example:5000",
+        )
+    }
+}
+
+/// One place that may have an image.
+pub(super) struct Endpoint {
+    /// What it is called there.
+    pub(super) name: ImageName,
+    pub(super) plain: bool,
+    pub(super) authorities: Vec<CertificateDer<'static>>,
+    pub(super) auth: Option<AuthConfig>,
+}
+
+impl Registries {
+    /// The image's own registry.
+    pub(super) fn origin(&self, name: &ImageName) -> Result<Endpoint> {
+        let mut endpoint = self.endpoint(name.clone(), self.insecure.contains(&name.domain))?;
+        // Who gives a CA for a registry on loopback means TLS.
+        endpoint.plain |= super::pull::is_loopback(&name.domain) && endpoint.authorities.is_empty();
+        Ok(endpoint)
+    }
+
+    /// Its mirrors, each with its own credentials.
+    pub(super) fn mirrors_of(&self, name: &ImageName) -> Result<Vec<Endpoint>> {
+        let there = |m: &Mirror| ImageName {
+            domain: m.domain.clone(),
+            path: format!("{}{}", m.prefix, name.path),
+            ..name.clone()
+        };
+        self.mirrors
+            .iter()
+            .filter(|m| m.of == "*" || m.of == name.domain)
+            .map(|m| self.endpoint(there(m), m.plain))
+            .collect()
+    }
+
+    fn endpoint(&self, name: ImageName, plain: bool) -> Result<Endpoint> {
+        let mut authorities = Vec::new();
+        let files = self
+            .certificates
+            .iter()
+            .flat_map(|folder| fs::read_dir(folder.join(&name.domain)))
+            .flatten()
+            .flatten();
+        for file in files.map(|entry| entry.path()).filter(|file| file.extension() == Some("crt".as_ref())) {
+            let pem = read(&file).map_err(|e| RuntimeError::io(format!("read {}", file.display()), e))?;
+            let before = authorities.len();
+            authorities.extend(
+                CertificateDer::pem_slice_iter(pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&pem))
+                    .map_while(Result::ok),
+            );
+            if authorities.len() == before {
+                return Err(RuntimeError::Unavailable(format!(
+                    "{} has no certificate in PEM: correct or remove it",
+                    file.display()
+                )));
+            }
+        }
+        Ok(Endpoint { auth: self.credentials_of(&name), name, plain, authorities })
+    }
+
+    /// What the machine has for an image.
+    pub(crate) fn credentials_of(&self, name: &ImageName) -> Option<AuthConfig> {
+        self.credentials.iter().find_map(|file| {
+            let keyring = Keyring::parse(&read(file).ok()?);
+            if keyring.is_none() {
+                tracing::warn!(path = %file.display(), "a file of registry credentials is malformed; log in again");
+            }
+            keyring?.lookup(name).into_iter().next()
+        })
+    }
+}
+
+fn read(file: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    fs::File::open(file)?.take(MOST).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mirrors_have_their_own_names_for_an_image() {
+        let mirrors = ["a.test=https://m.test/v2/cache/", "b.test=https://n.test", "*=http://lan:5000"];
+        let registries =
+            Registries { mirrors: mirrors.map(|m| m.parse().unwrap()).into(), ..Registries::default() };
+        let found = registries.mirrors_of(&ImageName::parse("a.test/x/y:1").unwrap()).unwrap();
+        let found: Vec<_> = found.iter().map(|e| format!("{} {}", e.name, e.plain)).collect();
+        assert_eq!(found, ["m.test/cache/x/y:1 false", "lan:5000/x/y:1 true"]);
+        for bad in
+            ["", "https://m.test", "a.test=m.test:5000", "=https://m.test", "a.test=https://u:p@m.test"]
+        {
+            assert!(bad.parse::<Mirror>().is_err(), "{bad}");
+        }
+    }
+}

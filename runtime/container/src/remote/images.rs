@@ -1,0 +1,137 @@
+//! The driver as CRI's ImageService.
+
+use super::{BRIEF, ENDLESS, RemoteRuntime, decode, encode, wire};
+use crate::cri::*;
+use crate::image::reference::{ImageName, is_digest};
+use crate::runc::{blocking, now};
+use async_trait::async_trait;
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// With its whole name, which CRI-O would guess otherwise.
+fn request(image: &ImageSpec) -> Result<wire::ImageRequest> {
+    let is_id = image.image.starts_with("sha256:") || is_digest(&format!("sha256:{}", image.image));
+    let name = if is_id { image.image.clone() } else { ImageName::parse(&image.image)?.to_string() };
+    Ok(wire::ImageRequest {
+        image: Some(encode::image(ImageSpec { image: name, ..image.clone() })),
+        auth: None,
+    })
+}
+
+impl RemoteRuntime {
+    fn image(
+        &self,
+        wire::Image { id, repo_tags, repo_digests, size, uid, username, pinned }: wire::Image,
+    ) -> Image {
+        let is_sandbox = ImageName::parse(&self.facts.sandbox_image)
+            .is_ok_and(|name| repo_tags.contains(&name.to_string()));
+        // One without a digest was imported: no registry would bring it back.
+        let pinned = pinned || is_sandbox || repo_digests.is_empty();
+        let used_at = *self.used.lock().entry(id.clone()).or_insert_with(now);
+        Image { id, repo_tags, repo_digests, size, uid: uid.map(|uid| uid.value), username, pinned, used_at }
+    }
+}
+
+#[async_trait]
+impl ImageService for RemoteRuntime {
+    async fn list_images(&self, filter: Option<ImageSpec>) -> Result<Vec<Image>> {
+        if let Some(wanted) = filter {
+            return Ok(self.image_status(&wanted).await?.into_iter().collect());
+        }
+        let wire::Images { images } = self.call_within("ListImages", &(), BRIEF).await?;
+        // Also those of others, which the node does not see.
+        let wire::ListContainersResponse { containers } =
+            self.call_within("ListContainers", &(), BRIEF).await?;
+        let used: HashSet<String> =
+            containers.into_iter().flat_map(|c| [c.image_ref, c.image.unwrap_or_default().image]).collect();
+        Ok(images
+            .into_iter()
+            .map(|i| self.image(wire::Image { pinned: i.pinned || used.contains(&i.id), ..i }))
+            .collect())
+    }
+
+    async fn image_status(&self, image: &ImageSpec) -> Result<Option<Image>> {
+        let wire::Images { mut images } = self.call("ImageStatus", &request(image)?).await?;
+        Ok(images.pop().map(|image| self.image(image)))
+    }
+
+    async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String> {
+        let name = ImageName::parse(&image.image)?;
+        let auth = auth.or_else(|| self.config.registries.credentials_of(&name));
+        let auth = auth.map(|AuthConfig { username, password, auth, identity_token, registry_token }| {
+            wire::AuthConfig { username, password, auth, identity_token, registry_token }
+        });
+        let pulled =
+            self.call_within("PullImage", &wire::ImageRequest { auth, ..request(image)? }, ENDLESS).await;
+        pulled
+            .map(|wire::Text { text }| text)
+            .map_err(|e| RuntimeError::ImagePull { image: name.to_string(), message: e.to_string() })
+    }
+
+    async fn import_image(&self, archive: PathBuf) -> Result<Vec<String>> {
+        if self.facts.version.runtime_name != "containerd" {
+            return Err(RuntimeError::Unimplemented("an import other than by `podman load`"));
+        }
+        let socket = self.config.socket.clone();
+        let names = blocking(move || import(&socket, &archive)).await?;
+        // Its CRI hears of them a moment later.
+        let until = Instant::now() + BRIEF;
+        for name in &names {
+            while matches!(self.image_status(&ImageSpec::new(name)).await, Ok(None)) && Instant::now() < until
+            {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        }
+        Ok(names)
+    }
+
+    async fn remove_image(&self, image: &ImageSpec) -> Result<()> {
+        self.used.lock().remove(&image.image);
+        self.call("RemoveImage", &request(image)?).await
+    }
+
+    async fn image_fs_info(&self) -> Result<ImageFsInfo> {
+        let answer: wire::ImageFsInfoResponse = self.call("ImageFsInfo", &()).await?;
+        let first = |all: Vec<_>| all.into_iter().next().map(decode::filesystem).unwrap_or_default();
+        Ok(ImageFsInfo {
+            image_filesystem: first(answer.image_filesystems),
+            container_filesystem: first(answer.container_filesystems),
+        })
+    }
+
+    async fn image_folder(&self) -> Option<PathBuf> {
+        self.image_fs_info()
+            .await
+            .ok()
+            .map(|info| info.image_filesystem.mountpoint)
+            .filter(|folder| folder.is_dir())
+    }
+}
+
+/// CRI has no call for it; containerd's own client does it. Blocks.
+fn import(socket: &Path, archive: &Path) -> Result<Vec<String>> {
+    let file = std::fs::File::open(archive)
+        .map_err(|e| RuntimeError::io(format!("open {}", archive.display()), e))?;
+    let failed = |e| RuntimeError::io("run ctr, which comes with containerd", e);
+    let mut ctr = Command::new("ctr");
+    ctr.arg("--address").arg(socket).args(["--namespace", "k8s.io", "images", "import", "-"]);
+    let mut child =
+        ctr.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;
+    let stdin = child.stdin.take();
+    // Where the archive cannot be read it ends early, and ctr says so.
+    std::thread::spawn(move || {
+        std::io::copy(&mut crate::image::unpack::decompress(file).ok()?, &mut stdin?).ok()
+    });
+    let out = child.wait_with_output().map_err(failed)?;
+    if !out.status.success() {
+        return Err(RuntimeError::InvalidImage(String::from_utf8_lossy(&out.stderr).trim().to_owned()));
+    }
+    let said = String::from_utf8_lossy(&out.stdout);
+    Ok(said
+        .lines()
+        .filter_map(|line| line.strip_prefix("unpacking ")?.split(' ').next())
+        .map(str::to_owned)
+        .collect())
+}

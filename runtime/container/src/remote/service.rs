@@ -1,0 +1,311 @@
+//! The driver as CRI's RuntimeService.
+
+use super::wire::{self, Number, Text};
+use super::{
+    BRIEF, CONFIG, ENDLESS, IMAGE, IMAGE_ID, PATIENCE, RemoteRuntime, SANDBOX, decode, encode, streams,
+};
+use crate::cgroups::Version;
+use crate::cri::*;
+use crate::runc::now;
+use async_trait::async_trait;
+use futures::stream::BoxStream;
+use prost::Message;
+use std::mem::take;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+fn or_gone(result: Result<()>) -> Result<()> {
+    result.or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })
+}
+
+/// CRI counts in whole ones.
+fn seconds(time: Duration) -> u64 {
+    time.as_secs() + u64::from(time.subsec_nanos() > 0)
+}
+
+async fn create(folder: &Path) -> Result<()> {
+    tokio::fs::create_dir_all(folder)
+        .await
+        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))
+}
+
+impl RemoteRuntime {
+    pub(super) async fn sandboxes<A: Message + Default>(&self, filter: PodSandboxFilter) -> Result<A> {
+        let filter = Some(wire::PodSandboxFilter {
+            id: filter.id.unwrap_or_default(),
+            state: filter.state.map(|state| Number { value: state as i64 }),
+            label_selector: self.owned(filter.label_selector),
+        });
+        self.call("ListPodSandbox", &wire::ListPodSandboxRequest { filter }).await
+    }
+
+    pub(super) async fn containers<A: Message + Default>(&self, filter: ContainerFilter) -> Result<A> {
+        let filter = Some(wire::ContainerFilter {
+            id: filter.id.unwrap_or_default(),
+            state: filter.state.map(|state| Number { value: state as i64 }),
+            pod_sandbox_id: filter.pod_sandbox_id.unwrap_or_default(),
+            label_selector: self.owned(filter.label_selector),
+        });
+        self.call("ListContainers", &wire::ListContainersRequest { filter }).await
+    }
+
+    fn encode_sandbox(&self, config: &PodSandboxConfig) -> wire::PodSandboxConfig {
+        let mut config = config.clone();
+        let (labels, mut annotations) = (self.owned(take(&mut config.labels)), take(&mut config.annotations));
+        annotations.insert(CONFIG.to_owned(), serde_json::to_string(&config).unwrap_or_default());
+        let cgroup = self.cgroups.path(&config.cgroup_parent);
+        encode::sandbox(PodSandboxConfig { labels, annotations, ..config }, cgroup)
+    }
+
+    async fn sandboxes_of(&self, pod: &PodSandboxMetadata) -> Result<Vec<PodSandbox>> {
+        let label_selector = [("io.kubernetes.pod.uid".to_owned(), pod.uid.clone())].into();
+        self.list_pod_sandbox(PodSandboxFilter { label_selector, ..PodSandboxFilter::default() }).await
+    }
+
+    /// The pod's cgroup goes with the last of its sandboxes.
+    async fn release(&self, config: &PodSandboxConfig) -> Result<()> {
+        if self.sandboxes_of(&config.metadata).await?.is_empty() {
+            self.cgroups.remove(&config.cgroup_parent).await?;
+        }
+        Ok(())
+    }
+
+    /// A sandbox that failed half-way, or whose answer was lost, would keep its name from the next try.
+    async fn clear_sandbox(&self, config: &PodSandboxConfig) -> Result<()> {
+        for stray in self.sandboxes_of(&config.metadata).await? {
+            if stray.metadata == config.metadata {
+                self.remove_pod_sandbox(&stray.id).await?;
+            }
+        }
+        self.release(config).await
+    }
+
+    /// The same of a container.
+    async fn clear_container(&self, sandbox: &str, metadata: &ContainerMetadata) -> Result<()> {
+        let filter =
+            ContainerFilter { pod_sandbox_id: Some(sandbox.to_owned()), ..ContainerFilter::default() };
+        for stray in self.list_containers(filter).await? {
+            if stray.metadata == *metadata {
+                self.remove_container(&stray.id).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Runtime for RemoteRuntime {
+    async fn version(&self) -> Result<VersionResponse> {
+        Ok(self.facts.version.clone())
+    }
+
+    async fn status(&self) -> Result<RuntimeStatus> {
+        let answer: wire::StatusResponse = self.call_within("Status", &(), BRIEF).await?;
+        let condition = |wire::RuntimeCondition { kind, status, reason, message }| RuntimeCondition {
+            r#type: kind,
+            status,
+            reason,
+            message,
+        };
+        let conditions = answer.status.unwrap_or_default().conditions.into_iter().map(condition).collect();
+        Ok(RuntimeStatus { conditions, features: self.facts.features.clone() })
+    }
+
+    async fn run_pod_sandbox(&self, config: PodSandboxConfig) -> Result<String> {
+        create(&config.log_directory).await?;
+        self.cgroups.limit(&config.cgroup_parent, config.resources.clone()).await?;
+        let request = wire::RunPodSandboxRequest {
+            config: Some(self.encode_sandbox(&config)),
+            runtime_handler: config.runtime_handler.clone(),
+        };
+        let made = self.call_within("RunPodSandbox", &request, 2 * PATIENCE).await.map(|Text { text }| text);
+        match &made {
+            Ok(id) => drop(self.configs.lock().insert(id.clone(), Arc::new(config))),
+            // Where that fails too, the next try does it.
+            Err(_) => drop(self.clear_sandbox(&config).await),
+        }
+        made
+    }
+
+    async fn stop_pod_sandbox(&self, id: &str) -> Result<()> {
+        or_gone(self.by_id("StopPodSandbox", id).await)
+    }
+
+    async fn remove_pod_sandbox(&self, id: &str) -> Result<()> {
+        let config = match self.config_of(id).await {
+            Ok(config) => config,
+            Err(error) => return or_gone(Err(error)),
+        };
+        or_gone(self.by_id("RemovePodSandbox", id).await)?;
+        self.release(&config).await?;
+        self.configs.lock().remove(id);
+        Ok(())
+    }
+
+    async fn pod_sandbox_status(&self, id: &str) -> Result<PodSandboxStatus> {
+        let answer: wire::PodSandboxStatusResponse = self.by_id("PodSandboxStatus", id).await?;
+        let status = decode::sandbox_status(answer.status.unwrap_or_default());
+        if status.state == PodSandboxState::Ready {
+            self.events.runs(id, id);
+        }
+        Ok(status)
+    }
+
+    async fn list_pod_sandbox(&self, filter: PodSandboxFilter) -> Result<Vec<PodSandbox>> {
+        let answer: wire::ListPodSandboxResponse = self.sandboxes(filter).await?;
+        Ok(answer.items.into_iter().map(decode::sandbox).collect())
+    }
+
+    async fn update_pod_sandbox_resources(&self, id: &str, resources: LinuxContainerResources) -> Result<()> {
+        self.cgroups.limit(&self.config_of(id).await?.cgroup_parent, resources).await
+    }
+
+    async fn create_container(&self, sandbox: &str, mut config: ContainerConfig) -> Result<String> {
+        let pod = self.config_of(sandbox).await?;
+        let missing = || RuntimeError::NotFound { kind: "image", id: config.image.image.clone() };
+        let image = self.image_status(&config.image).await?.ok_or_else(missing)?;
+        self.used.lock().insert(image.id.clone(), now());
+        let context = &mut config.security_context;
+        context.namespace_options.users = pod.security_context.namespace_options.users;
+        // A group takes a user, which CRI leaves to its client to find.
+        if context.run_as_user.is_none() && context.run_as_username.is_empty() {
+            context.run_as_user = image.uid.or(image.username.is_empty().then_some(0));
+            context.run_as_username = image.username;
+        }
+        self.facts.check(&config)?;
+        if self.cgroups.files.version() == Version::V2 {
+            config.resources.unified.insert("memory.oom.group".to_owned(), "1".to_owned());
+        }
+        if let Some(folder) = pod.log_directory.join(&config.log_path).parent() {
+            create(folder).await?;
+        }
+        config.labels = self.owned(config.labels);
+        let notes = [(SANDBOX, sandbox), (IMAGE, &config.image.user_specified_image), (IMAGE_ID, &image.id)];
+        config.annotations.extend(notes.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let metadata = config.metadata.clone();
+        let request = wire::CreateContainerRequest {
+            pod_sandbox_id: sandbox.to_owned(),
+            config: Some(encode::container(config)),
+            sandbox_config: Some(self.encode_sandbox(&pod)),
+        };
+        let made = self.call("CreateContainer", &request).await.map(|Text { text }| text);
+        if made.is_err() {
+            let _ = self.clear_container(sandbox, &metadata).await;
+        }
+        made
+    }
+
+    async fn start_container(&self, id: &str) -> Result<()> {
+        self.call("StartContainer", &Text { text: id.to_owned() }).await
+    }
+
+    async fn stop_container(&self, id: &str, timeout: Duration) -> Result<()> {
+        // The runtime counts it in nanoseconds.
+        let timeout = timeout.min(365 * ENDLESS);
+        let request = wire::StopContainerRequest { container_id: id.to_owned(), timeout: seconds(timeout) };
+        or_gone(self.about("StopContainer", id, &request, timeout + PATIENCE).await)
+    }
+
+    async fn remove_container(&self, id: &str) -> Result<()> {
+        or_gone(self.by_id("RemoveContainer", id).await)
+    }
+
+    async fn list_containers(&self, filter: ContainerFilter) -> Result<Vec<Container>> {
+        let answer: wire::ListContainersResponse = self.containers(filter).await?;
+        Ok(answer.containers.into_iter().map(decode::container).collect())
+    }
+
+    async fn container_status(&self, id: &str) -> Result<ContainerStatus> {
+        let answer: wire::ContainerStatusResponse = self.by_id("ContainerStatus", id).await?;
+        let status = decode::container_status(answer.status.unwrap_or_default());
+        if status.state == ContainerState::Running {
+            self.events.runs(id, &status.pod_sandbox_id);
+        }
+        Ok(status)
+    }
+
+    async fn update_container_resources(&self, id: &str, resources: LinuxContainerResources) -> Result<()> {
+        let request = wire::UpdateContainerResourcesRequest {
+            container_id: id.to_owned(),
+            linux: Some(encode::resources(resources)),
+        };
+        self.about("UpdateContainerResources", id, &request, PATIENCE).await
+    }
+
+    async fn reopen_container_log(&self, id: &str) -> Result<()> {
+        self.by_id("ReopenContainerLog", id).await
+    }
+
+    async fn exec_sync(&self, id: &str, cmd: Vec<String>, timeout: Duration) -> Result<ExecSyncResponse> {
+        let timeout = if timeout.is_zero() { ENDLESS } else { timeout.min(ENDLESS) };
+        let request = wire::ExecSyncRequest { container_id: id.to_owned(), cmd, timeout: seconds(timeout) };
+        let wire::ExecSyncResponse { stdout, stderr, exit_code } =
+            self.about("ExecSync", id, &request, timeout + PATIENCE).await?;
+        Ok(ExecSyncResponse { stdout, stderr, exit_code })
+    }
+
+    async fn exec(&self, request: ExecRequest) -> Result<ExecSession> {
+        let ExecRequest { container_id, cmd, tty, stdin, stdout, stderr } = request;
+        let Text { text: url } =
+            self.call("Exec", &wire::ExecRequest { container_id, cmd, tty, stdin, stdout, stderr }).await?;
+        streams::session(&url, [stdin, stdout, stderr, tty]).await
+    }
+
+    async fn attach(&self, request: AttachRequest) -> Result<ExecSession> {
+        let AttachRequest { container_id, tty, stdin, stdout, stderr } = request;
+        let stderr = stderr && !tty;
+        let Text { text: url } =
+            self.call("Attach", &wire::AttachRequest { container_id, tty, stdin, stdout, stderr }).await?;
+        streams::session(&url, [stdin, stdout, stderr, tty]).await
+    }
+
+    async fn port_forward(&self, id: &str, port: u16) -> Result<Box<dyn Connection>> {
+        let config = self.config_of(id).await?;
+        let gone = || RuntimeError::FailedPrecondition(format!("sandbox container \"{id}\" is not running"));
+        let netns = match config.security_context.namespace_options.network {
+            NamespaceMode::Node => None,
+            _ => Some(
+                format!("/proc/{}/ns/net", self.cgroups.resident(&config.cgroup_parent).ok_or_else(gone)?)
+                    .into(),
+            ),
+        };
+        crate::loopback::connect(netns, port).await
+    }
+
+    async fn container_stats(&self, id: &str) -> Result<ContainerStats> {
+        let mut found = self
+            .list_container_stats(ContainerFilter { id: Some(id.to_owned()), ..ContainerFilter::default() })
+            .await?;
+        found
+            .pop()
+            .ok_or_else(|| RuntimeError::FailedPrecondition(format!("container \"{id}\" is not running")))
+    }
+
+    async fn list_container_stats(&self, filter: ContainerFilter) -> Result<Vec<ContainerStats>> {
+        self.usage_of_containers(filter).await
+    }
+
+    async fn pod_sandbox_stats(&self, id: &str) -> Result<PodSandboxStats> {
+        let mut found = self
+            .usage_of_pods(PodSandboxFilter { id: Some(id.to_owned()), ..PodSandboxFilter::default() })
+            .await?;
+        found.pop().ok_or_else(|| RuntimeError::NotFound { kind: "sandbox", id: id.to_owned() })
+    }
+
+    async fn list_pod_sandbox_stats(&self, filter: PodSandboxFilter) -> Result<Vec<PodSandboxStats>> {
+        self.usage_of_pods(filter).await
+    }
+
+    async fn limit_cgroup(&self, path: &str, resources: LinuxContainerResources) -> Result<()> {
+        self.cgroups.limit(path, resources).await
+    }
+
+    fn cgroup_stats(&self, path: &str) -> Option<CgroupStats> {
+        self.cgroups.files.stats(&self.cgroups.path(path), now())
+    }
+
+    fn get_container_events(&self) -> BoxStream<'static, ContainerEvent> {
+        self.events.subscribe()
+    }
+}

@@ -1,0 +1,145 @@
+//! Containers in a user namespace of their pod.
+//!
+//! Their image and volumes are mounted with mapped ids: on disk a file belongs to the user that the container sees, whichever
+//! range of ids the pod has. All calls block.
+
+use super::mounts;
+use crate::cri::{Result, RuntimeError, USERS};
+use serde_json::{Value, json};
+use std::ffi::CString;
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::{Path, PathBuf};
+
+/// The mounts of one container.
+pub(crate) struct Mapped {
+    folder: PathBuf,
+    namespace: String,
+    first: u32,
+}
+
+impl Mapped {
+    /// Makes a folder that the pod's root may pass: runc is that user when it mounts. `init` lives in the namespace.
+    pub(crate) fn new(all: &Path, id: &str, init: i32, first: u32) -> Result<Self> {
+        let folder = all.join(id);
+        let make = || {
+            fs::create_dir_all(&folder)?;
+            fs::set_permissions(all, Permissions::from_mode(0o711))?;
+            fs::set_permissions(&folder, Permissions::from_mode(0o710))?;
+            chown(&folder, None, Some(first))
+        };
+        make().map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
+        Ok(Self { folder, namespace: format!("/proc/{init}/ns/user"), first })
+    }
+
+    /// Calls `overlay` with the layers as the pod owns them, and with `upper` given to its root.
+    pub(crate) fn root(
+        &self,
+        layers: &Path,
+        upper: &Path,
+        overlay: impl FnOnce(&Path) -> Result<()>,
+    ) -> Result<()> {
+        chown(upper, Some(self.first), Some(self.first))
+            .map_err(|e| RuntimeError::io("give the pod its root", e))?;
+        let layers = self.bind(layers, "layers", true)?;
+        overlay(&layers).and(mounts::unmount(&layers))
+    }
+
+    /// Moves the container of an OCI specification into the namespace.
+    pub(crate) fn apply(&self, spec: &mut Value) -> Result<()> {
+        let path = |value: &Value| PathBuf::from(value.as_str().unwrap_or_default());
+        spec["root"]["path"] = json!(self.bind(&path(&spec["root"]["path"]), "rootfs", false)?);
+        let binds =
+            spec["mounts"].as_array_mut().into_iter().flatten().filter(|mount| mount["type"] == "bind");
+        for (number, mount) in binds.enumerate() {
+            let source = path(&mount["source"]);
+            // An image as a volume: the kernel maps no overlay, so its files are nobody's.
+            let is_overlay = nix::sys::statfs::statfs(&source)
+                .is_ok_and(|s| s.filesystem_type() == nix::sys::statfs::OVERLAYFS_SUPER_MAGIC);
+            mount["source"] = json!(self.bind(&source, &number.to_string(), !is_overlay)?);
+        }
+        let linux = &mut spec["linux"];
+        linux["uidMappings"] = json!([{"containerID": 0, "hostID": self.first, "size": USERS}]);
+        linux["gidMappings"] = linux["uidMappings"].clone();
+        if let Some(namespaces) = linux["namespaces"].as_array_mut() {
+            namespaces.push(json!({"type": "user", "path": self.namespace}));
+        }
+        Ok(())
+    }
+
+    fn bind(&self, source: &Path, name: &str, mapped: bool) -> Result<PathBuf> {
+        let target = self.folder.join(name);
+        let mount = || {
+            if source.is_dir() {
+                fs::create_dir(&target)?
+            } else {
+                fs::write(&target, b"")?
+            }
+            bind(source, &target, mapped.then(|| File::open(&self.namespace)).transpose()?)
+        };
+        mount().map_err(|e| {
+            let what = format!(
+                "mount {} for a pod with hostUsers false, whose volumes need a file system that maps ids",
+                source.display()
+            );
+            RuntimeError::io(what, e)
+        })?;
+        Ok(target)
+    }
+}
+
+/// Takes the folder of one container away. Idempotent, and never goes into what is mounted there.
+pub(crate) fn unmount(folder: &Path) -> Result<()> {
+    let remove = |path: &Path| match fs::remove_file(path).or_else(|_| fs::remove_dir(path)) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => {
+            Err(RuntimeError::io(format!("remove {}", path.display()), e))
+        }
+        _ => Ok(()),
+    };
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        mounts::unmount(&entry.path())?;
+        remove(&entry.path())?;
+    }
+    remove(folder)
+}
+
+#[expect(unsafe_code, reason = "nix has none of the three calls")]
+fn bind(source: &Path, target: &Path, namespace: Option<File>) -> io::Result<()> {
+    let text = |path: &Path| CString::new(path.as_os_str().as_encoded_bytes());
+    let (source, target) = (text(source)?, text(target)?);
+    let done = |result: libc::c_long| if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) };
+    let attributes = libc::mount_attr {
+        attr_set: if namespace.is_some() { libc::MOUNT_ATTR_IDMAP } else { 0 },
+        attr_clr: 0,
+        // To take the copy away must not take away what is mounted in the original.
+        propagation: libc::MS_SLAVE as _,
+        userns_fd: namespace.as_ref().map_or(0, |file| file.as_raw_fd().unsigned_abs().into()),
+    };
+    let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC | libc::AT_RECURSIVE.unsigned_abs();
+    // SAFETY: all pointers are to values that outlive the calls, and the descriptor is new and nobody else's.
+    unsafe {
+        let tree = done(libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, source.as_ptr(), flags))?;
+        let tree = OwnedFd::from_raw_fd(tree as _);
+        let (fd, itself) = (tree.as_raw_fd(), c"".as_ptr());
+        let all = libc::AT_EMPTY_PATH | libc::AT_RECURSIVE;
+        done(libc::syscall(
+            libc::SYS_mount_setattr,
+            fd,
+            itself,
+            all,
+            &raw const attributes,
+            size_of_val(&attributes),
+        ))?;
+        done(libc::syscall(
+            libc::SYS_move_mount,
+            fd,
+            itself,
+            libc::AT_FDCWD,
+            target.as_ptr(),
+            libc::MOVE_MOUNT_F_EMPTY_PATH,
+        ))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! A containerd of a test's own, with all its folders in the test's.
+
+use crate::{NetNs, artifact, capture, eventually};
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+const PAUSE: &str = "localhost/pause:1";
+
+/// Ends when it is dropped.
+pub struct Containerd {
+    dir: PathBuf,
+    command: Command,
+    process: Option<Child>,
+}
+
+impl Containerd {
+    /// Starts one that has an image for sandboxes; `with_cni`, also Debian's plugin `bridge` on 10.88.0.0/24.
+    ///
+    /// # Errors
+    /// Where it is not installed, or does not start.
+    pub fn new(netns: &NetNs, dir: &Path, with_cni: bool) -> Result<Self> {
+        fs::create_dir_all(dir.join("net.d"))?;
+        let at = dir.display();
+        let programs = if with_cni { "/usr/lib/cni".to_owned() } else { format!("{at}/bin") };
+        let config = format!(
+            r#"version = 2
+root = "{at}/root"
+state = "{at}/state"
+disabled_plugins = ["io.containerd.internal.v1.opt"]
+grpc.address = "{at}/containerd.sock"
+[plugins."io.containerd.grpc.v1.cri"]
+sandbox_image = "{PAUSE}"
+restrict_oom_score_adj = true
+netns_mounts_under_state_dir = true
+cni = {{ bin_dir = "{programs}", conf_dir = "{at}/net.d" }}
+"#
+        );
+        fs::write(dir.join("config.toml"), config)?;
+        if with_cni {
+            let ipam = json!({"type": "host-local", "subnet": "10.88.0.0/24", "dataDir": dir.join("ipam")});
+            let network = json!({"cniVersion": "0.4.0", "name": "theirs", "type": "bridge", "isDefaultGateway": true, "ipam": ipam});
+            fs::write(dir.join("net.d/10-theirs.conf"), network.to_string())?;
+        }
+        let mut command = netns.command("containerd");
+        command.arg("--config").arg(dir.join("config.toml")).stderr(File::create(dir.join("log"))?);
+        let mut this = Self { dir: dir.to_owned(), command, process: None };
+        this.start()?;
+        this.import_pause()?;
+        Ok(this)
+    }
+
+    /// Where it listens.
+    #[must_use]
+    pub fn socket(&self) -> PathBuf {
+        self.dir.join("containerd.sock")
+    }
+
+    /// Starts it again after [`Self::kill`].
+    ///
+    /// # Errors
+    /// Where it does not start.
+    pub fn start(&mut self) -> Result<()> {
+        self.process = Some(self.command.spawn()?);
+        let listens = eventually("containerd", || Ok(self.socket().exists().then_some(())));
+        listens.with_context(|| fs::read_to_string(self.dir.join("log")).unwrap_or_default())
+    }
+
+    /// `kill -9`, and the socket goes; containers run on.
+    pub fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            let _ = (process.kill(), process.wait(), fs::remove_file(self.socket()));
+        }
+    }
+
+    /// The image of the tests with another command, as `docker save` writes one.
+    fn import_pause(&self) -> Result<()> {
+        let dir = self.dir.join("pause");
+        fs::create_dir(&dir)?;
+        let run = |command: &mut Command| {
+            let out = capture(command.current_dir(&dir))?;
+            ensure!(out.success, "{command:?}: {}", out.stderr);
+            Ok(())
+        };
+        run(Command::new("tar").arg("-xf").arg(artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?))?;
+        let read = |name: &str| -> Result<Value> { Ok(serde_json::from_slice(&fs::read(dir.join(name))?)?) };
+        let blob =
+            |of: &Value| format!("blobs/{}", of["digest"].as_str().unwrap_or_default().replace(':', "/"));
+        let manifest = read(&blob(&read("index.json")?["manifests"][0]))?;
+        let (mut config, layer) = (read(&blob(&manifest["config"]))?, blob(&manifest["layers"][0]));
+        config["config"]["Cmd"] = json!(["sleep", "86400"]);
+        fs::write(dir.join("config.json"), config.to_string())?;
+        fs::write(
+            dir.join("manifest.json"),
+            json!([{"Config": "config.json", "RepoTags": [PAUSE], "Layers": [layer]}]).to_string(),
+        )?;
+        run(Command::new("tar").args(["-cf", "pause.tar", "manifest.json", "config.json", &layer]))?;
+        run(Command::new("ctr").arg("-a").arg(self.socket()).args([
+            "-n",
+            "k8s.io",
+            "images",
+            "import",
+            "pause.tar",
+        ]))
+    }
+}
+
+impl Drop for Containerd {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}

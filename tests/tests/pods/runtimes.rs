@@ -1,0 +1,119 @@
+//! What differs between the runtimes, and what must not.
+
+use super::{READY, of_node, runs, sh, sleeper, told};
+use anyhow::{Context, Result, ensure};
+use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
+use std::os::unix::fs::MetadataExt;
+
+#[test]
+fn pods_outlive_containerd_and_the_node() -> Result<()> {
+    let mut c = Cluster::on(Driver::Containerd, &[])?;
+    c.apply(&sleeper("old", "", "ports: [{containerPort: 80, hostPort: 8080}]", "httpd -h /etc"))?;
+    runs(&c, "old")?;
+    let identity = |c: &Cluster| {
+        c.jsonpath(&["pod", "old"], "{.status.containerStatuses[0].containerID} {.status.podIP}")
+    };
+    let before = identity(&c)?;
+    ensure!(before.starts_with("containerd://") && before.contains(" 10.244."), "{before}");
+
+    c.containerd.as_mut().context("containerd")?.kill();
+    c.wait_for(&["node", "node-1"], READY, "False")?;
+    c.apply(&sleeper("new", "nodeName: node-1", "", "true"))?;
+    told(&c, "start the container runtime")?;
+    let url = format!("http://{}:8080/passwd", c.netns().address());
+    eventually("the pod's answer", || {
+        Ok(capture(c.command("curl").args(["-sfm5", "--noproxy", "*", &url]))?.success.then_some(()))
+    })?;
+    c.containerd.as_mut().context("containerd")?.start()?;
+    runs(&c, "new")?;
+
+    c.kill()?;
+    let refused = c.try_orlop(&[
+        "server",
+        "--runtime=runc",
+        "--node-name=node-1",
+        "--node-ip",
+        &c.netns().address().to_string(),
+    ])?;
+    ensure!(refused.stderr.contains("this node has pods in unix://"), "{refused:?}");
+    c.restart()?;
+    ensure!(eventually("exec", || Ok(sh(&c, "old", "hostname").ok()))? == "old" && identity(&c)? == before);
+    Ok(())
+}
+
+#[test]
+fn a_runtime_keeps_its_own_network() -> Result<()> {
+    let c = Cluster::on(Driver::ContainerdWithCni, &[])?;
+    c.apply(&sleeper("p", "", "", "true"))?;
+    runs(&c, "p")?;
+    ensure!(c.jsonpath(&["pod", "p"], "{.status.podIP}")?.starts_with("10.88.0."));
+    let lookup = "nslookup -type=a kubernetes.default.svc.cluster.local | grep -w 10.96.0.1";
+    eventually("the cluster's DNS", || Ok(sh(&c, "p", lookup).ok())).map(drop)
+}
+
+on_both_drivers!(classes_choose_handlers_and_usage_is_told);
+
+fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
+    let c = Cluster::on(driver, &[])?;
+    for name in ["runc", "other"] {
+        c.apply(&format!("---\n{{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {{name: {name}}}, handler: {name}}}"))?;
+        c.apply(&sleeper(
+            name,
+            &format!("runtimeClassName: {name}"),
+            "resources: {limits: {cpu: 500m, memory: 64Mi}}",
+            "echo hello",
+        ))?;
+    }
+    runs(&c, "runc")?;
+    told(&c, "no runtime for \"other\" is configured")?;
+    let metrics = of_node(&c, "metrics/cadvisor")?;
+    let figure = |name: &str| {
+        let line = metrics.lines().find(|line| {
+            line.starts_with(name) && line.contains("pod=\"runc\"") && !line.contains("image=\"\"")
+        })?;
+        line.rsplit(' ').next()?.parse::<f64>().ok()
+    };
+    ensure!(
+        figure("container_spec_memory_limit_bytes") == Some(67_108_864.0)
+            && figure("container_network_transmit_bytes_total").is_some(),
+        "{metrics}"
+    );
+    ensure!(
+        figure("container_cpu_usage_seconds_total") > Some(0.0)
+            && figure("container_memory_usage_bytes") > Some(0.0),
+        "{metrics}"
+    );
+    let summary: serde_json::Value = serde_json::from_str(&of_node(&c, "stats/summary")?)?;
+    ensure!(
+        summary["pods"][0]["ephemeral-storage"]["inodesUsed"].as_u64() > Some(0)
+            && summary["node"]["fs"]["capacityBytes"].as_u64() > Some(0),
+        "{summary}"
+    );
+    Ok(())
+}
+
+#[test]
+fn root_in_a_user_namespace_is_nobody_on_the_node() -> Result<()> {
+    let mut c = Cluster::start()?;
+    let spec = format!(
+        "hostUsers: false\nvolumes: [{{name: v, hostPath: {{path: {}/kept, type: DirectoryOrCreate}}}}]",
+        c.dir().display()
+    );
+    let mount = "volumeMounts: [{name: v, mountPath: /v}]";
+    c.apply(&sleeper("a", &spec, mount, "true"))?;
+    if c.jsonpath(&["node", "node-1"], "{.status.runtimeHandlers[0].features.userNamespaces}")? == "false" {
+        return c.wait_for(&["pod", "a"], "{.status.reason}", "PodFeatureUnsupported");
+    }
+    runs(&c, "a")?;
+    let script = "touch /v/f /etc/f; cat /proc/self/uid_map; stat -Lc %u /bin/sh /v/f /etc/f /var/run/secrets/*/*/token";
+    assert_eq!(sh(&c, "a", script)?, "0 1879048192 65536 0 0 0 0");
+    assert_eq!(c.dir().join("kept/f").metadata()?.uid(), 0);
+    c.kill()?;
+    c.restart()?;
+    c.apply(&sleeper("b", &format!("{spec}\nshareProcessNamespace: true"), mount, "true"))?;
+    runs(&c, "b")?;
+    assert_eq!(sh(&c, "b", script)?, "0 1879113728 65536 0 0 0 0");
+    c.kubectl(&["delete", "pod", "a", "b"])?;
+    ensure!(c.dir().join("kept/f").exists());
+    Ok(())
+}
