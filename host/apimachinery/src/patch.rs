@@ -122,6 +122,17 @@ pub fn apply_operations(target: &mut Value, operations: &json_patch::Patch) -> R
                 )));
             }
         }
+        // To Kubernetes a field that an object lacks is null, and clients rely on that.
+        if let Some((parent, key)) = operation.path().split_back()
+            && let Some(Value::Object(fields)) = target.pointer_mut(parent.as_str())
+            && !fields.contains_key(&*key.decoded())
+        {
+            match operation {
+                P::Replace(_) => drop(fields.insert(key.decoded().into_owned(), Value::Null)),
+                P::Test(op) if op.value.is_null() => continue,
+                _ => {}
+            }
+        }
         // The crate's own way back loses what a failed `move` took away, and may panic over it.
         json_patch::patch_unsafe(target, std::slice::from_ref(operation))
             .map_err(|fault| does_not_apply(operation, &fault))?;

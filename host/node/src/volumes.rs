@@ -139,6 +139,12 @@ impl VolumeSet {
         self.recorder.record(Subject::pod(pod, uid, None), Severity::Warning, reason, message);
     }
 
+    /// Whether the node has made the volume at `path`, for this pod or for a claim.
+    pub(crate) fn has_made(&self, uid: &str, path: &std::path::Path) -> bool {
+        path.parent() == Some(&self.config.local_path_dir)
+            || path.starts_with(self.config.pod_dir(uid)) && !path.starts_with(self.path(uid, "nfs", ""))
+    }
+
     /// Where a volume of that kind is.
     pub(crate) fn path(&self, uid: &str, plugin: &str, volume: &str) -> PathBuf {
         self.config.pod_dir(uid).join("volumes").join(format!("kubernetes.io~{plugin}")).join(volume)

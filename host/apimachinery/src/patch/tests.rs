@@ -260,3 +260,16 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_missing_field_is_null_to_replace_and_test() {
+    let apply = |op: &str, path: &str, value: Value| {
+        let (mut target, patch) = (json!({"a": []}), json!([{"op": op, "path": path, "value": value}]));
+        apply_operations(&mut target, &serde_json::from_value(patch).unwrap()).ok().map(|()| target)
+    };
+    assert_eq!(apply("replace", "/b~1c", json!(1)), Some(json!({"a": [], "b/c": 1})));
+    assert_eq!(apply("test", "/b", Value::Null), Some(json!({"a": []})));
+    for (op, path) in [("test", "/b"), ("replace", "/a/0"), ("replace", "/b/c")] {
+        assert_eq!(apply(op, path, json!(1)), None, "{op} {path}");
+    }
+}

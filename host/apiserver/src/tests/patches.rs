@@ -16,7 +16,7 @@ fn the_three_plain_patches_change_what_they_say() {
         let merge = json!({"spec":{"template":{"spec":{"containers":[{"name":"c","image":"b"}]}}}});
         let one = f.patch(&path, "merge-patch+json", &merge).await.ok();
         assert_eq!(one["spec"]["template"]["spec"]["containers"].as_array().unwrap().len(), 1);
-        let missing = json!([{"op":"replace","path":"/spec/nope","value":4}]);
+        let missing = json!([{"op":"replace","path":"/spec/nope/deeper","value":4}]);
         assert_eq!(f.patch(&path, "json-patch+json", &missing).await.code, 422);
         f.patch(&path, "json-patch+json", &json!({"a":1})).await.refused(400);
         f.patch(&path, "x+json", &json!({})).await.refused(415);

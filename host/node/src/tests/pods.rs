@@ -46,7 +46,7 @@ async fn a_killed_container_comes_back() {
         })
         .await;
     let last = &pod["status"]["containerStatuses"][0]["lastState"]["terminated"];
-    assert_eq!((&last["exitCode"], &last["containerID"]), (&json!(137), &json!(format!("runc://{first}"))));
+    assert_eq!((&last["exitCode"], &last["containerID"]), (&json!(137), &json!(format!("fake://{first}"))));
     let second = c.runtime.running("c").remove(0);
     c.runtime.exit(&second, 1);
     let pod = c

@@ -10,6 +10,10 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub(super) const TABLE: Table = &[
+    ("Container", "restartPolicy", &[OneOf(&["Always", "Never", "OnFailure"])]),
+    ("ContainerRestartRule", "action", &[Required, OneOf(&["Restart", "RestartAllContainers"])]),
+    ("ContainerRestartRule", "exitCodes", &[Required]),
+    ("ContainerRestartRuleOnExitCodes", "operator", &[Required, OneOf(&["In", "NotIn"])]),
     (
         "ConfigMapKeySelector SecretKeySelector ConfigMapEnvSource SecretEnvSource",
         "name",

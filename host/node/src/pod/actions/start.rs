@@ -160,10 +160,8 @@ async fn try_start(
             mount.recursive_read_only &= shared.features.recursive_read_only_mounts;
         }
         // What the machine or a server has keeps its labels.
-        let is_ours = [&shared.config.root_dir, &shared.config.local_path_dir]
-            .iter()
-            .any(|dir| inputs.mounted.path(&wanted.name).is_some_and(|path| path.starts_with(dir)));
-        mount.selinux_relabel = is_ours;
+        mount.selinux_relabel =
+            inputs.mounted.path(&wanted.name).is_some_and(|path| shared.volumes.has_made(uid, path));
     }
     mounts.extend(
         managed_files(shared, pod, uid, spec, &inputs, &ips)

@@ -72,20 +72,6 @@ fn volume_source(source: &str, settings: &Value, path: &Path, faults: &mut Vec<C
             if text(settings, &["path"]).split('/').any(|part| part == "..") {
                 faults.push(invalid(&path.child("path"), text(settings, &["path"]), "must not contain '..'"));
             }
-            let types = [
-                "",
-                "BlockDevice",
-                "CharDevice",
-                "Directory",
-                "DirectoryOrCreate",
-                "File",
-                "FileOrCreate",
-                "Socket",
-            ];
-            let kind = text(settings, &["type"]);
-            if !types.contains(&kind) {
-                faults.push(not_supported(&path.child("type"), kind, &types));
-            }
         }
         "persistentVolumeClaim" => need("claimName", faults),
         "ephemeral" => match settings.get("volumeClaimTemplate").filter(|t| !t.is_null()) {

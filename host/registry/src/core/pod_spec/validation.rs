@@ -160,14 +160,6 @@ pub(crate) fn container_faults(
         &path.child("terminationMessagePolicy"),
         faults,
     );
-    if let Some(policy) = container.get("restartPolicy").and_then(Value::as_str) {
-        let at = path.child("restartPolicy");
-        if !init {
-            faults.push(forbidden(&at, "may not be set for non-init containers"));
-        } else if policy != "Always" {
-            faults.push(not_supported(&at, policy, &["Always"]));
-        }
-    }
     ports(container, path, faults);
     env(container, path, faults);
     mounts::mounts(container, volumes, path, faults);
