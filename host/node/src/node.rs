@@ -86,11 +86,11 @@ impl Node {
 
     async fn begin(&self, tasks: &TaskTracker, cancel: &CancellationToken) -> Result<(), NodeError> {
         let config = self.config.clone();
-        for path in ["plugins_registry", "plugins", "pods"]
-            .map(|name| config.kubelet_dir.join(name))
-            .into_iter()
-            .chain([config.root_dir.join("pods"), config.log_dir.clone()])
-        {
+        for name in ["plugins_registry", "plugins", "pods"] {
+            // A node can do without drivers; `devices::serve` tells of a folder that cannot be used.
+            let _ = std::fs::create_dir_all(config.kubelet_dir.join(name));
+        }
+        for path in [config.root_dir.join("pods"), config.log_dir.clone()] {
             std::fs::create_dir_all(&path).map_err(|source| NodeError::Folder { path, source })?;
         }
         let capacity = host_facts::capacity(&config.root_dir);

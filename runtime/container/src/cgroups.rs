@@ -408,7 +408,8 @@ impl Cgroups {
         }
     }
 
-    /// Removes what is empty of a cgroup and those below it. Kills nothing.
+    /// Removes what is empty of a cgroup and those below it. Kills nothing. Those of pods stay: one may be another
+    /// node's, and have its limits but no process yet.
     pub fn prune(&self, path: &str) {
         for folder in self.everywhere(path).unwrap_or_default() {
             prune_tree(&folder);
@@ -467,7 +468,9 @@ fn remove_tree(folder: &Path) -> io::Result<()> {
 
 fn prune_tree(folder: &Path) {
     for child in fs::read_dir(folder).into_iter().flatten().flatten() {
-        if child.file_type().is_ok_and(|t| t.is_dir()) {
+        if child.file_type().is_ok_and(|t| t.is_dir())
+            && !child.file_name().as_encoded_bytes().starts_with(b"pod")
+        {
             prune_tree(&child.path());
         }
     }

@@ -120,3 +120,14 @@ fn rotated(folder: &Path) -> Result<Vec<PathBuf>> {
     }
     Ok(found)
 }
+
+#[test]
+fn a_pod_without_its_nfs_server_is_told_so_and_can_go() -> Result<()> {
+    let c = Cluster::start()?;
+    let volume = "volumes: [{name: v, nfs: {server: 127.0.0.1, path: /data}}]";
+    c.apply(&super::sleeper("p", volume, "volumeMounts: [{name: v, mountPath: /v}]", "true"))?;
+    super::told(&c, "cannot mount 127.0.0.1:/data")?;
+    c.kubectl(&["delete", "pod", "p", "--timeout=60s"])?;
+    assert_eq!(std::fs::read_dir(c.dir().join("data/node/pods"))?.count(), 0);
+    Ok(())
+}
