@@ -176,6 +176,10 @@ fn nothing_stays(c: &mut Cluster) -> Result<()> {
         Ok([&good, &bad].iter().all(|u| cgroups_of(u).is_empty()).then_some(()))
     })?;
     let left = run("left", "sleep, \"1000\"")?;
+    if c.containerd.is_some() {
+        // It would go on with a start that the reset cannot see yet.
+        super::runs(c, "left")?;
+    }
     c.kill()?;
     c.orlop(&["reset"])?;
     ensure!(cgroups_of(&left).is_empty(), "{:?}", cgroups_of(&left));

@@ -50,8 +50,22 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
         runtime.block_on(PolicyController::cleanup()).context("cannot remove the rules of network policies");
     let network =
         runtime.block_on(Network::cleanup_all(layout.network(None))).context("cannot remove the pod network");
+    let cgroups = remove_cgroups(&layout).context("cannot remove the cgroups of pods");
     let volumes = crate::folders::remove_mounts_below(&layout.node());
-    // The parents of pods' cgroups stay where another node of this machine has pods in them.
-    let cgroups = Cgroups::detect().context("cannot list the cgroups").map(|c| c.prune("/kubepods"));
     containers.and(rules).and(policies).and(network).and(volumes).and(cgroups)
+}
+
+/// Also of pods that the runtime had not begun yet: each has a folder for logs before it has a cgroup.
+fn remove_cgroups(layout: &Layout) -> Result<()> {
+    let cgroups = Cgroups::detect()?;
+    for logs in std::fs::read_dir(layout.node().join("logs")).into_iter().flatten().flatten() {
+        let name = logs.file_name();
+        let Some((_, uid)) = name.to_str().and_then(|name| name.rsplit_once('_')) else { continue };
+        for class in ["", "/burstable", "/besteffort"] {
+            cgroups.remove(&format!("/kubepods{class}/pod{uid}"))?;
+        }
+    }
+    // Their parents stay where another node of this machine has pods in them.
+    cgroups.prune("/kubepods");
+    Ok(())
 }
