@@ -3,6 +3,11 @@
 apiVersion: orlop.dev/v1
 kind: PluginPolicy
 
+# Who wins. With `object`, the fields of the PluginPolicy object `default` replace those of this file. With
+# `file`, or without this line, that object has no effect: say so where this file is to bind those who
+# administer the cluster through its API.
+precedence: object
+
 # Whether `Plugin` objects may bring code of their own. With false only built-in plugins run, and what
 # runs of others is ended: the built-in plugin of that name decides, or none.
 userPlugins: true

@@ -1,6 +1,9 @@
 # Scheduler profiles, in Kubernetes' own vocabulary. A changed file takes effect between two
 # scheduling cycles; a file with a mistake is refused with a warning, and what ran before goes on.
 #
+# A SchedulerProfile object, which `orlop plugin enable` writes, adds to the profile of its name. Where both
+# name a plugin, this file wins.
+#
 # The default plugins are part of every profile, in this order, with these weights of scores:
 #   SchedulingGates, PrioritySort, NodeUnschedulable, NodeName, TaintToleration (3), NodeAffinity (2),
 #   NodePorts, NodeResourcesFit (1), VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone,

@@ -1,8 +1,8 @@
 //! Embeds the built-in plugins and the pod supervisor that `cargo xtask plugins` built, and says which
 //! commit the binary is of.
 //!
-//! Where they are missing the binary still builds, for `cargo check`; it says so when a server is
-//! started.
+//! A release that is built without `cargo xtask`, as by `cargo install`, builds them here. Any other build goes without
+//! them where they are missing, and says so when a server is started.
 
 use std::env;
 use std::fmt::Write;
@@ -15,11 +15,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let manifest = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
     origin(&fs::canonicalize(manifest.join("../.."))?);
     let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| manifest.join("../../target"), PathBuf::from);
-    let artifacts = target.join("orlop");
+    println!("cargo::rerun-if-env-changed=ORLOP_XTASK");
+    let is_alone = env::var("PROFILE")? == "release" && env::var_os("ORLOP_XTASK").is_none();
+    let artifacts = if is_alone { build(&manifest.join("../.."))? } else { target }.join("orlop");
     let plugins_dir = artifacts.join("plugins");
     let shim = artifacts.join("orlop-shim");
-    println!("cargo::rerun-if-changed={}", plugins_dir.display());
-    println!("cargo::rerun-if-changed={}", shim.display());
+    if !is_alone {
+        println!("cargo::rerun-if-changed={}", plugins_dir.display());
+        println!("cargo::rerun-if-changed={}", shim.display());
+    }
 
     let mut plugins: Vec<PathBuf> = match fs::read_dir(&plugins_dir) {
         Ok(entries) => entries.filter_map(|e| e.ok().map(|e| e.path())).collect(),
@@ -46,6 +50,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("embedded.rs"), out)?;
     Ok(())
+}
+
+/// Builds what is embedded and returns its target folder, which is another than the one that our own cargo has locked.
+fn build(repository: &Path) -> Result<PathBuf, Box<dyn std::error::Error>> {
+    for sources in ["Cargo.lock", "host", "plugins", "runtime/shim"] {
+        println!("cargo::rerun-if-changed={}", repository.join(sources).display());
+    }
+    let target = PathBuf::from(env::var("OUT_DIR")?).join("target");
+    let mut cargo = Command::new(env::var("CARGO")?);
+    cargo.args(["xtask", "plugins", "--no-image"]).current_dir(repository).env("CARGO_TARGET_DIR", &target);
+    // They are meant for the host, and would replace the flags of plugins.
+    for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WORKSPACE_WRAPPER"] {
+        cargo.env_remove(name);
+    }
+    if cargo.status()?.success() { Ok(target) } else { Err("the built-in plugins could not be built".into()) }
 }
 
 /// Sets `ORLOP_GIT_COMMIT`, `ORLOP_GIT_TREE_STATE` and `ORLOP_BUILD_TIME` (seconds since 1970) for the

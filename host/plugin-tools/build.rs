@@ -1,4 +1,4 @@
-//! Embeds the templates and the WIT files, so that the binary needs no clone of the repository, and assembles the adapter
+//! Embeds the templates, the SDK and the WIT files, so that the binary needs no clone of the repository, and assembles the adapter
 //! for modules from Go.
 
 use std::env;
@@ -17,12 +17,53 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     table(&mut out, "TEMPLATES", &[(templates, String::new())])?;
     let kinds = ["scheduler", "controller", "admission"].map(|kind| (wit.join(kind), format!("{kind}/")));
     table(&mut out, "WIT", &kinds)?;
+    table(&mut out, "EXAMPLES", &examples(&here.join("../../examples/plugins"))?)?;
     let made = PathBuf::from(env::var("OUT_DIR")?);
+    table(&mut out, "SDK", &sdk(&here.join("../.."), &made.join("sdk"))?)?;
     fs::write(made.join("embedded.rs"), out)?;
     let adapter = here.join("src/golang/adapter.wat");
     println!("cargo::rerun-if-changed={}", adapter.display());
     fs::write(made.join("golang-adapter.wasm"), wat::parse_file(adapter)?)?;
     Ok(())
+}
+
+/// What the examples have beside their way of being built in this workspace.
+fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
+    let mut parts = Vec::new();
+    for example in fs::read_dir(all)? {
+        let example = example?;
+        for part in ["src/", "tests/", "manifest.json", "crd.yaml", "rbac.yaml"] {
+            let path = example.path().join(part);
+            if path.exists() {
+                println!("cargo::rerun-if-changed={}", path.display());
+                parts.push((path, format!("{}/{part}", example.file_name().display())));
+            }
+        }
+    }
+    parts.sort();
+    Ok(parts)
+}
+
+/// The folders of the SDK. Its manifests are written to `made`, without what they take from the workspace.
+fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
+    let workspace = fs::read_to_string(root.join("Cargo.toml"))?;
+    println!("cargo::rerun-if-changed={}", root.join("Cargo.toml").display());
+    let mut folders = vec![(made.to_owned(), String::new())];
+    for (from, to) in [("plugins/sdk", ""), ("host/apimachinery", "apimachinery/")] {
+        println!("cargo::rerun-if-changed={}", root.join(from).display());
+        let manifest = fs::read_to_string(root.join(from).join("Cargo.toml"))?
+            .replace("[lints]\nworkspace = true\n\n", "");
+        let lines = manifest.lines().take_while(|line| *line != "[dev-dependencies]").map(|line| {
+            let key = line.strip_suffix(".workspace = true").map(|key| format!("{key} = "));
+            let inherited = key.and_then(|key| workspace.lines().find(|line| line.starts_with(&key)));
+            inherited.unwrap_or(line).replace("host/apimachinery", "apimachinery") + "\n"
+        });
+        fs::create_dir_all(made.join(to))?;
+        fs::write(made.join(to).join("Cargo.toml"), lines.collect::<String>())?;
+        folders.push((root.join(from).join("src"), format!("{to}src/")));
+    }
+    fs::copy(root.join("LICENSE"), made.join("LICENSE"))?;
+    Ok(folders)
 }
 
 fn table(
@@ -46,6 +87,10 @@ fn table(
 
 /// All files below `folder`, by path; links are followed.
 fn collect(folder: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -> io::Result<()> {
+    if folder.is_file() {
+        files.push((prefix.to_owned(), folder.to_owned()));
+        return Ok(());
+    }
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let path = format!("{prefix}{}", entry.file_name().to_string_lossy());

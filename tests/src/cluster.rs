@@ -1,7 +1,7 @@
 //! One node, started from the real binary and removed without a trace.
 
 use crate::containerd::Containerd;
-use crate::{NetNs, PATIENCE, artifact, eventually, watched, within};
+use crate::{NetNs, PATIENCE, artifact, eventually, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::io::Write;
@@ -114,7 +114,7 @@ impl Cluster {
         fs::create_dir(dir.path().join("manifests"))?;
         if let Some(archive) = options.data {
             let archive = repository().join("tests/fixtures/data").join(archive);
-            run(Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive))?;
+            succeed(Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive))?;
         }
         let mut cluster = Self {
             netns: NetNs::new()?,
@@ -207,7 +207,7 @@ impl Cluster {
     /// Where there is no server, or it does not end.
     pub fn stop(&mut self) -> Result<()> {
         let mut server = self.server.take().context("no server runs")?;
-        run(Command::new("kill").arg(server.id().to_string()))?;
+        succeed(Command::new("kill").arg(server.id().to_string()))?;
         let status = eventually("the server to stop", || Ok(server.try_wait()?))?;
         if !status.success() {
             bail!("the server stopped with {status}: {}", self.log_tail());
@@ -326,6 +326,24 @@ impl Cluster {
         capture(self.command(binary()?).args(args).arg("--data-dir").arg(self.dir().join("data")))
     }
 
+    /// Runs `orlop plugin LINE` in the cluster's folder, and returns all that it said.
+    ///
+    /// # Errors
+    /// Where it ends with another `code`, or does not say `wanted`.
+    pub fn plugin(&self, line: &str, code: i32, wanted: &str) -> Result<String> {
+        let out =
+            self.command(binary()?).arg("plugin").args(line.split(' ')).current_dir(self.dir()).output()?;
+        let said = String::from_utf8([out.stdout, out.stderr].concat())?;
+        if out.status.code() != Some(code) || !said.contains(wanted) {
+            bail!(
+                "`orlop plugin {line}` is to say `{wanted}` and end with {code}; {}:\n{said}\n{}",
+                out.status,
+                self.log_tail()
+            );
+        }
+        Ok(said)
+    }
+
     /// The end of the server's log.
     #[must_use]
     pub fn log_tail(&self) -> String {
@@ -428,12 +446,4 @@ fn output(out: &std::process::Output) -> Output {
         stdout: String::from_utf8_lossy(&out.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&out.stderr).into_owned(),
     }
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let out = capture(command)?;
-    if !out.success {
-        bail!("{command:?} failed: {}", out.stderr);
-    }
-    Ok(())
 }

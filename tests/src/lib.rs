@@ -29,6 +29,28 @@ use std::time::{Duration, Instant};
 /// where a test fails anyhow.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// A process that ends with this value.
+pub struct Running(pub std::process::Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+///
+/// # Errors
+/// Where it fails; with what it said.
+pub fn succeed(command: &mut std::process::Command) -> Result<String> {
+    let out = capture(command)?;
+    if !out.success {
+        bail!("{command:?} failed:\n{}{}", out.stdout, out.stderr);
+    }
+    Ok(out.stdout)
+}
+
 /// Waits until `probe` gives `Some`, at most [`PATIENCE`].
 ///
 /// # Errors

@@ -24,6 +24,9 @@ pub(crate) struct ImageFailure {
     pub(crate) retry: bool,
 }
 
+const OTHER_PLATFORM: &str =
+    "build the image for this node, or choose others by the label kubernetes.io/arch";
+
 /// The image to ask the runtime for.
 pub(crate) fn spec_of_image(reference: &str, container: &Container) -> ImageSpec {
     let image = container.image.clone().unwrap_or_default();
@@ -53,6 +56,15 @@ pub(crate) async fn ensure(
     let name = container.image.as_deref().unwrap_or_default();
     let about = Some((role, container.name.as_str()));
     let event = |severity, reason, message: String| shared.event(pod, uid, about, severity, reason, message);
+    let check_platform = |foreign: &Option<String>| {
+        if let Some(platform) = foreign {
+            event(
+                Severity::Warning,
+                "ForeignImage",
+                format!("Image {name:?} is for {platform}; where it does not run, {OTHER_PLATFORM}"),
+            );
+        }
+    };
     let spec = ImageSpec::new(name);
     let present = match shared.runtime.image_status(&spec).await {
         Ok(present) => present,
@@ -72,6 +84,7 @@ pub(crate) async fn ensure(
             let message =
                 format!("Container image {name:?} already present on machine and can be accessed by the pod");
             event(Severity::Normal, "Pulled", message);
+            check_platform(&image.foreign_platform);
             return Ok(image.id.into());
         }
         ("Never", None) => {
@@ -106,7 +119,10 @@ pub(crate) async fn ensure(
                 jiff::SignedDuration::try_from(begun.elapsed()).unwrap_or_default(),
             );
             let size = match shared.runtime.image_status(&spec).await {
-                Ok(Some(image)) => image.size,
+                Ok(Some(image)) => {
+                    check_platform(&image.foreign_platform);
+                    image.size
+                }
                 _ => 0,
             };
             let message = format!(
@@ -213,10 +229,7 @@ fn matching(secret: &Secret, image: &str) -> Vec<AuthConfig> {
 fn with_advice(why: String) -> String {
     let advice = [
         (&["no space left"][..], "make room on the node's disk"),
-        (
-            &["no match for platform"],
-            "build the image for this node, or choose others by the label kubernetes.io/arch",
-        ),
+        (&["no match for platform"], OTHER_PLATFORM),
         (&["unknownissuer", "unknown authority"], "give the node the CA of the registry"),
         (&["authoriz", "denied"], "check the image's name, and the pod's imagePullSecrets"),
         (

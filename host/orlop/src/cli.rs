@@ -2,9 +2,11 @@
 
 pub(crate) mod audit;
 pub(crate) mod authentication;
+pub(crate) mod check;
 pub(crate) mod disk;
 pub(crate) mod dns;
 pub(crate) mod image;
+pub(crate) mod kubeconfig;
 pub(crate) mod master;
 pub(crate) mod plugin;
 pub(crate) mod request_header;
@@ -34,6 +36,10 @@ pub(crate) enum Command {
     Server(Box<ServerArgs>),
     /// Run a node of a cluster whose masters are on other machines
     Agent(Box<AgentArgs>),
+    /// Say what this machine lacks to be a node, and how to install it
+    Check(check::CheckArgs),
+    /// Add the administrator's context of this master to your kubeconfig
+    Kubeconfig(kubeconfig::KubeconfigArgs),
     /// Tokens with which machines join the cluster
     #[command(subcommand)]
     Token(token::TokenCommand),
@@ -55,13 +61,18 @@ pub(crate) enum Command {
     /// Remove every container, mount, network device, iptables rule and cgroup that a stopped
     /// server left behind; data stays
     Reset(reset::ResetArgs),
+    /// Print the completions for a shell
+    Completion { shell: clap_complete::Shell },
+    /// Write the manual pages into a folder
+    #[command(hide = true)]
+    Man { folder: PathBuf },
 }
 
 /// Where a node keeps its things.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct Folders {
     /// Everything that must survive: store, keys, images, containers
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/orlop")]
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/orlop", env = "ORLOP_DATA_DIR")]
     pub(crate) data_dir: PathBuf,
 }
 

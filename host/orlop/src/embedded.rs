@@ -13,7 +13,9 @@ include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 /// Where the binary was built without them.
 pub(crate) fn plugins() -> Result<&'static [(&'static str, &'static [u8])]> {
     if PLUGINS.is_empty() || SHIM.is_empty() {
-        bail!("this binary was built without its plugins: build it by `cargo xtask up`");
+        bail!(
+            "this binary was built without its plugins: build it by `cargo build --release`, or run `cargo xtask plugins` first"
+        );
     }
     Ok(PLUGINS)
 }

@@ -126,14 +126,7 @@ impl Layout {
 /// # Errors
 /// Where something is in use.
 pub(crate) fn remove_mounts_below(dir: &Path) -> Result<()> {
-    let mounts = fs::read_to_string("/proc/self/mounts").context("cannot list the mounts")?;
-    let mut points: Vec<PathBuf> = mounts
-        .lines()
-        .filter_map(|line| line.split(' ').nth(1))
-        .map(|point| PathBuf::from(point.replace("\\040", " ")))
-        .filter(|point| point.starts_with(dir))
-        .collect();
-    points.sort();
+    let points = orlop_container::mount_table::below(dir).context("cannot list the mounts")?;
     for point in points.iter().rev() {
         nix::mount::umount2(point, nix::mount::MntFlags::MNT_DETACH)
             .with_context(|| format!("cannot unmount {}", point.display()))?;

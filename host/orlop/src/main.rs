@@ -2,7 +2,6 @@
 //!
 //! This crate only wires: it parses the command line, opens what the parts need and joins them.
 //! What decides is a WebAssembly plugin; what acts is one of the crates below.
-#![forbid(unsafe_code)]
 
 mod address;
 mod cli;
@@ -10,16 +9,23 @@ mod driver;
 mod embedded;
 mod folders;
 mod image_service;
+mod requirements;
 mod roles;
 
 use anyhow::Result;
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 use std::process::ExitCode;
 
 /// The C library's allocator costs a third more CPU per write, and keeps what compilation needed for
-/// a moment. Its settings are in `.cargo/config.toml`.
+/// a moment.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+/// Few arenas, and memory that was not used for a second goes back.
+#[expect(unsafe_code, reason = "the allocator reads a C string at this symbol, which nobody else defines")]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_SETTINGS: &u8 =
+    &c"narenas:4,background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0".to_bytes_with_nul()[0];
 
 fn main() -> ExitCode {
     let args = cli::Args::parse();
@@ -38,6 +44,14 @@ fn run(args: cli::Args) -> Result<ExitCode> {
     match args.command {
         cli::Command::Server(args) => roles::master::run(args),
         cli::Command::Agent(args) => roles::agent::run(&args),
+        cli::Command::Check(args) => return Ok(cli::check::run(&args)),
+        cli::Command::Kubeconfig(args) => cli::kubeconfig::run(&args),
+        cli::Command::Completion { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut cli::Args::command(), "orlop", &mut script);
+            Ok(std::io::Write::write_all(&mut std::io::stdout(), &script)?)
+        }
+        cli::Command::Man { folder } => Ok(clap_mangen::generate_to(cli::Args::command(), folder)?),
         cli::Command::Token(command) => cli::token::run(command),
         cli::Command::Master(command) => cli::master::run(command),
         cli::Command::Image(command) => cli::image::run(command),

@@ -10,7 +10,7 @@ pub(crate) mod master;
 mod masters;
 mod node;
 mod pod_network;
-mod requirements;
+
 mod runtime;
 mod settings;
 

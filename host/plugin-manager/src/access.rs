@@ -130,6 +130,17 @@ fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
     Ok(all)
 }
 
+/// All rights that a plugin needs: to be shown what it declares, and to write what it asks for.
+#[must_use]
+pub fn needs(manifest: &Manifest) -> Vec<Permission> {
+    let read = |gvr: Gvr| Permission {
+        api_groups: vec![gvr.group.to_string()],
+        resources: vec![gvr.resource.to_string()],
+        verbs: vec!["list".to_owned(), "watch".to_owned()],
+    };
+    shown(manifest).into_iter().flatten().map(read).chain(manifest.permissions.iter().cloned()).collect()
+}
+
 /// Checks what a user's plugin wants to be shown.
 pub(crate) async fn check_shown(
     access: &dyn Access,
@@ -144,7 +155,7 @@ pub(crate) async fn check_shown(
             if !granted && !access.allows(&user, verb, &gvr).await {
                 let message = format!(
                     "it wants to be shown {} of API group \"{}\", which {} may not {verb}; give it that in spec.grants \
-                     ({{apiGroups: [\"{}\"], resources: [{}], verbs: [list, watch]}}), or by a role",
+                     ({{apiGroups: [\"{}\"], resources: [{}], verbs: [list, watch]}}), by a role, or by `orlop plugin grant {object}`",
                     gvr.resource, gvr.group, user.name, gvr.group, gvr.resource
                 );
                 return Err(StageError::Forbidden { message });

@@ -12,6 +12,7 @@ mod chain;
 mod context;
 mod grounds;
 mod memo;
+mod namespaces;
 mod trial;
 mod wire;
 mod worker;

@@ -109,6 +109,11 @@ impl Health {
 
     /// A call failed. Returns whether the breaker is open now.
     pub(crate) fn failed(&self, now: Instant, error: &PluginError) -> bool {
+        self.failed_at(now, error, None)
+    }
+
+    /// The same, where it is known which object the call was about.
+    pub(crate) fn failed_at(&self, now: Instant, error: &PluginError, object: Option<&str>) -> bool {
         self.calls.fetch_add(1, Ordering::Relaxed);
         *self.reasons.lock().entry(error.reason()).or_default() += 1;
         let open = {
@@ -127,7 +132,10 @@ impl Health {
             let keep = state.recent.len().saturating_sub(FAILURES);
             state.recent.drain(..keep);
             state.report.failures += 1;
-            state.report.last = Some((error.reason(), error.to_string()));
+            state.report.last = Some((
+                error.reason(),
+                object.map_or_else(|| error.to_string(), |at| format!("{error} (about {at})")),
+            ));
             state.report.open
         };
         self.changed.notify_one();

@@ -11,6 +11,8 @@
 //! - [`room`]: how much may wait for a shadow
 //! - [`health`]: failures, and what follows from them
 //! - [`policy`]: what the operator allows
+//! - [`acceptance`]: what the authors of policies and profiles are told
+//! - [`selection`]: which objects an admission plugin is asked about
 //! - [`manifest_names`], [`vocabulary`]: names that stand for nothing
 //! - [`sections`]: what of a manifest belongs to the scheduler or the controller manager
 //! - [`admission`], [`controller`], [`scheduler`]: the adapters
@@ -19,6 +21,7 @@
 //! It knows the API through [`orlop_client::ApiClient`] alone, and can run beside any API server.
 #![forbid(unsafe_code)]
 
+mod acceptance;
 pub mod access;
 mod admission;
 mod comparison;
@@ -38,6 +41,7 @@ mod rollout;
 mod room;
 pub mod scheduler;
 pub mod sections;
+pub mod selection;
 mod set;
 mod system;
 pub mod tap;
@@ -45,4 +49,5 @@ pub mod vocabulary;
 
 pub use manager::Builtins;
 pub use policy::PolicyError;
+pub use policy::signature::sign;
 pub use system::{Options, PluginSystem, StartError};

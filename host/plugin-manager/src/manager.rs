@@ -90,6 +90,8 @@ pub(crate) struct PluginManager {
     counts: Counts,
     discovery: Discovery,
     speaker: Speaker,
+    /// Each plugin that the scheduler knows, with the profiles that enable it.
+    profiles: Mutex<BTreeMap<String, Vec<String>>>,
 }
 
 /// How a staging ended: plugin, number of the staging, outcome.
@@ -149,6 +151,7 @@ impl PluginManager {
             counts: Counts::default(),
             discovery: Discovery::default(),
             speaker: Speaker::new(identity),
+            profiles: Mutex::default(),
         }
     }
 
@@ -172,6 +175,15 @@ impl PluginManager {
     /// Turns true when everything that was there at the start, built in or not, has been staged.
     pub(crate) fn complete(&self) -> watch::Receiver<bool> {
         self.complete.subscribe()
+    }
+
+    /// Takes in which profiles enable which plugin.
+    pub(crate) fn set_profiles(&self, profiles: BTreeMap<String, Vec<String>>) {
+        let mut known = self.profiles.lock();
+        if *known != profiles {
+            *known = profiles;
+            self.changed.notify_one();
+        }
     }
 
     fn next_serial(&self) -> u64 {

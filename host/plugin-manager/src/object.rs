@@ -16,6 +16,7 @@ mod source;
 use super::policy::signature::SignatureError;
 use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
 use super::rollout::Rollout;
+use super::selection::Selection;
 use super::set::FailurePolicy;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_plugin::manifest::Permission;
@@ -23,7 +24,7 @@ use orlop_plugin::{Digest, PluginError, hinted};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use source::{Fetched, pack, read_module};
-pub use source::{Source, unpack, unpack_text};
+pub use source::{MAX_MODULE, SIGNATURE, Source, unpack, unpack_text};
 
 /// `plugins.orlop.dev`
 pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
@@ -187,6 +188,11 @@ pub struct PluginSpec {
     /// See [`super::policy::signature`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub signature: String,
+    /// See [`Selection`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) namespace_selector: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) object_selector: Option<Value>,
     /// How a change takes effect; at once where nothing is said.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollout: Option<Rollout>,
@@ -231,6 +237,7 @@ impl PluginSpec {
     pub(crate) fn check(&self) -> Result<(), SpecError> {
         let field = |path, message: &str| Err(SpecError::Field { path, message: message.to_owned() });
         self.source.check()?;
+        self.selection()?;
         if self.config.as_ref().is_some_and(|c| !c.is_object()) {
             return field("config", "must be an object");
         }
@@ -239,6 +246,14 @@ impl PluginSpec {
         }
         check_limits("spec.limits", self.limits()?)?;
         self.rollout.as_ref().map_or(Ok(()), Rollout::check)
+    }
+
+    /// The selectors, typed.
+    ///
+    /// # Errors
+    /// Where one is malformed.
+    pub fn selection(&self) -> Result<Selection, SpecError> {
+        Selection::new(self.namespace_selector.as_ref(), self.object_selector.as_ref())
     }
 
     /// The revision that is asked for, where one is.

@@ -2,8 +2,8 @@
 //!
 //! Strict: an unknown field or an impossible value is an error that names it, and the policy in force stays.
 
-pub(crate) mod file;
 pub(crate) mod signature;
+pub(crate) mod sources;
 
 use super::set::FailurePolicy;
 use orlop_plugin::{Limits, Manifest, PluginOptions, hinted};
@@ -55,6 +55,8 @@ pub(crate) struct PluginPolicy {
     ceiling: LimitsSpec,
     user_plugins: bool,
     signatures: SignaturePolicy,
+    /// Whether the PluginPolicy object may change it.
+    yields: bool,
 }
 
 /// Limits as files and objects spell them.
@@ -94,6 +96,17 @@ struct File {
     plugins: BTreeMap<String, Rule>,
     #[serde(default)]
     signatures: signature::File,
+    #[serde(default)]
+    precedence: Precedence,
+}
+
+/// Who wins. A file that does not say keeps what it forbids from all who have only the API.
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(rename_all = "lowercase")]
+enum Precedence {
+    #[default]
+    File,
+    Object,
 }
 
 #[derive(Default, Deserialize)]
@@ -114,6 +127,21 @@ impl PluginPolicy {
     pub(crate) fn parse(yaml: &str) -> Result<Self, PolicyError> {
         let file: File =
             orlop_yaml::from_str(yaml).map_err(|e| PolicyError::Syntax { message: hinted(e.to_string()) })?;
+        Self::checked(file)
+    }
+
+    /// The policy of a good file with the spec of an object merged into it, or what is wrong with that spec.
+    fn overlaid(yaml: &str, spec: &serde_json::Value) -> Result<Self, String> {
+        let mut whole = orlop_yaml::from_str(yaml).map_err(|e| e.to_string())?;
+        json_patch::merge(&mut whole, spec);
+        let file = serde_json::from_value(whole).map_err(|e| format!("spec: {}", hinted(e.to_string())))?;
+        Self::checked(file).map_err(|error| match error {
+            PolicyError::Value { path, message } => format!("spec.{path}: {message}"),
+            other => other.to_string(),
+        })
+    }
+
+    fn checked(file: File) -> Result<Self, PolicyError> {
         let wrong = |path: &str, message: String| PolicyError::Value { path: path.to_owned(), message };
         if (file.api_version.as_str(), file.kind.as_str()) != ("orlop.dev/v1", "PluginPolicy") {
             return Err(wrong(
@@ -148,6 +176,7 @@ impl PluginPolicy {
             rules: file.plugins,
             ceiling: file.limits,
             user_plugins: file.user_plugins,
+            yields: file.precedence == Precedence::Object,
             signatures: SignaturePolicy::new(file.signatures)?,
         })
     }

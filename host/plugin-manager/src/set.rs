@@ -102,6 +102,8 @@ pub(crate) struct Facts {
     pub(crate) unknown: Vec<String>,
     /// Resources that it waits for and that somebody else brings.
     pub(crate) custom: Vec<Gvr>,
+    /// Rights that somebody has to give it.
+    pub(crate) needs: Vec<Permission>,
     /// The module, gzipped, in base64; not for what came with the program, nor where it is too large for an object. What
     /// was fetched is on disk, see [`super::modules`].
     pub(crate) packed: Option<String>,

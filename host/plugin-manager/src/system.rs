@@ -3,16 +3,18 @@
 //! Admission plugins decide in every process that runs this; scheduler and controllers in the one that holds their Lease.
 //! No request passes admission before its plugins are loaded; scheduler and controllers follow as soon as theirs are.
 
+mod profiles;
 mod scheduling;
 
+use crate::acceptance::Followed;
 use crate::access::{PluginAuthorizer, Reviews};
 use crate::admission::PluginAdmission;
 use crate::controller;
 use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
 use crate::monitor::{Monitor, MonitorStreams};
-use crate::policy::file::PolicyFile;
-use crate::policy::{PluginPolicy, PolicyError};
+use crate::policy::PolicyError;
+use crate::policy::sources::PolicySources;
 use orlop_client::admission::Admission;
 use orlop_client::authorization::Authorizer;
 use orlop_client::lease::{LEASES, LeaderConfig};
@@ -26,7 +28,7 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::watch;
+
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -83,8 +85,7 @@ pub struct PluginSystem {
     monitor: Arc<Monitor>,
     manager: Arc<PluginManager>,
     admission: Arc<PluginAdmission>,
-    policy_file: PolicyFile,
-    policy: watch::Sender<Arc<PluginPolicy>>,
+    sources: PolicySources,
 }
 
 impl PluginSystem {
@@ -103,15 +104,15 @@ impl PluginSystem {
         });
         let runtime = Arc::new(runtime.map_err(StartError::Runtime)?);
         let rootca = json!({ "rootCA": options.ca_certificate });
-        let policy_file = PolicyFile::new(
+        let sources = PolicySources::new(
             options.policy_file.clone(),
             vec![
                 ("root-ca-certificate-publisher-controller".to_owned(), rootca.clone()),
                 ("serviceaccount-token-controller".to_owned(), rootca),
                 ("node-ipam-controller".to_owned(), node_ipam(&options.cluster_cidr)),
             ],
-        );
-        let policy = watch::Sender::new(Arc::new(policy_file.read()?));
+        )?;
+        let policy = &sources.policy;
         let manager = Arc::new(PluginManager::with_access(
             runtime.clone(),
             options.builtins,
@@ -129,7 +130,7 @@ impl PluginSystem {
             options.cancel.clone(),
         );
         let admission = Arc::new(admission.map_err(StartError::Admission)?);
-        Ok(Self { options, runtime, monitor, manager, admission, policy_file, policy })
+        Ok(Self { options, runtime, monitor, manager, admission, sources })
     }
 
     /// Asks the admission plugins.
@@ -158,7 +159,7 @@ impl PluginSystem {
 
     /// Loads all plugins and lets them decide.
     pub fn run(self) {
-        let Self { options, runtime, monitor, manager, policy_file, policy, .. } = self;
+        let Self { options, runtime, monitor, manager, sources, .. } = self;
         let Options { clients, tasks, cancel, scheduler_file, election, schedules, controls, .. } = options;
         let lease = |name: &str| LeaderConfig {
             namespace: "kube-system".into(),
@@ -166,8 +167,7 @@ impl PluginSystem {
             ..election.clone()
         };
 
-        tasks.spawn(manager.clone().run(clients(PLUGIN_MANAGER), cancel.clone()));
-        tasks.spawn(policy_file.follow(policy, cancel.clone()));
+        tasks.spawn(manage(manager.clone(), sources, clients(PLUGIN_MANAGER), tasks.clone(), cancel.clone()));
 
         let acting = clients.clone();
         let controllers = ControllerManager::new(
@@ -207,6 +207,21 @@ impl PluginSystem {
             tasks.spawn(scheduling.run(cancel));
         }
     }
+}
+
+/// Runs the manager, but loads nothing before the whole policy is known.
+async fn manage(
+    manager: Arc<PluginManager>,
+    sources: PolicySources,
+    client: Arc<dyn ApiClient>,
+    tasks: TaskTracker,
+    cancel: CancellationToken,
+) {
+    let objects = Followed::start(client.clone(), "PluginPolicy", "pluginpolicies", &tasks, cancel.clone());
+    let Some(objects) = objects.await else { return };
+    sources.apply(&objects);
+    tasks.spawn(manager.clone().run(client, cancel));
+    sources.follow(objects, || manager.speaks_for(orlop_plugin::Kind::Controller)).await;
 }
 
 /// Returns once it is known that this Lease was never held, and never where it was.

@@ -1,7 +1,7 @@
 //! `orlop plugin build`: runs the language's commands, then completes and checks what they made.
 
 use crate::golang;
-use crate::project::{Project, ProjectError};
+use crate::project::{Project, ProjectError, Requirement};
 use crate::sections::{self, SectionError};
 use orlop_plugin::{Inspection, Manifest, PluginError};
 use std::fs;
@@ -72,14 +72,20 @@ fn target() -> String {
 /// # Errors
 /// [`BuildError::Missing`] with what to do.
 pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
-    let there = |shell: &str| {
+    let lack = |required: &Requirement| {
         let mut command = Command::new("sh");
-        command.args(["-c", shell]).current_dir(&project.folder);
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        command.status().is_ok_and(|status| status.success())
+        command.args(["-c", &required.shell]).current_dir(&project.folder).stdin(Stdio::null());
+        match command.output() {
+            Ok(out) if out.status.success() => None,
+            Ok(out) if !out.stdout.trim_ascii().is_empty() => Some(format!(
+                "found {}. {}",
+                String::from_utf8_lossy(out.stdout.trim_ascii()),
+                required.install
+            )),
+            _ => Some(required.install.clone()),
+        }
     };
-    let missing: Vec<String> =
-        project.plan.requires.iter().filter(|r| !there(&r.shell)).map(|r| r.install.clone()).collect();
+    let missing: Vec<String> = project.plan.requires.iter().filter_map(lack).collect();
     if missing.is_empty() {
         return Ok(());
     }

@@ -26,6 +26,7 @@ mod diff;
 mod names;
 mod scheduler;
 
+pub use admission::one as admit;
 pub(crate) use admission::{is_asked, request as admission_request};
 pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;

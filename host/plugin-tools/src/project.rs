@@ -54,7 +54,7 @@ pub enum ProjectError {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Requirement {
-    /// Succeeds where it is there.
+    /// Succeeds where it is there; otherwise it may print what it found instead.
     pub shell: String,
     /// What to do where it is not.
     pub install: String,

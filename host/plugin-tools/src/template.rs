@@ -52,11 +52,6 @@ pub enum TemplateError {
         /// What.
         path: PathBuf,
     },
-    /// The SDK was not found.
-    #[error(
-        "the SDK for Rust was not found: name its folder (plugins/sdk in a clone of the repository) by --sdk or ORLOP_SDK"
-    )]
-    NoSdk,
     /// A file cannot be written.
     #[error("cannot write {}", .path.display())]
     Io {
@@ -79,8 +74,10 @@ pub struct New {
     pub language: String,
     /// The folder that gets the new one.
     pub parent: PathBuf,
-    /// Folder of the SDK for Rust.
+    /// Folder of the SDK for Rust. Without one, the new folder gets the SDK that this program carries, as `sdk`.
     pub sdk: Option<PathBuf>,
+    /// One of [`examples`], to begin with in place of the template's code.
+    pub example: Option<String>,
 }
 
 /// The templates that there are: kinds by language.
@@ -97,6 +94,15 @@ pub fn languages() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
         }
     }
     out
+}
+
+/// The examples in Rust that this program carries.
+#[must_use]
+pub fn examples() -> BTreeMap<&'static str, Kind> {
+    let kind = |(path, bytes): &(&'static str, &[u8])| {
+        Some((path.strip_suffix("/manifest.json")?, orlop_plugin::Manifest::parse(bytes).ok()?.kind))
+    };
+    EXAMPLES.iter().filter_map(kind).collect()
 }
 
 impl New {
@@ -127,6 +133,13 @@ impl New {
                 }
             }
         }
+        if self.language == "rust" && self.sdk.is_none() {
+            for (path, bytes) in SDK {
+                write(&folder.join("sdk").join(path), bytes)?;
+            }
+            write(&folder.join("Cargo.lock"), include_bytes!("../../../Cargo.lock"))?;
+            written.extend(["sdk/", "Cargo.lock"].map(str::to_owned));
+        }
         written.sort();
         Ok((folder, written))
     }
@@ -152,7 +165,7 @@ impl New {
             ("{{kind}}", kind.to_owned()),
         ];
         if language == "rust" {
-            let sdk = self.sdk.as_ref().ok_or(TemplateError::NoSdk)?;
+            let sdk = self.sdk.as_deref().unwrap_or(Path::new("sdk"));
             words.push(("{{sdk}}", sdk.to_string_lossy().into_owned()));
         }
         let fill = |text: &str| words.iter().fold(text.to_owned(), |t, (from, to)| t.replace(from, to));
@@ -169,8 +182,20 @@ impl New {
                     Ok(text) => fill(text).into_bytes(),
                     Err(_) => bytes.to_vec(),
                 };
-                files.insert(fill(&format!("{to}{name}")), filled);
+                // `cargo install --git` reads every Cargo.toml of a repository, so that of a template has another name.
+                files.insert(fill(&format!("{to}{}", name.trim_end_matches(".in"))), filled);
             }
+        }
+        if let Some(example) = &self.example {
+            files.retain(|name, _| {
+                name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
+            });
+            let folder = format!("{example}/");
+            files.extend(
+                EXAMPLES.iter().filter_map(|(path, bytes)| {
+                    Some((path.strip_prefix(&folder)?.to_owned(), bytes.to_vec()))
+                }),
+            );
         }
         for (path, bytes) in WIT {
             if let Some(file) = path.strip_prefix(kind).and_then(|p| p.strip_prefix('/')) {
@@ -224,7 +249,7 @@ mod tests {
 
     fn new(name: &str, language: &str, kind: Kind, parent: &Path) -> New {
         let sdk = Some(PathBuf::from("/clone/plugins/sdk"));
-        New { name: name.into(), kind, language: language.into(), parent: parent.into(), sdk }
+        New { name: name.into(), kind, language: language.into(), parent: parent.into(), sdk, example: None }
     }
 
     #[test]
@@ -336,7 +361,11 @@ mod tests {
         }
         let mut homeless = new("a", "rust", Kind::Scheduler, parent.path());
         homeless.sdk = None;
-        assert!(matches!(homeless.make().unwrap_err(), TemplateError::NoSdk));
+        let manifest = fs::read_to_string(homeless.make().unwrap().0.join("sdk/Cargo.toml")).unwrap();
+        assert!(
+            manifest.contains(r#"path = "apimachinery""#) && !manifest.contains("workspace"),
+            "{manifest}"
+        );
         fs::create_dir(parent.path().join("taken")).unwrap();
         let error = new("taken", "rust", Kind::Scheduler, parent.path()).make().unwrap_err();
         assert!(matches!(error, TemplateError::Exists { .. }));

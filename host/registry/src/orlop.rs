@@ -2,6 +2,7 @@
 
 mod pluginrevisions;
 mod plugins;
+mod policies;
 
 use crate::row::{PluginStream, Resource, Subresource, SubresourceKind};
 
@@ -9,6 +10,10 @@ pub(crate) fn rows() -> Vec<Resource> {
     const GROUP: &str = "orlop.dev";
     let stream = |name, what, verbs| Subresource::new(name, SubresourceKind::PluginStream(what), verbs);
     vec![
+        Resource::new(GROUP, "pluginpolicies", "PluginPolicy", policies::Policies { only: Some("default") })
+            .cluster()
+            .stored_at("orlop.dev/pluginpolicies")
+            .with([Subresource::status()]),
         Resource::new(GROUP, "pluginrevisions", "PluginRevision", pluginrevisions::PluginRevisions)
             .cluster()
             .stored_at("orlop.dev/pluginrevisions")
@@ -21,5 +26,9 @@ pub(crate) fn rows() -> Vec<Resource> {
                 stream("recording", PluginStream::Recording, &["create"]),
                 Subresource::status(),
             ]),
+        Resource::new(GROUP, "schedulerprofiles", "SchedulerProfile", policies::Policies { only: None })
+            .cluster()
+            .stored_at("orlop.dev/schedulerprofiles")
+            .with([Subresource::status()]),
     ]
 }

@@ -7,11 +7,13 @@
 //! `percentageOfNodesToScore` (every node is always scored), `leaderElection`, `clientConnection`,
 //! `enableProfiling`, `enableContentionProfiling`, `delayCacheUntilActive`. Extenders are refused.
 
+mod overlay;
 mod points;
 mod sorting;
 
 use crate::framework::Hooks;
 use crate::queue::Backoff;
+pub(crate) use overlay::{Overlays, Remarks};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 pub use sorting::PRIORITY_SORT;

@@ -31,9 +31,11 @@ pub mod projection;
 pub mod queue;
 pub mod resources;
 pub mod scheduler;
+mod sources;
 pub mod surroundings;
 pub mod table;
 
 pub use config::{ConfigError, SchedulerConfig};
 pub use engine::Engine;
 pub use scheduler::{Clients, Scheduler, SchedulerError, SchedulerOptions};
+pub use sources::InForce;

@@ -10,7 +10,6 @@ use crate::profile::{Enabled, Profile};
 use crate::scheduler::SchedulerError;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 /// A profile that is to run.
 pub struct Plan {
@@ -117,7 +116,7 @@ impl Prepared {
 
 /// What is to become of a configuration that names what cannot be used now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Faults {
+pub enum Faults {
     /// It is refused: the user just wrote it, and something else runs.
     Refuse,
     /// Profiles go without plugins that do not exist, and with those that do not start, which fail until they do. So one
@@ -200,46 +199,4 @@ fn open(
         return Ok(plugin);
     }
     Err(SchedulerError::Plugin { plugin: spec.name.clone(), profile: profile.to_owned(), source })
-}
-
-/// Reads a configuration; without a file, or where it is not there, the default.
-///
-/// # Errors
-/// Where it cannot be read, or is refused.
-pub(crate) fn read(
-    path: Option<&Path>,
-    plugins: &dyn PluginFactory,
-    faults: Faults,
-) -> Result<SchedulerConfig, SchedulerError> {
-    let (known, off) = (plugins.names(), plugins.off());
-    let text = match path.map(|p| (p, std::fs::read_to_string(p))) {
-        None => None,
-        Some((_, Ok(text))) => Some(text),
-        Some((_, Err(error))) if error.kind() == std::io::ErrorKind::NotFound => None,
-        Some((path, Err(source))) => {
-            return Err(SchedulerError::Unreadable { path: path.to_owned(), source });
-        }
-    };
-    let text = text.as_deref().unwrap_or(crate::config::DEFAULT_CONFIG);
-    for (place, plugin) in
-        SchedulerConfig::strangers(text, &known).iter().filter(|(_, name)| !off.contains(name))
-    {
-        tracing::warn!(plugin, place, "the scheduler configuration names a plugin that does not exist");
-    }
-    let config = match SchedulerConfig::parse_without(text, &known, &off) {
-        Err(error) if faults == Faults::Bear => {
-            // What else is wrong with it is found again.
-            let (config, missing) = SchedulerConfig::parse_what_exists(text, &known)?;
-            tracing::warn!(%error, ?missing, "profiles go without plugins that do not exist");
-            config
-        }
-        result => result?,
-    };
-    let Err(error) = config.check_queue_sort(|name| plugins.sorts_queue(name)) else { return Ok(config) };
-    // A scheduler that does not start helps nobody, and a plugin that sorts may have come or gone meanwhile.
-    if faults == Faults::Bear {
-        tracing::warn!(%error, "pods of these profiles stand in the queue by keys that do not compare");
-        return Ok(config);
-    }
-    Err(error.into())
 }

@@ -1,14 +1,15 @@
 //! Joins the engine to an API server: informers in, bindings, conditions and events out.
 
 use crate::binding::{Executor, NODES, PODS};
-use crate::config::{ConfigError, SchedulerConfig};
+use crate::config::{ConfigError, Overlays, SchedulerConfig};
 use crate::engine::{Action, Engine};
 use crate::events::Recorder;
 use crate::framework::{PluginError, PluginFactory};
 use crate::inbox::{Batch, Inbox, Report};
 use crate::informers::Informers;
 use crate::objects::WatchKey;
-use crate::plan::{Faults, InstalledPlugins, prepare, read};
+use crate::plan::{Faults, InstalledPlugins, prepare};
+use crate::sources::{InForce, Sources, read};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
@@ -16,7 +17,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -93,6 +94,9 @@ pub struct Scheduler {
     /// What was put to work last; whoever puts something to work holds it meanwhile.
     installed: Arc<Mutex<InstalledPlugins>>,
     running: Arc<Mutex<Option<Running>>>,
+    /// What was last found good; whoever changes the configuration holds it meanwhile.
+    sources: Arc<Mutex<Sources>>,
+    in_force: watch::Sender<InForce>,
 }
 
 impl Scheduler {
@@ -101,9 +105,63 @@ impl Scheduler {
     /// # Errors
     /// Where the configuration is refused for another reason. It may be repaired.
     pub fn new(options: SchedulerOptions) -> Result<Self, SchedulerError> {
-        let config = read(options.config_file.as_deref(), options.plugins.as_ref(), Faults::Bear)?;
+        let sources = Sources { file: read(options.config_file.as_deref())?, overlays: Overlays::default() };
+        let (config, in_force) = sources.resolve(options.plugins.as_ref(), Faults::Bear, Faults::Bear)?;
+        let (sources, in_force) = (Arc::new(Mutex::new(sources)), watch::Sender::new(in_force));
         let config = Arc::new(Mutex::new(config));
-        Ok(Self { options, config, installed: Arc::default(), running: Arc::default() })
+        Ok(Self { options, config, installed: Arc::default(), running: Arc::default(), sources, in_force })
+    }
+
+    /// Follows what is in force.
+    #[must_use]
+    pub fn in_force(&self) -> watch::Receiver<InForce> {
+        self.in_force.subscribe()
+    }
+
+    /// Puts the spec of a SchedulerProfile to work, or takes it away. Blocks while plugins start.
+    ///
+    /// # Errors
+    /// Where it is refused. What ran before goes on.
+    pub fn set_profile(
+        &self,
+        name: &str,
+        spec: Option<&serde_json::Value>,
+        faults: Faults,
+    ) -> Result<(), SchedulerError> {
+        let mut sources = self.sources.lock();
+        let mut new = sources.clone();
+        new.overlays.set(name, spec)?;
+        if new != *sources {
+            let (config, in_force) = new.resolve(self.options.plugins.as_ref(), Faults::Bear, faults)?;
+            self.put_to_work(config, faults)?;
+            *sources = new;
+            self.in_force.send_modify(|old| *old = InForce { refusal: old.refusal.take(), ..in_force });
+        }
+        Ok(())
+    }
+
+    /// Puts the file to work as it is now, or else as it was last found good. `failing` is about plugins that do not start.
+    fn read_again(&self, failing: Faults) -> Result<(), SchedulerError> {
+        let (mut sources, plugins) = (self.sources.lock(), self.options.plugins.as_ref());
+        let taken = read(self.options.config_file.as_deref()).and_then(|file| {
+            let new = Sources { file, ..sources.clone() };
+            let (config, in_force) = new.resolve(plugins, Faults::Refuse, Faults::Refuse)?;
+            self.put_to_work(config, failing)?;
+            *sources = new;
+            Ok(in_force)
+        });
+        let in_force = match taken {
+            Ok(in_force) => in_force,
+            Err(error) => {
+                let error = ErrorChain(&error).to_string();
+                tracing::warn!(error, "scheduler configuration refused, the previous one stays");
+                let (config, in_force) = sources.resolve(plugins, Faults::Bear, Faults::Bear)?;
+                self.put_to_work(config, Faults::Bear)?;
+                InForce { refusal: Some(error), ..in_force }
+            }
+        };
+        self.in_force.send_replace(in_force);
+        Ok(())
     }
 
     /// Puts another configuration to work, between two scheduling cycles. Plugins that stay as they are go on with
@@ -140,16 +198,7 @@ impl Scheduler {
     /// # Errors
     /// Where the factory has no plugin for one that does not start. What ran before goes on.
     pub fn plugins_changed(&self) -> Result<(), SchedulerError> {
-        let file = self.options.config_file.as_deref();
-        let config = match read(file, self.options.plugins.as_ref(), Faults::Refuse) {
-            Ok(config) => config,
-            Err(error) => {
-                let error = ErrorChain(&error).to_string();
-                tracing::warn!(error, "scheduler configuration refused, the previous one stays");
-                self.config.lock().clone()
-            }
-        };
-        self.put_to_work(config, Faults::Bear)
+        self.read_again(Faults::Bear)
     }
 
     /// Schedules until `cancel`. Bindings that have begun are brought to their end before it
@@ -253,28 +302,24 @@ impl Scheduler {
     /// Puts a changed file to work; a bad one is warned of once and what ran before goes on.
     async fn watch_file(self, cancel: CancellationToken) {
         let Some(path) = self.options.config_file.clone() else { return };
-        let mut seen = stamp(&path);
+        // It may have changed while another master was leading.
+        let mut seen =
+            read(Some(&path)).is_ok_and(|now| now == self.sources.lock().file).then(|| stamp(&path));
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = tokio::time::sleep(FILE_CHECK) => {}
             }
-            let now = stamp(&path);
+            let now = Some(stamp(&path));
             if now == seen {
                 continue;
             }
             seen = now;
             let this = self.clone();
-            let path = path.clone();
-            let reloaded = tokio::task::spawn_blocking(move || {
-                let config = read(Some(&path), this.options.plugins.as_ref(), Faults::Refuse)?;
-                if config == *this.config.lock() { Ok(()) } else { this.reload(config) }
-            });
-            match reloaded.await {
+            match tokio::task::spawn_blocking(move || this.read_again(Faults::Refuse)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    let error = ErrorChain(&error).to_string();
-                    tracing::warn!(error, "scheduler configuration refused, the previous one stays");
+                    tracing::warn!(error = %ErrorChain(&error), "scheduler configuration could not be loaded")
                 }
                 Err(error) => tracing::warn!(%error, "scheduler configuration could not be loaded"),
             }

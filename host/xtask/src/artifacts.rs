@@ -4,12 +4,13 @@
 //! - `orlop-shim`: the supervisor of a pod
 //! - `busybox.tar`: a small OCI image, made from Debian's busybox-static
 
+use crate::progress;
 use crate::shell::{cargo, root, run, step, target, which};
 use anyhow::{Context, Result, bail};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
 use std::thread;
 
 const KINDS: [&str; 3] = ["scheduler", "controllers", "admission"];
@@ -33,7 +34,7 @@ pub(crate) enum Profile {
     Dev,
 }
 
-/// Where [`orlop`] leaves the binary.
+/// Where the binary is left.
 pub(crate) fn binary(profile: Profile) -> PathBuf {
     target().join(match profile {
         Profile::Release => "release/orlop",
@@ -48,49 +49,50 @@ pub(crate) fn example(name: &str) -> PathBuf {
 
 /// Builds what the binary embeds and what the tests feed it, and runs `libraries`, a call of cargo, beside that: a few large
 /// crates stand before all plugins and would leave a processor idle for minutes.
-pub(crate) fn embedded_beside(libraries: &mut Command) -> Result<()> {
+pub(crate) fn embedded_beside(libraries: impl FnOnce() -> Result<()>) -> Result<()> {
     thread::scope(|scope| {
         let embedded = scope.spawn(embedded);
-        let libraries = run(libraries);
+        let libraries = libraries();
         embedded.join().unwrap_or_else(|_| bail!("the build of the plugins panicked")).and(libraries)
     })
 }
 
 /// Builds what the binary embeds and what the tests feed it.
 pub(crate) fn embedded() -> Result<()> {
-    guests()?;
-    shim()?;
+    carried()?;
     test_image()
+}
+
+/// Builds what the binary embeds.
+pub(crate) fn carried() -> Result<()> {
+    guests()?;
+    shim()
 }
 
 /// Builds a release of the binary and of all that it embeds.
 pub(crate) fn release() -> Result<()> {
-    let mut libraries = cargo();
-    libraries.args(["build", "--release", "--lib"]);
-    for kind in ["host", "runtime"] {
-        for package in packages(kind, "orlop-")? {
-            // The binary has no library, but a say in the features of others. The supervisor has a profile of its own.
-            match package.as_str() {
-                "orlop-xtask" | "orlop-shim" => continue,
-                "orlop-orlop" => libraries.args(["-p", "orlop"]),
-                package => libraries.args(["-p", package]),
-            };
-        }
-    }
-    embedded_beside(&mut libraries)?;
-    orlop(Profile::Release)
+    step("building orlop (release)");
+    let packages = release_packages()?;
+    embedded_beside(|| progress::build("orlop", &packages, &["--release", "--lib"]))?;
+    step("linking orlop");
+    progress::build("orlop", &packages, &["--release", "--bin", "orlop"])
+}
+
+/// The binary and its libraries, as arguments of cargo. Calls with the same packages share their dependencies' features.
+fn release_packages() -> Result<Vec<String>> {
+    let mut all = [packages("host", "orlop-")?, packages("runtime", "orlop-")?].concat();
+    all.retain(|package| !["orlop-xtask", "orlop-shim"].contains(&package.as_str()));
+    Ok(all.iter().map(|package| format!("--package={}", package.replace("orlop-orlop", "orlop"))).collect())
 }
 
 /// Builds the built-in plugins.
 fn guests() -> Result<()> {
     step("building the plugins (WebAssembly)");
     let packages = guest_packages()?;
-    let mut command = cargo();
-    command.args(["build", "--target", "wasm32-unknown-unknown", "--profile", "guest"]);
-    for package in &packages {
-        command.args(["-p", package]);
-    }
-    run(&mut command)?;
+    let mut chosen: Vec<String> = packages.iter().map(|package| format!("--package={package}")).collect();
+    chosen.push(format!("--target={}", orlop_preflight::WASM));
+    progress::build("plugins", &chosen, &["--profile", "guest"])?;
+
     let out = folder().join("plugins");
     fs::create_dir_all(&out)?;
     let mut current = BTreeSet::new();
@@ -114,24 +116,16 @@ fn guests() -> Result<()> {
 /// Builds the supervisor of a pod.
 fn shim() -> Result<()> {
     step("building the pod supervisor");
-    run(cargo().args(["build", "--profile", "shim", "-p", "orlop-shim"]))?;
+    run(cargo().args(["build", "--quiet", "--profile", "shim", "-p", "orlop-shim"]))?;
     fs::create_dir_all(folder())?;
     copy_if_changed(&target().join("shim/orlop-shim"), &folder().join("orlop-shim"))
 }
 
-/// Builds the binary itself; needs [`guests`] and [`shim`].
-pub(crate) fn orlop(profile: Profile) -> Result<()> {
+/// Builds the binary for tests; needs [`carried`].
+pub(crate) fn for_tests() -> Result<()> {
+    step("building orlop (for tests; the first time this takes some minutes)");
     // Features as the whole workspace asks for them: the tests then need none of the dependencies twice.
-    let mut command = cargo();
-    command.args(["build", "--workspace", "--bin", "orlop"]);
-    match profile {
-        Profile::Release => {
-            step("building orlop (release; the first time this takes some minutes)");
-            command.arg("--release");
-        }
-        Profile::Dev => step("building orlop (for tests; the first time this takes some minutes)"),
-    }
-    run(&mut command)
+    run(cargo().args(["build", "--workspace", "--bin", "orlop"]))
 }
 
 /// Builds the image for examples and tests.

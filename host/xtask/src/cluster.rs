@@ -81,7 +81,7 @@ pub(crate) fn down() -> Result<()> {
         running.stop()?;
     }
     if !artifacts::binary(Profile::Release).is_file() {
-        artifacts::orlop(Profile::Release)?;
+        artifacts::release()?;
     }
     if several::exists() {
         several::down()?;
@@ -155,7 +155,8 @@ fn summary(server: &Process, url: SocketAddr) -> Result<()> {
     println!("  kubeconfig   {}", kubeconfig.display());
     println!();
     println!("Try next:");
-    println!("  export KUBECONFIG={}", kubeconfig.display());
+    println!("  export KUBECONFIG={} ORLOP_DATA_DIR={}", kubeconfig.display(), server.data().display());
+    println!("  export PATH={}:$PATH", target().join("release").display());
     println!("  kubectl scale deployment web --replicas=5 && kubectl get pods --watch");
     println!("  kubectl get plugins                  # everything that decides in this cluster");
     println!("  kubectl logs deployment/web -f       # `cargo xtask down` removes it all again");

@@ -9,7 +9,9 @@ mod bindings;
 mod cluster;
 mod image;
 mod lints;
+mod package;
 mod prerequisites;
+mod progress;
 mod shell;
 mod suite;
 mod tidy;
@@ -49,7 +51,13 @@ enum Command {
     /// Format the code and apply the lints' suggestions
     Fix,
     /// Build the WebAssembly plugins, the pod supervisor and the test image into target/orlop/
-    Plugins,
+    Plugins {
+        /// Without the image, which takes busybox
+        #[arg(long)]
+        no_image: bool,
+    },
+    /// Make a Debian package and a tarball
+    Package(package::Args),
     /// Write the SDK's bindings, after a change in wit/
     Bindings,
     /// Write docs/api-support.md, after a change of what the API serves
@@ -79,9 +87,10 @@ fn run(command: Command) -> Result<()> {
         Command::Test { filter, .. } => suite::test(&filter),
         Command::Verify => suite::verify(),
         Command::Fix => suite::fix(),
-        Command::Plugins => {
+        Command::Package(args) => package::make(args),
+        Command::Plugins { no_image } => {
             prerequisites::wasm_target()?;
-            artifacts::embedded()
+            if no_image { artifacts::carried() } else { artifacts::embedded() }
         }
         Command::Bindings => bindings::write(),
         Command::ApiSupport => api_support::write(),

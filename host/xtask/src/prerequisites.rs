@@ -2,7 +2,7 @@
 
 use crate::shell::{output, run, step, which};
 use anyhow::{Result, bail};
-use std::path::Path;
+use orlop_preflight::{WASM, has_wasm_target};
 use std::process::Command;
 
 /// A program and the Debian package that brings it.
@@ -27,6 +27,7 @@ const TO_TEST: &[Need] = &[
     Need { program: "docker-registry", package: "docker-registry" },
     Need { program: "containerd", package: "containerd" },
     Need { program: "/usr/lib/cni/bridge", package: "containernetworking-plugins" },
+    Need { program: "debootstrap", package: "debootstrap" },
     Need { program: "conntrack", package: "conntrack" },
     Need { program: "python3", package: "python3" },
     Need { program: "curl", package: "curl" },
@@ -86,14 +87,11 @@ fn install(lists: &[&[Need]]) -> Result<()> {
 
 /// Makes sure that Rust can build for WebAssembly.
 pub(crate) fn wasm_target() -> Result<()> {
-    const TARGET: &str = "wasm32-unknown-unknown";
-    let sysroot =
-        output(Command::new("rustc").args(["--print", "sysroot"]).current_dir(crate::shell::root()))?;
-    if Path::new(sysroot.trim()).join("lib/rustlib").join(TARGET).join("lib").is_dir() {
+    if has_wasm_target() {
         return Ok(());
     }
-    step(&format!("adding the Rust target {TARGET}"));
-    run(Command::new("rustup").args(["target", "add", TARGET]).current_dir(crate::shell::root()))
+    step(&format!("adding the Rust target {WASM}"));
+    run(Command::new("rustup").args(["target", "add", WASM]).current_dir(crate::shell::root()))
 }
 
 /// Whether we run as root, without which no container, network or cgroup can be made.

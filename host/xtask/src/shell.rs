@@ -1,6 +1,7 @@
 //! Running other programs, with errors that say which one failed and how.
 
 use anyhow::{Context, Result, bail};
+pub(crate) use orlop_preflight::which;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -43,7 +44,8 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 /// `cargo` at the root of the workspace.
 pub(crate) fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.current_dir(root());
+    // The build script of the binary then leaves the plugins to us.
+    command.current_dir(root()).env("ORLOP_XTASK", "1");
     // What cargo told us of our own package. Build scripts look at such variables, and where we passed them on, every change
     // between `cargo xtask` and plain cargo would compile half of the dependencies again.
     for (name, _) in std::env::vars_os() {
@@ -52,16 +54,6 @@ pub(crate) fn cargo() -> Command {
         }
     }
     command
-}
-
-/// Where `name` is found on the PATH.
-pub(crate) fn which(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH")?;
-    // Debian keeps iptables, ip and runc in sbin, which is not on every user's PATH.
-    std::env::split_paths(&path)
-        .chain(["/usr/local/sbin", "/usr/sbin", "/sbin"].map(PathBuf::from))
-        .map(|dir| dir.join(name))
-        .find(|file| file.is_file())
 }
 
 fn shown(command: &Command) -> String {

@@ -14,7 +14,7 @@ pub(crate) fn test(filter: &[String]) -> Result<()> {
     prerequisites::packages_to_test()?;
     prerequisites::wasm_target()?;
     artifacts::embedded()?;
-    artifacts::orlop(Profile::Dev)?;
+    artifacts::for_tests()?;
     if !prerequisites::is_root()? {
         bail!("{ROOT}");
     }
@@ -32,7 +32,7 @@ pub(crate) fn test_once() -> Result<()> {
     texts()?;
     let lints = Alongside::new()?;
     step("building the libraries, with their lints");
-    artifacts::embedded_beside(lints.tell(cargo().args(["build", "--workspace", "--lib"])))?;
+    artifacts::embedded_beside(|| run(lints.tell(cargo().args(["build", "--workspace", "--lib"]))))?;
     step("building the binary and the tests, with their lints");
     run(lints.tell(cargo().args(["build", "--workspace", "--all-targets"])))?;
     tests(&[], Some(&lints))

@@ -8,7 +8,15 @@ use std::fs;
 
 /// Layers of host crates, lowest first. A crate depends on lower layers only.
 const LAYERS: &[&[&str]] = &[
-    &["orlop-apimachinery", "orlop-cron", "orlop-netfilter", "orlop-serving", "orlop-shared", "orlop-yaml"],
+    &[
+        "orlop-apimachinery",
+        "orlop-cron",
+        "orlop-netfilter",
+        "orlop-preflight",
+        "orlop-serving",
+        "orlop-shared",
+        "orlop-yaml",
+    ],
     &["orlop-cel", "orlop-grpc", "orlop-spdy"],
     &["orlop-registry", "orlop-store", "orlop-client", "orlop-pki", "orlop-plugin", "orlop-container"],
     &[

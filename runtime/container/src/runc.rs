@@ -39,7 +39,7 @@ use crate::image::registries::Registries;
 use crate::image::store::{ImageStore, Lease};
 use records::{ContainerRecord, Folders, SandboxRecord};
 
-pub use cleanup::cleanup_all;
+pub use cleanup::{cleanup_all, cleanup_pods};
 
 /// Events that a slow subscriber may be behind before its stream ends.
 const EVENTS: usize = 4096;

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::fs;
 
 /// A cluster in which nothing has to run.
-fn quiet() -> Result<Cluster> {
+pub(crate) fn quiet() -> Result<Cluster> {
     Cluster::start_with(Options { without_image: true, ..Options::default() })
 }
 

@@ -5,6 +5,7 @@ mod applied;
 mod frozen;
 mod hostile;
 mod modules;
+mod operator;
 mod reloads;
 mod rollout;
 mod scheduling;

@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 const FOLDER: &str = "docs/tutorials";
 
 /// Every tutorial has a test of its own below.
-const TUTORIALS: [&str; 5] = [
+const TUTORIALS: [&str; 6] = [
+    "control-across-namespaces",
     "schedule-several-pods",
     "ship-a-plugin",
     "write-a-controller",
@@ -33,7 +34,7 @@ fn names(folder: &Path) -> Result<BTreeSet<String>> {
 
 /// What a reader may not leave behind. What the cluster makes by itself is not counted, for it may come late.
 fn state(c: &Cluster) -> Result<BTreeSet<String>> {
-    let objects = "namespaces,customresourcedefinitions,clusterroles,clusterrolebindings,pods,deployments,configmaps,services";
+    let objects = "pluginpolicies,namespaces,customresourcedefinitions,clusterroles,clusterrolebindings,pods,deployments,configmaps,services";
     let names = c.kubectl(&["get", objects, "-o", "name"])?;
     let mut state: BTreeSet<String> =
         names.lines().filter(|name| *name != "configmap/kube-root-ca.crt").map(str::to_owned).collect();
@@ -66,9 +67,6 @@ fn works(tutorial: &str) -> Result<()> {
         c.command("bash")
             .args(["-c", &format!("exec 2>&1\n{script}")])
             .current_dir(&place)
-            .env("ORLOP", &root)
-            .env("POLICIES", c.dir().join("policies"))
-            .env("SERVER_LOG", c.dir().join("orlop.log"))
             .env("PATH", path)
             .env("TMPDIR", &place)
             // Of the tester, for cargo and its registry; what it needs is there, for we were built with it.
@@ -91,11 +89,6 @@ fn works(tutorial: &str) -> Result<()> {
         );
     }
     // The end is as the beginning.
-    let policies = root.join("policies");
-    for name in names(&policies)? {
-        let same = fs::read(policies.join(&name))? == fs::read(c.dir().join("policies").join(&name))?;
-        ensure!(same, "{name} is not put back");
-    }
     let after = state(&c)?;
     let other: Vec<&String> = after.symmetric_difference(&before).collect();
     ensure!(other.is_empty(), "objects are left behind, or missing: {other:?}");
@@ -122,6 +115,11 @@ fn a_controller() -> Result<()> {
 #[test]
 fn an_admission_check() -> Result<()> {
     works("write-an-admission-check")
+}
+
+#[test]
+fn across_namespaces() -> Result<()> {
+    works("control-across-namespaces")
 }
 
 #[test]

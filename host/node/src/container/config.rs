@@ -229,6 +229,7 @@ mod tests {
         assert!(c.security_context.no_new_privs);
         assert_eq!(c.annotations[RESTART_COUNT], "3");
         let image = Image {
+            foreign_platform: None,
             id: String::new(),
             repo_tags: Vec::new(),
             repo_digests: Vec::new(),

@@ -230,6 +230,7 @@ mod tests {
     #[test]
     fn which_and_in_what_order() {
         let image = |id: &str, used_at: i64, pinned| Image {
+            foreign_platform: None,
             id: id.into(),
             repo_tags: Vec::new(),
             repo_digests: Vec::new(),

@@ -182,6 +182,7 @@ impl ImageService for FakeRuntime {
             });
         }
         Ok(self.state.lock().images.contains(&image.image).then(|| Image {
+            foreign_platform: None,
             id: image.image.clone(),
             repo_tags: vec![image.image.clone()],
             repo_digests: Vec::new(),

@@ -145,11 +145,7 @@ impl VolumeSet {
 fn share(dir: &Path) -> io::Result<()> {
     static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _turn = TURN.lock();
-    let table = std::fs::read_to_string("/proc/self/mountinfo")?;
-    let above = table
-        .lines()
-        .filter_map(|line| Some((line.split(' ').nth(4).filter(|point| dir.starts_with(point))?, line)));
-    if above.max_by_key(|(point, _)| point.len()).is_some_and(|(_, line)| line.contains(" shared:")) {
+    if orlop_container::mount_table::is_shared(dir)? {
         return Ok(());
     }
     let mount =

@@ -3,42 +3,11 @@
 //! Nothing is deleted while a mount lies below the folder, because that would delete through it.
 
 use nix::mount::{MntFlags, umount2};
+use orlop_container::mount_table;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::path::{Path, PathBuf};
-
-/// Mount points below `dir` (or at it), the deepest last.
-fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
-    let table = fs::read("/proc/self/mountinfo")?;
-    let mut found = Vec::new();
-    for line in table.split(|b| *b == b'\n') {
-        let Some(point) = line.split(|b| *b == b' ').nth(4) else { continue };
-        let path = unescape(point);
-        if path.starts_with(dir) {
-            found.push(path);
-        }
-    }
-    Ok(found)
-}
-
-/// `mountinfo` writes blanks and backslashes in octal.
-fn unescape(field: &[u8]) -> PathBuf {
-    let mut out = Vec::with_capacity(field.len());
-    let mut i = 0;
-    while let Some(byte) = field.get(i) {
-        let octal =
-            field.get(i + 1..i + 4).filter(|d| *byte == b'\\' && d.iter().all(|c| (b'0'..=b'7').contains(c)));
-        if let Some(&[a, b, c]) = octal {
-            out.push((a - b'0') << 6 | (b - b'0') << 3 | (c - b'0'));
-            i += 4;
-        } else {
-            out.push(*byte);
-            i += 1;
-        }
-    }
-    PathBuf::from(std::ffi::OsString::from_vec(out))
-}
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
 
 /// Whether something is mounted at `path`, without asking what is there: its server may be gone.
 pub(crate) fn is_mount(path: &Path) -> io::Result<bool> {
@@ -48,7 +17,7 @@ pub(crate) fn is_mount(path: &Path) -> io::Result<bool> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(false),
         Err(e) => return Err(e),
     };
-    Ok(mounts_below(&path)?.iter().any(|p| p.as_os_str().as_bytes() == path.as_os_str().as_bytes()))
+    Ok(mount_table::below(&path)?.iter().any(|p| p.as_os_str().as_bytes() == path.as_os_str().as_bytes()))
 }
 
 /// Unmounts what is mounted below `dir` and removes it. Idempotent.
@@ -58,14 +27,14 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(e) => return Err(e),
     };
-    for point in mounts_below(&dir)?.iter().rev() {
+    for point in mount_table::below(&dir)?.iter().rev() {
         // The mount goes at once, but the call may then wait for a server that is gone.
         let (point, (tell, told)) = (point.clone(), std::sync::mpsc::channel());
         std::thread::Builder::new()
             .spawn(move || tell.send(umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)))?;
         told.recv_timeout(std::time::Duration::from_secs(5)).unwrap_or(Ok(()))?;
     }
-    if !mounts_below(&dir)?.is_empty() {
+    if !mount_table::below(&dir)?.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
             "something is still mounted in the pod's folder",
@@ -80,12 +49,6 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn unescapes() {
-        assert_eq!(unescape(b"/a\\040b\\134c"), Path::new("/a b\\c"));
-        assert_eq!(unescape(b"/plain\\x"), Path::new("/plain\\x"));
-    }
 
     #[test]
     fn gone_is_fine() {

@@ -4,11 +4,17 @@
 //! client. Exit codes: 0 all is well; 1 the answer is no (a test failed, figures got worse, decisions differ, the
 //! cluster refused); 2 it could not be done.
 
+mod api;
+mod audit;
 mod author;
 mod cluster;
 mod inspect;
+mod profiles;
+mod registry;
+mod rights;
 mod show;
 mod spec;
+mod status;
 mod streams;
 
 use anyhow::Result;
@@ -38,21 +44,38 @@ pub(crate) enum PluginCommand {
     Diff(DiffArgs),
     /// Install or replace a plugin, and wait until it is active, refused, or tried as its rollout says
     Apply(ApplyArgs),
+    /// Have a scheduler profile ask a plugin
+    Enable(profiles::EnableArgs),
+    /// Have a scheduler profile go without a plugin
+    Disable(profiles::Target),
+    /// Show how a plugin is: stage, profiles, failures, findings of its shadow, missing rights, revisions
+    Status(NameArgs),
+    /// Give a plugin the rights that it lacks, by `spec.grants`; you must hold them yourself
+    Grant(NameArgs),
+    /// Show what an admission plugin would say about the objects that are there, if they were created now
+    Audit(audit::AuditArgs),
+    /// Put a module into a registry, with the credentials of `docker login`
+    Push(registry::PushArgs),
+    /// List the plugins in a registry
+    Search {
+        /// REGISTRY or REGISTRY/PATH
+        place: String,
+    },
     /// List the plugins of the cluster
     List(ListArgs),
     /// List the revisions of a plugin
-    History(HistoryArgs),
+    History(NameArgs),
     /// Let a revision that is tried in shadow or as a canary decide about everything, at once
     ///
     /// Takes `spec.rollout` away; a later change takes effect at once unless it comes with one again.
-    Promote(PromoteArgs),
+    Promote(NameArgs),
     /// Return to an earlier revision of a plugin, at once; switches off what has none
     Rollback(RollbackArgs),
     /// Show the log of a plugin and the Events about it
     Logs(LogsArgs),
     /// Show what a plugin file says about itself, without a cluster
     Inspect {
-        /// A core module or a component, gzip allowed
+        /// A core module or a component, gzip allowed; or oci://REFERENCE
         file: PathBuf,
     },
 }
@@ -79,8 +102,11 @@ pub(crate) struct NewArgs {
     /// Name of the folder and of the plugin, such as `disk-type`
     name: String,
     /// What the plugin decides
-    #[arg(long)]
-    kind: KindArg,
+    #[arg(long, required_unless_present = "example")]
+    kind: Option<KindArg>,
+    /// Begin with a copy of an example in Rust
+    #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples().into_keys()))]
+    example: Option<String>,
     /// Language: rust, c, js, python, go
     #[arg(long, default_value = "rust")]
     lang: String,
@@ -88,7 +114,7 @@ pub(crate) struct NewArgs {
     #[arg(long = "in", value_name = "DIR", default_value = ".")]
     parent: PathBuf,
     /// Rust: the SDK, `plugins/sdk` in a clone of the repository [default: of the clone that the working folder
-    /// or this program lies in]
+    /// or this program lies in; else a copy of the one in this program]
     #[arg(long, value_name = "DIR", env = "ORLOP_SDK")]
     sdk: Option<PathBuf>,
 }
@@ -188,7 +214,7 @@ pub(crate) struct DiffArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ApplyArgs {
-    /// A core module or a component, gzip allowed
+    /// A core module or a component, gzip allowed; or oci://REFERENCE
     file: PathBuf,
     /// Name of the Plugin object [default: of the plugin that has this name already, else made of
     /// the name in the manifest]
@@ -208,6 +234,12 @@ pub(crate) struct ApplyArgs {
     /// Signature of the module: its base64, or a file that holds it [default: none; an earlier version's is removed]
     #[arg(long, value_name = "TEXT|FILE")]
     signature: Option<String>,
+    /// Sign the module with this ed25519 key, in PEM
+    #[arg(long, value_name = "FILE", conflicts_with = "signature")]
+    key: Option<PathBuf>,
+    /// Give it the rights that its manifest asks for; you must hold them yourself
+    #[arg(long)]
+    grant: bool,
     /// Let it run in shadow until `promote`: it is asked, and its answers are only compared
     #[arg(long)]
     shadow: bool,
@@ -222,15 +254,7 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct HistoryArgs {
-    /// The Plugin object
-    name: String,
-    #[command(flatten)]
-    connection: Connection,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct PromoteArgs {
+pub(crate) struct NameArgs {
     /// The Plugin object
     name: String,
     #[command(flatten)]
@@ -287,7 +311,14 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Bench(args) => author::bench(&args),
         PluginCommand::Replay(args) => author::replay(&args),
         PluginCommand::Diff(args) => author::diff(&args),
-        PluginCommand::Inspect { file } => inspect::inspect(&file),
+        PluginCommand::Inspect { file } => block_on(inspect::inspect(&file)),
+        PluginCommand::Enable(args) => block_on(profiles::enable(args)),
+        PluginCommand::Disable(args) => block_on(profiles::disable(args)),
+        PluginCommand::Status(args) => block_on(status::status(args)),
+        PluginCommand::Grant(args) => block_on(rights::grant(args)),
+        PluginCommand::Audit(args) => block_on(audit::audit(args)),
+        PluginCommand::Push(args) => block_on(registry::push(args)),
+        PluginCommand::Search { place } => block_on(registry::search(&place)),
         PluginCommand::Record(args) => block_on(streams::record(args)),
         PluginCommand::Logs(args) => block_on(streams::logs(args)),
         PluginCommand::Apply(args) => block_on(cluster::apply(args)),
@@ -311,7 +342,7 @@ fn told(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain() {
         let said = match cause.downcast_ref::<kube::Error>() {
-            Some(kube::Error::Api(status)) => status.message.clone(),
+            Some(error) => api::sentence(error),
             _ => cause.to_string(),
         };
         if text.contains(&said) {
@@ -321,7 +352,7 @@ fn told(error: &anyhow::Error) -> String {
             text.push_str(": ");
         }
         text.push_str(&said);
-        if matches!(cause.downcast_ref(), Some(kube::Error::Api(_))) {
+        if matches!(cause.downcast_ref(), Some(kube::Error::Api(_) | kube::Error::Service(_))) {
             break;
         }
     }

@@ -14,6 +14,9 @@ use std::os::unix::net::UnixStream;
 pub(crate) struct ResetArgs {
     #[command(flatten)]
     folders: Folders,
+    /// Leave the images
+    #[arg(long)]
+    keep_images: bool,
 }
 
 /// Removes containers, images, mounts, network devices, iptables rules and cgroups. Objects and
@@ -42,8 +45,8 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
             )
         })?;
     }
-    let containers = orlop_container::cleanup_all(&layout.containers(), &layout.run())
-        .context("cannot remove every container");
+    let cleanup = if args.keep_images { orlop_container::cleanup_pods } else { orlop_container::cleanup_all };
+    let containers = cleanup(&layout.containers(), &layout.run()).context("cannot remove every container");
     let rules =
         runtime.block_on(orlop_proxy::Proxy::cleanup()).context("cannot remove the rules of Services");
     let policies =

@@ -33,17 +33,8 @@ fn handler(text: &str) -> Result<(String, PathBuf), String> {
 
 /// Where the machine has CAs and credentials: in the data folder, and where Docker, Podman and the kubelet keep them.
 pub(crate) fn registries(layout: &Layout) -> Registries {
-    let docker = std::env::var_os("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .or(std::env::home_dir().map(|home| home.join(".docker")));
-    let folders = [layout.data().to_owned(), "/var/lib/kubelet".into()].into_iter().chain(docker);
-    Registries {
-        certificates: vec![
-            layout.data().join("certs.d"),
-            "/etc/docker/certs.d".into(),
-            "/etc/containers/certs.d".into(),
-        ],
-        credentials: folders.map(|folder| folder.join("config.json")).collect(),
-        ..Registries::default()
-    }
+    let mut all = Registries::of_machine();
+    all.certificates.insert(0, layout.data().join("certs.d"));
+    all.credentials.splice(..0, [layout.data().join("config.json"), "/var/lib/kubelet/config.json".into()]);
+    all
 }

@@ -3,7 +3,7 @@
 use super::joining;
 use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
-use super::{Tasks, block_on, log, requirements, until_signalled};
+use super::{Tasks, block_on, log, until_signalled};
 use crate::cli::AgentArgs;
 use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
@@ -21,7 +21,7 @@ const AGENT: &str = concat!("orlop-agent/", env!("CARGO_PKG_VERSION"));
 pub(crate) fn run(args: &AgentArgs) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
-    requirements::check(&args.node)?;
+    crate::requirements::check(&args.node)?;
     let settings = NodeSettings::new(&args.node)?;
     block_on(async {
         let tasks = Tasks::default();

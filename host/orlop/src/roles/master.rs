@@ -5,7 +5,7 @@ use super::joining::{self, Candidate};
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
-use super::{Tasks, block_on, certificates, log, requirements, until_signalled};
+use super::{Tasks, block_on, certificates, log, until_signalled};
 use crate::cli::{Part, ServerArgs};
 use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
@@ -40,7 +40,7 @@ struct Settings {
 pub(crate) fn run(args: Box<ServerArgs>) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
-    requirements::check(&args.node)?;
+    crate::requirements::check(&args.node)?;
     let settings = Settings::new(*args)?;
     block_on(serve(settings))
 }

@@ -3,6 +3,7 @@
 use super::memo::Memo;
 use super::trial::Trial;
 use crate::policy::PluginPolicy;
+use crate::selection::Selection;
 use crate::set::{ActivePlugin, PluginSet};
 use orlop_apimachinery::Gvr;
 use orlop_client::admission::{AdmissionRequest, Operation};
@@ -27,6 +28,7 @@ pub(super) struct Link {
     pub(super) plugin: Arc<Plugin<AdmissionWorld>>,
     /// What it said before; only used where its manifest allows that.
     pub(super) memo: Memo,
+    pub(super) selection: Selection,
     /// Nothing is active: there is only a candidate.
     idle: bool,
     /// The candidate.
@@ -90,6 +92,8 @@ impl Link {
                 active: active.clone(),
                 plugin: Arc::new(plugin),
                 memo: Memo::default(),
+                // It was checked before it became active.
+                selection: active.facts.spec.selection().unwrap_or_default(),
                 idle: false,
                 trial: None,
             }),
@@ -138,6 +142,7 @@ impl Link {
     pub(super) fn wants(&self, phase: Phase, request: &AdmissionRequest) -> bool {
         !self.idle
             && self.may_see(&request.gvr)
+            && self.selection.takes_object(request.object.as_ref(), request.old_object.as_deref())
             && self.manifest().is_some_and(|m| {
                 m.phases.contains(&phase)
                     && (!m.nodes_only || request.user.in_group(NODES))
@@ -154,11 +159,11 @@ const NODES: &str = "system:nodes";
 
 /// Whether these objects say which plugins run.
 pub(super) fn is_of_plugins(gvr: &Gvr) -> bool {
-    gvr.group == "orlop.dev" && ["plugins", "pluginrevisions"].contains(&&*gvr.resource)
+    gvr.group == "orlop.dev" && ["plugins", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
 }
 
 /// A Namespace lies in no namespace, though Kubernetes sets the request's to its own name.
-fn is_namespace(request: &AdmissionRequest) -> bool {
+pub(super) fn is_namespace(request: &AdmissionRequest) -> bool {
     request.gvr.group.is_empty() && request.gvr.resource == "namespaces"
 }
 

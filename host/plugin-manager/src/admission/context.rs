@@ -1,6 +1,7 @@
 //! Objects that plugins declare as context: from informers, and from the store where that is asked for.
 
 use super::chain::Chain;
+use super::namespaces;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::admission::AdmissionRequest;
@@ -156,7 +157,8 @@ impl ContextSource {
     pub(super) fn follow(&self, chain: &Chain) {
         let candidates = chain.links().iter().filter_map(|l| Some(&l.trial.as_ref()?.link));
         let links = chain.links().iter().chain(candidates);
-        let declared = links.filter_map(|l| l.manifest()).flat_map(|m| &m.context);
+        let declared = links
+            .flat_map(|l| l.manifest().into_iter().flat_map(|m| &m.context).chain(namespaces::wanted(l)));
         self.keep(declared.filter(|context| context.only_for.is_empty()).map(gvr).collect());
     }
 
@@ -216,7 +218,10 @@ impl ContextSource {
             let candidate = trial.map(|t| (Place::Candidate(at), &t.link));
             for (place, link) in active.map(|l| (Place::Active(at), l)).into_iter().chain(candidate) {
                 let mut most = link.memory();
-                for (i, context) in link.manifest().into_iter().flat_map(|m| &m.context).enumerate() {
+                let declared = link.manifest().into_iter().flat_map(|m| &m.context).enumerate();
+                for (i, context) in
+                    declared.chain(namespaces::wanted(link).map(|it| (namespaces::NUMBER, it)))
+                {
                     let name = resolve(context, request);
                     let room = Room { most, lists: &mut *lists };
                     let fetched = self.fetch(context, request, name.as_deref(), until, room).await;

@@ -35,7 +35,9 @@ impl Standing {
         for link in
             asked.filter(|link| link.trial.is_some() || !link.manifest().is_some_and(|m| m.nodes_only))
         {
-            let manifest = link.manifest().filter(|m| m.memoize && link.trial.is_none())?;
+            let manifest = link
+                .manifest()
+                .filter(|m| m.memoize && link.trial.is_none() && link.selection.is_everything())?;
             declared.extend(manifest.context.iter().filter(|c| c.is_for(&gvr.resource, subresource)));
         }
         let context = admission.context.clone();

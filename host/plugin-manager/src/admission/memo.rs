@@ -8,7 +8,7 @@
 
 use super::chain::{Chain, Link};
 use super::context::{self, Place, Prefetched};
-use super::wire;
+use super::{namespaces, wire};
 use bytes::Bytes;
 use json_patch::{Patch, PatchOperation};
 use orlop_client::admission::{AdmissionRequest, Verdict};
@@ -141,8 +141,8 @@ pub(super) fn prefetched_key(
     request: &AdmissionRequest,
     prefetched: &Prefetched,
 ) -> Option<Key> {
-    // What a candidate is compared with must be decided now.
-    if link.trial.is_some() {
+    // What a candidate is compared with must be decided now. Workers see to a Namespace that could not be looked up.
+    if link.trial.is_some() || link.selection.has_namespaces() {
         return None;
     }
     let manifest = link.manifest().filter(|m| m.memoize)?;
@@ -152,8 +152,12 @@ pub(super) fn prefetched_key(
     Some(key(phase, manifest, request, &context.collect::<Option<Vec<_>>>()?))
 }
 
-/// Whether an object was looked up and is not there without which the plugin has nothing to say.
+/// Whether an object was looked up and is not there without which the plugin has nothing to say, or the namespace
+/// is not selected.
 pub(super) fn is_idle(link: &Link, at: usize, request: &AdmissionRequest, prefetched: &Prefetched) -> bool {
+    if link.trial.is_none() && namespaces::is_left_out(link, Place::Active(at), request, prefetched) {
+        return true;
+    }
     let context = link.manifest().into_iter().flat_map(|m| &m.context).enumerate();
     link.trial.is_none()
         && context.filter(|(_, declared)| declared.required).any(|(i, declared)| {

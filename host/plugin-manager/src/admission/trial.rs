@@ -48,7 +48,7 @@ impl Trial {
     }
 }
 
-fn key(request: &AdmissionRequest) -> String {
+pub(super) fn key(request: &AdmissionRequest) -> String {
     format!("{}/{}/{}", request.gvr.resource, request.namespace, request.name)
 }
 
@@ -129,8 +129,17 @@ impl Watcher {
         let Decided { trial, phase, request, denied, object, took, _room } = decided;
         let comparison = &trial.candidate.comparison;
         let began = Instant::now();
-        let outcome = if trial.link.wants(phase, &request) {
-            let nothing = &mut Prefetched::new();
+        let nothing = &mut Prefetched::new();
+        let Ok(selected) = super::namespaces::is_selected(
+            &self.context,
+            &trial.link,
+            Place::Candidate(0),
+            &request,
+            nothing,
+        ) else {
+            return comparison.dropped();
+        };
+        let outcome = if selected && trial.link.wants(phase, &request) {
             let asked = prepare(&self.context, &trial.link, nothing, Place::Candidate(0), &request)
                 .and_then(|wired| self.ask(&trial, phase, &request, &wired));
             // A failure is counted by the candidate's health.

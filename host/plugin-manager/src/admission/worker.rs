@@ -6,7 +6,7 @@
 use super::chain::{Chain, Link};
 use super::context::{ContextError, ContextSource, Place, Prefetched};
 use super::trial::{self, Decided, Shadow, Trial};
-use super::{is_exempt, memo, wire};
+use super::{is_exempt, memo, namespaces, wire};
 use crate::health::MemoryUse;
 use crate::manager::record;
 use crate::room::Room;
@@ -226,6 +226,11 @@ impl Worker {
         }
         let began = Instant::now();
         let place = Place::Candidate(at);
+        let selected =
+            namespaces::is_selected(&self.context, &trial.link, place, &case.request, &mut case.prefetched);
+        if !matches!(selected, Ok(true)) {
+            return selected.is_ok();
+        }
         let request = trial::prepare(&self.context, &trial.link, &mut case.prefetched, place, &case.request);
         case.key = None;
         let decided = request.and_then(|request| {
@@ -249,7 +254,17 @@ impl Worker {
         let mut asked: Vec<&mut Case> = Vec::with_capacity(batch.len());
         let Some(manifest) = link.manifest() else { return };
         for case in batch.iter_mut() {
-            match self.context(at, link.memory(), manifest, case) {
+            let selected = namespaces::is_selected(
+                &self.context,
+                link,
+                Place::Active(at),
+                &case.request,
+                &mut case.prefetched,
+            );
+            if matches!(selected, Ok(false)) {
+                continue;
+            }
+            match selected.and_then(|_| self.context(at, link.memory(), manifest, case)) {
                 Ok(context)
                     if manifest
                         .context
@@ -316,7 +331,10 @@ impl Worker {
         let health = &link.active.health;
         if !health.admits(Instant::now()) {
             return Err(PluginError::Denied {
-                message: "the plugin is suspended after repeated failures".into(),
+                message: format!(
+                    "the plugin is suspended after repeated failures; `orlop plugin status {}` says what to do",
+                    link.active.object
+                ),
             });
         }
         let (slot, memory) = self
@@ -344,7 +362,12 @@ impl Worker {
             }
             Ok(changes)
         });
-        record(health, &outcome);
+        match (&outcome, &*cases) {
+            (Err(error), [case]) => {
+                _ = health.failed_at(Instant::now(), error, Some(&trial::key(&case.request)))
+            }
+            _ => record(health, &outcome),
+        }
         if outcome.is_err() {
             slot.clear();
         }

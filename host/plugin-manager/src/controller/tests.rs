@@ -64,6 +64,7 @@ fn publisher(runtime: &Runtime, authority: &str) -> Arc<ActivePlugin> {
 fn revision(compiled: orlop_plugin::Compiled, config: Vec<u8>) -> Arc<ActivePlugin> {
     use crate::object::PluginSpec;
     let facts = crate::set::Facts {
+        needs: Vec::new(),
         spec: PluginSpec::default(),
         digest: compiled.digest(),
         kind: Kind::Controller,

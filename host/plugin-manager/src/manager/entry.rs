@@ -289,6 +289,9 @@ impl Entry {
             standing.tell_unknown(&newest.facts.unknown);
             standing.tell_awaited(&newest.facts.custom, discovery);
         }
+        let refused = self.rejected.as_ref().filter(|_| standing.reason == FORBIDDEN).map(|r| &r.facts);
+        let newest = refused.or(tried.or(self.active.as_ref()).map(|plugin| &plugin.facts));
+        standing.needs = json!(newest.map(|facts| &facts.needs).filter(|needs| !needs.is_empty()));
         if let Some(staging) = &self.staging {
             standing.stage = staging.progress.stage();
             if standing.state == State::Loading {

@@ -6,6 +6,7 @@ use super::{PluginManager, Session};
 use crate::comparison::{Candidate, Mode};
 use crate::set::ActivePlugin;
 use orlop_apimachinery::Object;
+use orlop_plugin::Kind;
 use std::sync::Arc;
 
 /// What became of a candidate elsewhere.
@@ -41,7 +42,16 @@ impl PluginManager {
     /// The standing of a plugin, and whether this master tells users of it.
     pub(super) fn standing(&self, entry: &Entry) -> Standing {
         let speaks = self.speaker.speaks_for(entry.kind());
-        Standing { speaks, ..entry.standing_now(&self.discovery) }
+        let mut standing = Standing { speaks, ..entry.standing_now(&self.discovery) };
+        if entry.kind() == Some(Kind::Scheduler) {
+            standing.tell_profiles(self.profiles.lock().get(&standing.plugin));
+        }
+        standing
+    }
+
+    /// Whether this master tells users of what concerns this kind of plugin.
+    pub(crate) fn speaks_for(&self, kind: Kind) -> bool {
+        self.speaker.speaks_for(Some(kind))
     }
 
     /// Leaves revisions from which the master that speaks for them went back to an earlier one.

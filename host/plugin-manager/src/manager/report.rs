@@ -93,6 +93,10 @@ pub(crate) struct Standing {
     pub(crate) canary: Value,
     /// Names in the manifest that stand for nothing.
     pub(crate) unknown: String,
+    /// That enable it; `None` while the scheduler does not know it.
+    pub(crate) profiles: Option<Vec<String>>,
+    /// Rights that its newest revision needs.
+    pub(crate) needs: Value,
     /// Of the object; 0 where it was not looked at yet.
     pub(crate) generation: i64,
     /// Whether this master tells users of the plugin; others speak of themselves only.
@@ -181,6 +185,16 @@ impl Standing {
         }
     }
 
+    /// A scheduler plugin is asked only by the profiles that enable it.
+    pub(super) fn tell_profiles(&mut self, profiles: Option<&Vec<String>>) {
+        self.profiles = profiles.cloned();
+        if profiles.is_some_and(Vec::is_empty)
+            && matches!(self.state, State::Active | State::Shadow | State::Canary)
+        {
+            self.message.push_str(", but no profile enables it: see `orlop plugin enable`");
+        }
+    }
+
     /// While the breaker is open.
     pub(super) fn suspend(&mut self, last: Option<(&'static str, String)>) {
         let (reason, error) = last.unwrap_or(("Failed", String::new()));
@@ -188,6 +202,14 @@ impl Standing {
         self.reason = reason;
         self.message =
             format!("suspended after repeated failures, last: {error}; it is tried again from time to time");
+        self.message.push_str(match self.kind {
+            "admission" => {
+                ". Apply a mended version, keep such objects from it by spec.objectSelector or \
+                spec.namespaceSelector, or let requests pass by spec.failurePolicy: Ignore"
+            }
+            "scheduler" => ". Apply a mended version, or let pods pass by spec.failurePolicy: Ignore",
+            _ => ". Apply a mended version, or switch it off by spec.enabled: false",
+        });
     }
 
     /// Failures alone are counted in the status without an event each.
@@ -353,6 +375,8 @@ impl Reporter {
             "kind": standing.kind,
             "plugin": standing.plugin,
             "failures": standing.failures,
+            "profiles": standing.profiles,
+            "needs": standing.needs,
             "shadow": standing.shadow,
             "canary": standing.canary,
             "masters": masters(object, mine),

@@ -103,7 +103,16 @@ impl Ledger {
         }
         let field = |name: &str| spec.get(name).filter(|v| !v.is_null()).cloned();
         let mut asked = json!({});
-        for name in ["source", "digest", "config", "grants", "failurePolicy", "limits"] {
+        for name in [
+            "source",
+            "digest",
+            "config",
+            "grants",
+            "failurePolicy",
+            "limits",
+            "namespaceSelector",
+            "objectSelector",
+        ] {
             if let Some(value) = field(name) {
                 asked[name] = value;
             }
@@ -141,17 +150,27 @@ impl Ledger {
             && spec.grants == recorded.grants
             && spec.failure_policy == recorded.failure_policy
             && spec.limits == recorded.limits
+            && spec.namespace_selector == recorded.namespace_selector
+            && spec.object_selector == recorded.object_selector
     }
 
     /// The number of the revision with these facts; makes it where it is missing.
     pub(super) async fn record(&self, plugin: &Object, facts: &Facts) -> Result<u64, ApiError> {
         let body = body(plugin.name(), facts);
-        let content: String = Digest::of(body.to_string().as_bytes()).hex().chars().take(40).collect();
+        let label =
+            |body: &Value| Digest::of(body.to_string().as_bytes()).hex().chars().take(40).collect::<String>();
+        // What the policy calls the key makes no other revision. Labels of 0.1.0 include it.
+        let mut unnamed = body.clone();
+        if let Some(signature) = unnamed.get_mut("signature").and_then(Value::as_object_mut) {
+            signature.remove("signedBy");
+        }
+        let (content, named) = (label(&unnamed), label(&body));
         for _ in 0..TRIES {
             let all = self.all(plugin.name());
             let mine = || all.iter().rev().filter(|(_, o)| is_owned(o, plugin.uid()));
-            let labelled =
-                |o: &Object| o.meta().labels.iter().any(|(k, v)| **k == *CONTENT && **v == *content);
+            let labelled = |o: &Object| {
+                o.meta().labels.iter().any(|(k, v)| **k == *CONTENT && (**v == *content || **v == *named))
+            };
             if let Some((number, _)) = mine().find(|(_, o)| labelled(o)) {
                 return Ok(*number);
             }
@@ -322,6 +341,8 @@ fn body(plugin: &str, facts: &Facts) -> Value {
     optional("grants", spec.grants.as_ref().map(|g| json!(g)));
     optional("failurePolicy", spec.failure_policy.as_ref().map(|p| json!(p)));
     optional("limits", spec.limits.clone());
+    optional("namespaceSelector", spec.namespace_selector.clone());
+    optional("objectSelector", spec.object_selector.clone());
     optional(
         "signature",
         facts.signature.as_ref().map(|s| match &facts.signed_by {

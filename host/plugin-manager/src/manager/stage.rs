@@ -331,8 +331,14 @@ fn verify(
     let (kind, world, names) = (manifest.kind, manifest.world.clone(), Names::of(&manifest));
     let unknown = if spec.is_builtin() { Vec::new() } else { manifest_names::unknown(&manifest) };
     let custom = manifest_names::custom(&manifest);
+    if kind != Kind::Admission && !spec.selection()?.is_everything() {
+        let path = if spec.object_selector.is_some() { "objectSelector" } else { "namespaceSelector" };
+        return Err(SpecError::Field { path, message: "only admission plugins have one".to_owned() }.into());
+    }
+    let needs = if spec.is_builtin() { Vec::new() } else { access::needs(&manifest) };
     let spec = spec.content();
-    let facts = Facts { spec, digest, kind, world, names, signature, signed_by, unknown, custom, packed };
+    let facts =
+        Facts { spec, digest, kind, world, names, signature, signed_by, unknown, custom, needs, packed };
     Ok((facts, manifest))
 }
 

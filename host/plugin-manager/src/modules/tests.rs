@@ -13,6 +13,7 @@ fn facts(module: &[u8], source: Source) -> Arc<Facts> {
     let spec = PluginSpec { source, digest: digest.to_string(), ..PluginSpec::default() };
     let (kind, world, names) = (Kind::Admission, String::new(), Names::default());
     Arc::new(Facts {
+        needs: Vec::new(),
         spec,
         digest,
         kind,

@@ -4,19 +4,20 @@ use super::{SpecError, StageError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::ErrorChain;
+use orlop_container::Registries;
 use orlop_container::image::artifact;
 use serde::{Deserialize, Serialize};
 use std::io::{Read, Write};
 use std::time::Duration;
 
 /// Largest module after decompression.
-const MAX_MODULE: u64 = 64 << 20;
+pub const MAX_MODULE: u64 = 64 << 20;
 
 /// The longest that a registry may take for a module.
 const LONGEST_PULL: Duration = Duration::from_mins(5);
 
 /// Annotation of an OCI artifact that carries the signature.
-const SIGNATURE: &str = "dev.orlop.plugin.signature";
+pub const SIGNATURE: &str = "dev.orlop.plugin.signature";
 
 /// `spec.source`; exactly one field is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -100,10 +101,13 @@ impl Source {
             return Ok(Fetched { module: Module::Builtin(bytes), signature: None });
         }
         if let Some(image) = &self.image {
-            let artifact = tokio::time::timeout(LONGEST_PULL, artifact::pull_module(image, &[], MAX_MODULE))
-                .await
-                .map_err(|_| failed(format!("{image}: the registry took more than {LONGEST_PULL:?}")))?
-                .map_err(|e| failed(ErrorChain(&e).to_string()))?;
+            let artifact = tokio::time::timeout(
+                LONGEST_PULL,
+                artifact::pull_module(image, &Registries::of_machine(), MAX_MODULE),
+            )
+            .await
+            .map_err(|_| failed(format!("{image}: the registry took more than {LONGEST_PULL:?}")))?
+            .map_err(|e| failed(ErrorChain(&e).to_string()))?;
             let signature = artifact.annotations.get(SIGNATURE).cloned();
             let module = blocking(move || unpack(artifact.module)).await.map_err(failed)?;
             return Ok(Fetched { signature, ..Fetched::owned(module) });

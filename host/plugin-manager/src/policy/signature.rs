@@ -159,6 +159,12 @@ impl Rule {
     }
 }
 
+/// The signature of a module, as objects and artifacts carry it.
+#[must_use]
+pub fn sign(key: &ed25519_dalek::SigningKey, digest: Digest) -> String {
+    STANDARD.encode(ed25519_dalek::Signer::sign(key, &message(digest)).to_bytes())
+}
+
 /// What is signed.
 pub(crate) fn message(digest: Digest) -> Vec<u8> {
     let mut message = DOMAIN.to_vec();

@@ -16,6 +16,7 @@ fn revision(runtime: &Runtime, section: &str, bodies: &[(&str, &str)]) -> Arc<Ac
     let wasm = fixture::build(&fixture::manifest(section), &fixture::OPTIONAL, bodies);
     let compiled = runtime.compile(&wasm).unwrap();
     let facts = Facts {
+        needs: Vec::new(),
         spec: PluginSpec::default(),
         digest: compiled.digest(),
         kind: Kind::Scheduler,

@@ -1,5 +1,7 @@
 //! The scheduler, its plugins and its leadership.
 
+use super::{PLUGIN_MANAGER, profiles};
+use crate::acceptance::Followed;
 use crate::manager::PluginManager;
 use crate::monitor::Monitor;
 use crate::scheduler::{self, ActiveSchedulerPlugins};
@@ -80,6 +82,12 @@ impl Scheduling {
         };
         let Some(scheduler) = start(options, &cancel).await else { return };
         self.tasks.spawn(scheduler::follow(sets, scheduler.clone(), self.monitor.clone(), cancel.clone()));
+
+        let client = (self.clients)(PLUGIN_MANAGER);
+        let objects =
+            Followed::start(client, "SchedulerProfile", "schedulerprofiles", &self.tasks, cancel.clone());
+        let Some(objects) = objects.await else { return };
+        self.tasks.spawn(profiles::start(objects, scheduler.clone(), self.manager.clone()).await);
 
         // The Lease is given back after the scheduler has ended, so that two never decide at once.
         let electing = CancellationToken::new();

@@ -95,7 +95,11 @@ pub(crate) fn is_asked(manifest: &AdmissionManifest, request: &AdmissionRequest)
     })
 }
 
-fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Result<Value, String> {
+/// What becomes of one request, which is written as in a golden test.
+///
+/// # Errors
+/// Where the request is malformed, or the patch does not fit.
+pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Result<Value, String> {
     let (mut request, mut object) = request(manifest, input)?;
     let title = match text(input, "/title") {
         "" => format!("{} {}/{}", text(input, "/operation"), request.resource, request.name),

@@ -286,6 +286,8 @@ pub struct Image {
     pub pinned: bool,
     /// When it was last pulled, imported, or used by a container. Not of CRI: 0 where the runtime does not say.
     pub used_at: i64,
+    /// `os/architecture`, where the image says that it is for other machines. Not of CRI.
+    pub foreign_platform: Option<String>,
 }
 
 /// How far a pull has come.

@@ -1,6 +1,11 @@
 //! WebAssembly modules that lie in registries as OCI artifacts: a manifest with one layer.
 
+mod publish;
+
+pub use publish::{list_modules, push_module};
+
 use super::manifest::Descriptor;
+use super::manifest_download::Manifests;
 use super::pull;
 use super::reference::ImageName;
 use super::registries::Registries;
@@ -35,26 +40,43 @@ struct Manifest {
     annotations: BTreeMap<String, String>,
 }
 
-/// Pulls the module that `reference` names, `oci://` before it or not, anonymously. Registries on loopback and those in
-/// `insecure` are spoken to over plain HTTP. A layer of more than `most` bytes is refused.
+/// One name in a registry, and the way there.
+struct Remote {
+    name: ImageName,
+    at: Reference,
+    auth: RegistryAuth,
+    client: Client,
+    manifests: Manifests,
+}
+
+impl Remote {
+    fn new(reference: &str, registries: &Registries) -> Result<Self, RuntimeError> {
+        let name = ImageName::parse(reference.strip_prefix("oci://").unwrap_or(reference))?;
+        let endpoint = registries.origin(&name)?;
+        let (client, manifests) = pull::clients(&endpoint).map_err(|e| pull::classify(&name, &e))?;
+        Ok(Self {
+            at: pull::reference(name.clone()),
+            name,
+            auth: pull::registry_auth(endpoint.auth),
+            client,
+            manifests,
+        })
+    }
+}
+
+/// Pulls the module that `reference` names, `oci://` before it or not. A layer of more than `most` bytes is refused.
 ///
 /// # Errors
 /// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`; `InvalidImage` where the manifest has not exactly
 /// one layer with a module, or bytes are not those of their digest.
-pub async fn pull_module(reference: &str, insecure: &[String], most: u64) -> Result<Artifact, RuntimeError> {
-    let name = ImageName::parse(reference.strip_prefix("oci://").unwrap_or(reference))?;
-    let endpoint = Registries { insecure: insecure.to_vec(), ..Registries::default() }.origin(&name)?;
-    let at = match (&name.digest, &name.tag) {
-        (Some(digest), _) => Reference::with_digest(name.domain.clone(), name.path.clone(), digest.clone()),
-        (None, tag) => Reference::with_tag(
-            name.domain.clone(),
-            name.path.clone(),
-            tag.clone().unwrap_or_else(|| "latest".to_owned()),
-        ),
-    };
+pub async fn pull_module(
+    reference: &str,
+    registries: &Registries,
+    most: u64,
+) -> Result<Artifact, RuntimeError> {
+    let Remote { name, at, auth, client, manifests } = Remote::new(reference, registries)?;
     let failed = |e| pull::classify(&name, &e);
-    let (client, manifests) = pull::clients(&endpoint).map_err(failed)?;
-    let bytes = pull::manifest(&manifests, &client, &at, &RegistryAuth::Anonymous).await.map_err(failed)?;
+    let bytes = pull::manifest(&manifests, &client, &at, &auth).await.map_err(failed)?;
     let digest = digest_of(&bytes);
     if name.digest.as_ref().is_some_and(|wanted| *wanted != digest) {
         return Err(RuntimeError::InvalidImage(format!("{name} has the content of {digest}")));

@@ -66,6 +66,15 @@ pub struct ImageConfig {
     pub rootfs: RootFs,
 }
 
+impl ImageConfig {
+    /// `os/architecture`, where it names another than this machine's. It may run all the same: labels are often wrong.
+    pub(super) fn foreign_platform(&self) -> Option<String> {
+        let fits = self.architecture == architecture()
+            || matches!((architecture(), &*self.architecture), (_, "") | ("amd64", "386") | ("arm64", "arm"));
+        (!fits || !matches!(&*self.os, "" | "linux")).then(|| format!("{}/{}", self.os, self.architecture))
+    }
+}
+
 /// How to run an image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

@@ -31,10 +31,22 @@ impl Manifests {
         auth: &RegistryAuth,
         accepted: &[&str],
     ) -> Result<Vec<u8>, OciDistributionError> {
+        let wanted = at.digest().or_else(|| at.tag()).unwrap_or("latest");
+        self.document(client, at, auth, accepted, &format!("{}/manifests/{wanted}", at.repository())).await
+    }
+
+    /// Asks for any `path` below `/v2/`, within the same bounds.
+    pub(super) async fn document(
+        &self,
+        client: &Client,
+        at: &Reference,
+        auth: &RegistryAuth,
+        accepted: &[&str],
+        path: &str,
+    ) -> Result<Vec<u8>, OciDistributionError> {
         let token = client.auth(at, auth, RegistryOperation::Pull).await?;
         let registry = at.resolve_registry();
-        let wanted = at.digest().or_else(|| at.tag()).unwrap_or("latest");
-        let url = format!("{}://{registry}/v2/{}/manifests/{wanted}", self.scheme, at.repository());
+        let url = format!("{}://{registry}/v2/{path}", self.scheme);
         let request = self.http.get(&url).header(ACCEPT, accepted.join(", "));
         let request = match (token, auth) {
             (Some(token), _) => request.bearer_auth(token),
@@ -113,7 +125,8 @@ mod tests {
         for head in ["HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n", sized] {
             let address = endless(head).await;
             let reference = format!("oci://{address}/p:1");
-            let pulled = pull_module(&reference, &[], 1000);
+            let registries = crate::Registries::default();
+            let pulled = pull_module(&reference, &registries, 1000);
             let error = tokio::time::timeout(Duration::from_secs(30), pulled).await.unwrap().unwrap_err();
             assert!(error.to_string().contains("has more than 4194304 bytes"), "{error}");
         }

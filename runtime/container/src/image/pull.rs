@@ -113,12 +113,7 @@ impl Puller {
         let auth = registry_auth(endpoint.auth.clone());
         let failed = |e: OciDistributionError| classify(name, &e);
         let (client, manifests) = clients(endpoint).map_err(failed)?;
-        let ImageName { domain, path, tag, digest } = endpoint.name.clone();
-        // By digest where there is one: the tag then is only a remark.
-        let reference = match digest {
-            Some(digest) => Reference::with_digest(domain, path, digest),
-            None => Reference::with_tag(domain, path, tag.unwrap_or_else(|| "latest".to_owned())),
-        };
+        let reference = reference(endpoint.name.clone());
         let top = manifest(&manifests, &client, &reference, &auth).await.map_err(failed)?;
         let top_digest = digest_of(&top);
         if name.digest.as_ref().is_some_and(|d| *d != top_digest) {
@@ -128,8 +123,7 @@ impl Puller {
         let (bytes, parsed) = if parsed.config.is_some() {
             (top, parsed)
         } else {
-            let fitting =
-                choose(&parsed.manifests).ok_or_else(|| for_another_machine(name, "other machines"))?;
+            let fitting = choose(&parsed.manifests).ok_or_else(|| for_another_machine(name))?;
             let reference = reference.clone_with_digest(fitting.digest.clone());
             let bytes = manifest(&manifests, &client, &reference, &auth).await.map_err(failed)?;
             if digest_of(&bytes) != fitting.digest {
@@ -165,15 +159,6 @@ impl Puller {
             tokio::fs::read(&path.0).await.map_err(|e| RuntimeError::io("read the configuration", e))?;
         let parsed: ImageConfig = serde_json::from_slice(&config)
             .map_err(|e| RuntimeError::InvalidImage(format!("cannot read the image's configuration: {e}")))?;
-        // An image without a command may be mere data, for a volume.
-        let has_command = !parsed.config.entrypoint.is_empty() || !parsed.config.cmd.is_empty();
-        let runs =
-            matches!((architecture(), &*parsed.architecture), (_, "") | ("amd64", "386") | ("arm64", "arm"))
-                || parsed.architecture == architecture()
-                || emulates();
-        if has_command && !(runs && matches!(&*parsed.os, "" | "linux")) {
-            return Err(for_another_machine(name, &format!("{}/{}", parsed.os, parsed.architecture)));
-        }
         let diff_ids = parsed.rootfs.diff_ids;
         if diff_ids.len() != manifest.layers.len() {
             return Err(RuntimeError::InvalidImage(format!(
@@ -289,6 +274,14 @@ impl Puller {
     }
 }
 
+/// By digest where there is one: the tag then is only a remark.
+pub(super) fn reference(ImageName { domain, path, tag, digest }: ImageName) -> Reference {
+    match digest {
+        Some(digest) => Reference::with_digest(domain, path, digest),
+        None => Reference::with_tag(domain, path, tag.unwrap_or_else(|| "latest".to_owned())),
+    }
+}
+
 /// Clients for the blobs and the manifests of a registry. Both take their proxy from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
 pub(super) fn clients(endpoint: &Endpoint) -> Result<(Client, Manifests), OciDistributionError> {
     // Whoever runs us may have installed a provider already; either is fine.
@@ -309,18 +302,10 @@ pub(super) fn clients(endpoint: &Endpoint) -> Result<(Client, Manifests), OciDis
     Ok((blobs, Manifests::new(http.user_agent(USER_AGENT).build()?, endpoint.plain)))
 }
 
-fn for_another_machine(name: &ImageName, which: &str) -> RuntimeError {
+fn for_another_machine(name: &ImageName) -> RuntimeError {
     let own = architecture();
-    let message = format!("no match for platform linux/{own} in manifest: the image is for {which}");
+    let message = format!("no match for platform linux/{own} in manifest: the image is for other machines");
     RuntimeError::ImagePull { image: name.to_string(), message }
-}
-
-/// Whether the kernel hands programs of other processors to an emulator.
-fn emulates() -> bool {
-    let formats = std::fs::read_dir("/proc/sys/fs/binfmt_misc").into_iter().flatten().flatten();
-    formats
-        .map(|entry| entry.file_name())
-        .any(|name| name.as_encoded_bytes().starts_with(b"qemu-") || name == "rosetta")
 }
 
 /// A download, which is removed also when another layer's failure cuts it short.
@@ -395,7 +380,7 @@ pub(super) fn classify(name: &ImageName, error: &OciDistributionError) -> Runtim
     }
 }
 
-fn registry_auth(auth: Option<AuthConfig>) -> RegistryAuth {
+pub(super) fn registry_auth(auth: Option<AuthConfig>) -> RegistryAuth {
     let Some(auth) = auth else { return RegistryAuth::Anonymous };
     if !auth.registry_token.is_empty() {
         return RegistryAuth::Bearer(auth.registry_token);

@@ -69,6 +69,19 @@ pub(super) struct Endpoint {
 }
 
 impl Registries {
+    /// With the CAs and credentials that Docker and Podman keep for this user.
+    #[must_use]
+    pub fn of_machine() -> Self {
+        let docker = std::env::var_os("DOCKER_CONFIG")
+            .map(PathBuf::from)
+            .or(std::env::home_dir().map(|home| home.join(".docker")));
+        Self {
+            certificates: vec!["/etc/docker/certs.d".into(), "/etc/containers/certs.d".into()],
+            credentials: docker.iter().map(|folder| folder.join("config.json")).collect(),
+            ..Self::default()
+        }
+    }
+
     /// The image's own registry.
     pub(super) fn origin(&self, name: &ImageName) -> Result<Endpoint> {
         let mut endpoint = self.endpoint(name.clone(), self.insecure.contains(&name.domain))?;

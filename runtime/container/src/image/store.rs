@@ -45,6 +45,9 @@ pub struct ImageRecord {
     /// release has brought.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported: Option<bool>,
+    /// See [`Image::foreign_platform`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub foreign_platform: Option<String>,
 }
 
 impl ImageRecord {
@@ -68,6 +71,7 @@ impl ImageRecord {
             username,
             // It could perhaps not be pulled again.
             pinned: self.imported != Some(false),
+            foreign_platform: self.foreign_platform.clone(),
             used_at,
         }
     }
@@ -375,6 +379,7 @@ impl ImageStore {
                 id: id.clone(),
                 repo_tags: Vec::new(),
                 repo_digests: Vec::new(),
+                foreign_platform: config.foreign_platform(),
                 layers: config.rootfs.diff_ids,
                 config: config.config,
                 size: new.size,

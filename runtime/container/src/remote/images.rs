@@ -30,7 +30,17 @@ impl RemoteRuntime {
         // One without a digest was imported: no registry would bring it back.
         let pinned = pinned || is_sandbox || repo_digests.is_empty();
         let used_at = *self.used.lock().entry(id.clone()).or_insert_with(now);
-        Image { id, repo_tags, repo_digests, size, uid: uid.map(|uid| uid.value), username, pinned, used_at }
+        Image {
+            id,
+            repo_tags,
+            repo_digests,
+            size,
+            uid: uid.map(|uid| uid.value),
+            username,
+            pinned,
+            used_at,
+            foreign_platform: None,
+        }
     }
 }
 

@@ -14,6 +14,14 @@ use crate::error::RuntimeError;
 /// # Errors
 /// The first failure, after trying everything else.
 pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
+    cleanup_pods(root, run).and(mounts::remove_folder(root))
+}
+
+/// As [`cleanup_all`], but images stay.
+///
+/// # Errors
+/// The first that was met.
+pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     let folders = Folders { root: root.to_owned(), run: run.to_owned() };
     let cgroups = Cgroups::detect()?;
     let mut first: Result<(), RuntimeError> = Ok(());
@@ -54,6 +62,8 @@ pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
             Ok(points) => points.iter().for_each(|point| note(mounts::unmount(point))),
             Err(error) => note(Err(error)),
         }
+    }
+    for folder in [&root.join("containers"), &root.join("sandboxes"), run] {
         note(mounts::remove_folder(folder));
     }
     first

@@ -116,30 +116,10 @@ pub(crate) fn unmount(target: &Path) -> Result<(), RuntimeError> {
 /// # Errors
 /// `Io`.
 pub(crate) fn below(folder: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
-    let text = fs::read_to_string("/proc/self/mountinfo")
-        .map_err(|e| RuntimeError::io("read the mount table", e))?;
-    let mut found: Vec<PathBuf> = text
-        .lines()
-        .filter_map(|line| line.split(' ').nth(4))
-        .map(|point| PathBuf::from(unescape(point)))
-        .filter(|point| point.starts_with(folder))
-        .collect();
+    let mut found =
+        crate::mount_table::below(folder).map_err(|e| RuntimeError::io("read the mount table", e))?;
     found.reverse();
     Ok(found)
-}
-
-fn unescape(text: &str) -> String {
-    let mut out = Vec::new();
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte == b'\\' {
-            let digits: String = bytes.by_ref().take(3).map(char::from).collect();
-            out.push(u8::from_str_radix(&digits, 8).unwrap_or(b'?'));
-        } else {
-            out.push(byte);
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
 }
 
 /// Removes a folder with all that is in it. Idempotent. Whatever is mounted in it must be gone.
@@ -165,6 +145,5 @@ mod tests {
         let options = overlay_options(&lowers, Some(Path::new("/e")));
         assert_eq!(options, "lowerdir=/a\\:b:/c\\,d,upperdir=/e/upper,workdir=/e/work,index=off");
         assert_eq!(overlay_options(&lowers, None), "lowerdir=/a\\:b:/c\\,d");
-        assert_eq!(unescape("/a\\040b"), "/a b");
     }
 }

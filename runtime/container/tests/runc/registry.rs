@@ -148,6 +148,17 @@ async fn pull_and_run() {
     let multi = format!("{}/team/app:multi", registry.address);
     assert_eq!(f.runtime.pull_image(&ImageSpec::new(multi), None).await.unwrap(), id);
 
+    // A wrong label keeps no image from being pulled.
+    let swapped =
+        |bytes: &[u8], from: &str, to: &str| String::from_utf8_lossy(bytes).replace(from, to).into_bytes();
+    let config = swapped(&image.config, "amd64", "s390x");
+    let manifest = swapped(&image.manifest, &id, &digest(&config));
+    registry.push("team/app", "foreign", &Parts { config, manifest, layers: image.layers }, false).await;
+    let foreign = ImageSpec::new(format!("{}/team/app:foreign", registry.address));
+    f.runtime.pull_image(&foreign, None).await.unwrap();
+    let platform = f.runtime.image_status(&foreign).await.unwrap().unwrap().foreign_platform;
+    assert_eq!((found.foreign_platform, platform.as_deref()), (None, Some("linux/s390x")));
+
     let missing = format!("{}/team/app:none", registry.address);
     let error = f.runtime.pull_image(&ImageSpec::new(missing), None).await.unwrap_err();
     assert!(matches!(error, RuntimeError::ImagePull { .. }), "{error:?}");

@@ -25,7 +25,12 @@ impl Worker {
             }
             Action::EnsureImage { at } => return self.ensure_image(*at, now),
             Action::Start { at, attempt } => return self.start(*at, *attempt, now),
-            Action::Kill { at, deadline, why } => return self.kill(*at, *deadline, *why),
+            Action::Kill { at, deadline, why } => {
+                if matches!(why, Why::SpecChanged) {
+                    self.status_pace.replacing(now);
+                }
+                return self.kill(*at, *deadline, *why);
+            }
             Action::StopSandbox => {
                 let Some(sandbox) = &self.model.sandbox else { return false };
                 let id = sandbox.id.clone();

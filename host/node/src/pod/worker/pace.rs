@@ -21,6 +21,8 @@ const AWAY: SignedDuration = SignedDuration::from_secs(10);
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     held: Option<Timestamp>,
+    /// Nothing is written before.
+    quiet: Option<Timestamp>,
     refusal: Option<Refusal>,
 }
 
@@ -41,9 +43,16 @@ impl Pace {
         self.held = None;
     }
 
+    /// A container is replaced because its spec changed. Where that is quick the pod stays Ready, as with a kubelet, which
+    /// looks at its containers once a second.
+    pub(super) fn replacing(&mut self, now: Timestamp) {
+        self.quiet = Some(after(now, FIRST));
+    }
+
     /// When `patch` may be sent; not later than `now`: at once.
     pub(super) fn due(&mut self, patch: &Value, remarkable: bool, now: Timestamp) -> Timestamp {
         let held = if remarkable { now } else { *self.held.get_or_insert_with(|| after(now, HOLD)) };
+        let held = held.max(self.quiet.unwrap_or(held));
         let allowed = match &self.refusal {
             Some(r) if r.patch == timeless(patch) => r.until,
             // The pod has changed: worth another try, but not a flood of them.
@@ -110,6 +119,8 @@ mod tests {
         assert_eq!(due, at(0) + HOLD);
         assert_eq!(pace.due(&patch("Pending", 0), false, at(5)), due, "the moment does not move on");
         assert_eq!(pace.due(&patch("Running", 0), true, at(0)), at(0));
+        pace.replacing(at(0));
+        assert_eq!(pace.due(&patch("Running", 0), true, at(0)), at(0) + FIRST);
     }
 
     #[test]

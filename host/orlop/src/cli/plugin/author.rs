@@ -13,7 +13,7 @@ use orlop_plugin_tools::golden::{self, difference};
 use orlop_plugin_tools::host::HOST;
 use orlop_plugin_tools::project::Project;
 use orlop_plugin_tools::replay;
-use orlop_plugin_tools::template::{New, find_sdk};
+use orlop_plugin_tools::template::{New, examples, find_sdk};
 use orlop_plugin_tools::workbench::Workbench;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,10 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
         }
         None => None,
     };
-    let new = New { name: args.name, kind: args.kind.into(), language: args.lang, parent: args.parent, sdk };
+    let of_example = args.example.as_deref().and_then(|name| examples().remove(name));
+    let kind = args.kind.map(Into::into).or(of_example).context("say what it decides, by --kind")?;
+    let new =
+        New { name: args.name, kind, example: args.example, language: args.lang, parent: args.parent, sdk };
     let (folder, files) = new.make()?;
     for file in files {
         println!("{}", folder.join(file).display());
@@ -87,7 +90,7 @@ pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
 
 /// A workbench with a cache, where there is a place for one: a plugin with an interpreter inside takes
 /// many seconds to compile.
-fn workbench() -> Result<Workbench> {
+pub(super) fn workbench() -> Result<Workbench> {
     let cached = compiled().and_then(|folder| Workbench::deterministic(HOST, Some(folder)).ok());
     match cached {
         Some(workbench) => Ok(workbench),

@@ -1,91 +1,38 @@
 //! Plugin objects of a running cluster: apply, list, history, promote, rollback.
 
-use super::inspect::{load, warn};
+use super::api::{FIELD_MANAGER, POLL, TRIES, api, client, field, get, items, number, plugins, until};
+use super::inspect::warn;
 use super::spec::{Located, Place, Wish, config, revise, signature};
-use super::{ApplyArgs, Connection, HistoryArgs, ListArgs, PromoteArgs, RollbackArgs, Verdict, show};
-use anyhow::{Context, Result, anyhow, bail};
+use super::{ApplyArgs, ListArgs, NameArgs, RollbackArgs, Verdict, show};
+use super::{registry, rights};
+use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
-use kube::config::{KubeConfigOptions, Kubeconfig};
-use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+
+use kube::core::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_manager::object::{FORBIDDEN, PLUGINS};
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+
 use std::time::{Duration, Instant};
 
 /// How long the cluster's verdict is waited for.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 /// How much longer for each MiB of a module: one with an interpreter inside takes long to compile on a busy machine.
 const PATIENCE_PER_MIB: Duration = Duration::from_secs(6);
 /// How long it takes at most until the cluster looks again at a plugin that lacked a permission.
 const RECONSIDERED: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(150);
-/// How often an object that others change at the same time is written anew.
-const TRIES: usize = 20;
-const FIELD_MANAGER: &str = "orlop-plugin";
-
-pub(super) async fn client(connection: &Connection) -> Result<kube::Client> {
-    let config = match &connection.kubeconfig {
-        None => {
-            let file = std::env::var_os("KUBECONFIG").filter(|file| !file.is_empty());
-            let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".kube/config"));
-            let file = file.map(PathBuf::from).or_else(home).unwrap_or_default();
-            kube::Config::infer().await.map_err(|error| match file.exists() {
-                true => anyhow::Error::new(error).context("no cluster is configured"),
-                false => anyhow!(
-                    "no cluster is configured: there is no {}; name a kubeconfig by --kubeconfig or KUBECONFIG",
-                    file.display()
-                ),
-            })?
-        }
-        Some(file) => {
-            let kubeconfig =
-                Kubeconfig::read_from(file).with_context(|| format!("cannot read {}", file.display()))?;
-            kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?
-        }
-    };
-    Ok(kube::Client::try_from(config)?)
-}
-
-fn api(client: kube::Client, kind: &str, resource: &str) -> Api<DynamicObject> {
-    let kind = GroupVersionKind::gvk(&PLUGINS.group, &PLUGINS.version, kind);
-    Api::all_with(client, &ApiResource::from_gvk_with_plural(&kind, resource))
-}
-
-async fn plugins(connection: &Connection) -> Result<Api<DynamicObject>> {
-    Ok(api(client(connection).await?, "Plugin", &PLUGINS.resource))
-}
-
-/// A field of an object as text; empty where it is absent.
-fn field(object: &DynamicObject, pointer: &str) -> String {
-    match object.data.pointer(pointer) {
-        Some(Value::String(text)) => text.clone(),
-        Some(Value::Null) | None => String::new(),
-        Some(other) => other.to_string(),
-    }
-}
-
-fn number(object: &DynamicObject, pointer: &str) -> i64 {
-    object.data.pointer(pointer).and_then(Value::as_i64).unwrap_or(0)
-}
-
-async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<DynamicObject> {
-    let found =
-        plugins.get_opt(name).await.with_context(|| format!("plugin.orlop.dev/{name} cannot be read"))?;
-    found.with_context(|| {
-        format!("plugin.orlop.dev/{name} does not exist; `orlop plugin list` shows what does")
-    })
-}
 
 pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
-    let (wasm, found) = load(&args.file)?;
+    let (wasm, found) = registry::load(&args.file).await?;
+    let signed = args.key.map(|key| registry::sign(&key, found.digest)).transpose()?;
     warn(&found);
     let wish = Wish {
         config: args.config.as_deref().map(config).transpose()?,
-        signature: args.signature.as_deref().map(signature).transpose()?,
+        signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
+        grants: if args.grant { orlop_plugin_manager::access::needs(&found.manifest) } else { Vec::new() },
         shadow: args.shadow,
     };
-    let place = match (args.at, args.image) {
+    let place = match (args.at, args.image.or(registry::reference(&args.file).map(str::to_owned))) {
         (Some(path), _) => Place::File(path),
         (None, Some(reference)) => Place::Image(reference),
         (None, None) => Place::Inline,
@@ -96,8 +43,9 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         Some(name) => name,
         None => object_name(&plugins, &found.manifest.name).await?,
     };
-    let Written { generation, is_new, is_change, kept_config } =
+    let Written { generation, is_change, kept_config } =
         write(&plugins, &name, &found, &located, &wish).await?;
+    wish.grants.iter().for_each(|rule| println!("granted: {}", rights::words(rule)));
     if !is_change {
         reconsidered(&plugins, &name).await?;
     }
@@ -108,12 +56,11 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     if matches!(verdict, Verdict::No) && kept_config {
         eprintln!("note: the configuration is that of the version before; --config replaces it");
     }
-    if matches!(verdict, Verdict::Yes) && is_new && found.manifest.kind == Kind::Scheduler {
-        let plugin = &found.manifest.name;
-        println!(
-            "note: it is asked once a profile of scheduler.yaml enables it: plugins: {{multiPoint: {{enabled: [{{name: \
-             {plugin}}}]}}}}"
-        );
+    if matches!(verdict, Verdict::Yes) && found.manifest.kind == Kind::Scheduler {
+        let known = until(&plugins, &name, RECONSIDERED, |p| p.data["status"]["profiles"].is_array()).await?;
+        if known.is_some_and(|plugin| items(&plugin, "/status/profiles").is_empty()) {
+            println!("note: no profile enables it; `orlop plugin enable {name}` does");
+        }
     }
     Ok(verdict)
 }
@@ -121,21 +68,12 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 /// Waits for as long as it takes until a plugin that lacked a permission is looked at again: it may have got that since,
 /// and the object has not changed.
 async fn reconsidered(plugins: &Api<DynamicObject>, name: &str) -> Result<()> {
-    let begin = Instant::now();
-    while begin.elapsed() < RECONSIDERED {
-        let plugin = get(plugins, name).await?;
-        let conditions = plugin.data.pointer("/status/conditions").and_then(Value::as_array);
-        let lacks = |c: &Value| c["type"] == "Ready" && c["reason"] == FORBIDDEN;
-        if !conditions.is_some_and(|all| all.iter().any(lacks)) {
-            break;
-        }
-        tokio::time::sleep(POLL).await;
-    }
-    Ok(())
+    let lacks = |c: &Value| c["type"] == "Ready" && c["reason"] == FORBIDDEN;
+    until(plugins, name, RECONSIDERED, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
 }
 
 /// Waits until what was asked for by a generation is active, tried in shadow or as a canary, or refused.
-async fn wait(
+pub(super) async fn wait(
     plugins: &Api<DynamicObject>,
     name: &str,
     generation: i64,
@@ -163,7 +101,7 @@ async fn wait(
                 // How long that takes is for its rollout to say; nobody waits at a terminal for it.
                 state if is_tried(state) => {
                     println!(
-                        "plugin.orlop.dev/{name} is in stage {state}; `kubectl describe plugin {name}` shows how it fares, \
+                        "plugin.orlop.dev/{name} is in stage {state}; `orlop plugin status {name}` shows how it fares, \
                          `orlop plugin promote {name}` switches it on"
                     );
                     return Ok(Verdict::Yes);
@@ -181,7 +119,7 @@ async fn wait(
     }
 }
 
-async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<i64> {
+pub(super) async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<i64> {
     let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
     let patched = plugins.patch(name, &parameters, &Patch::Merge(json!({ "spec": spec }))).await;
     let patched = patched.with_context(|| format!("plugin.orlop.dev/{name} cannot be written"))?;
@@ -192,8 +130,7 @@ async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<
 struct Written {
     /// To wait for.
     generation: i64,
-    /// There was no such object.
-    is_new: bool,
+
     /// The object did not ask for the same before.
     is_change: bool,
     /// A configuration that was there stayed.
@@ -218,7 +155,7 @@ async fn write(
                     && object.pointer("/spec/config").is_some_and(|c| !c.is_null() && *c != json!({}));
                 replace(plugins, name, &object).await.map(|written| Written {
                     generation: generation(&written),
-                    is_new: false,
+
                     is_change: generation(&written) != generation(&there),
                     kept_config: kept,
                 })
@@ -235,7 +172,7 @@ async fn write(
                 let object = serde_json::from_value(object)?;
                 plugins.create(&params, &object).await.map(|written| Written {
                     generation: generation(&written),
-                    is_new: true,
+
                     is_change: true,
                     kept_config: false,
                 })
@@ -307,7 +244,7 @@ async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject
     Ok(found)
 }
 
-pub(super) async fn history(args: HistoryArgs) -> Result<Verdict> {
+pub(super) async fn history(args: NameArgs) -> Result<Verdict> {
     let client = client(&args.connection).await?;
     let plugin = get(&api(client.clone(), "Plugin", &PLUGINS.resource), &args.name).await?;
     let active = number(&plugin, "/status/activeRevision");
@@ -329,7 +266,7 @@ pub(super) async fn history(args: HistoryArgs) -> Result<Verdict> {
     Ok(Verdict::Yes)
 }
 
-pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
+pub(super) async fn promote(args: NameArgs) -> Result<Verdict> {
     let plugins = plugins(&args.connection).await?;
     let plugin = get(&plugins, &args.name).await?;
     let state = field(&plugin, "/status/state");

@@ -18,6 +18,11 @@ pub(super) fn warn(found: &Inspection) {
 /// Reads a module, compressed or not.
 pub(super) fn load(file: &Path) -> Result<(Vec<u8>, Inspection)> {
     let bytes = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    checked(file, bytes)
+}
+
+/// The same of bytes; `file` says where they are from.
+pub(super) fn checked(file: &Path, bytes: Vec<u8>) -> Result<(Vec<u8>, Inspection)> {
     let wasm = unpack(bytes).map_err(|e| anyhow!("{}: {e}", file.display()))?;
     let inspection =
         orlop_plugin::inspect(&wasm).with_context(|| format!("{} cannot be loaded", file.display()))?;
@@ -29,8 +34,8 @@ pub(super) fn load(file: &Path) -> Result<(Vec<u8>, Inspection)> {
     Ok((wasm, inspection))
 }
 
-pub(super) fn inspect(file: &Path) -> Result<Verdict> {
-    let (_, found) = load(file)?;
+pub(super) async fn inspect(file: &Path) -> Result<Verdict> {
+    let (_, found) = super::registry::load(file).await?;
     let form = if found.is_component { "component" } else { "core module" };
     let imports = if found.imports.is_empty() { "nothing".to_owned() } else { found.imports.join(", ") };
     let mut out = std::io::stdout().lock();

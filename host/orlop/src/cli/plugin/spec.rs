@@ -63,6 +63,8 @@ pub(super) struct Wish {
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) shadow: bool,
+    /// In addition to those that it has.
+    pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
 }
 
 /// Puts a module into an object, which may be new.
@@ -88,6 +90,9 @@ pub(super) fn revise(object: &mut Value, found: &Inspection, located: &Located, 
     }
     if let Some(config) = &wish.config {
         spec["config"] = config.clone();
+    }
+    if !wish.grants.is_empty() {
+        spec["grants"] = super::rights::joined(&spec["grants"], &wish.grants);
     }
     if wish.shadow {
         spec["rollout"] = json!({ "shadow": {}, "paused": true });
@@ -213,7 +218,7 @@ mod tests {
         let config = json!({ "both": { "b": null } });
         let signature = Some("c2lnbmF0dXJl".to_owned());
         let mut object = old.clone();
-        let wish = Wish { config: Some(config.clone()), signature, shadow: true };
+        let wish = Wish { grants: Vec::new(), config: Some(config.clone()), signature, shadow: true };
         let spec = applied(&mut object, Place::File("/a".into()), &wish);
         assert_eq!((spec.config, spec.signature.as_str()), (Some(config), "c2lnbmF0dXJl"));
         assert_eq!(object["spec"]["rollout"], json!({ "shadow": {}, "paused": true }));

@@ -22,7 +22,7 @@ async fn open(
     subresource: &str,
     query: &str,
 ) -> Result<impl AsyncBufRead + use<>> {
-    let client = super::cluster::client(connection).await?;
+    let client = super::api::client(connection).await?;
     let path = format!("/apis/{}/{}/{name}/{subresource}?{query}", PLUGINS.api_version(), PLUGINS.resource);
     let request = http::Request::builder().method(method).uri(path).body(Vec::new())?;
     let opened = client.request_stream(request).await;
@@ -46,7 +46,7 @@ pub(super) async fn logs(args: LogsArgs) -> Result<Verdict> {
 
 /// What the host said about the plugin, oldest first.
 async fn events(args: &LogsArgs) -> Result<()> {
-    let client = super::cluster::client(&args.connection).await?;
+    let client = super::api::client(&args.connection).await?;
     let about = format!("involvedObject.kind=Plugin,involvedObject.name={}", args.name);
     let events: Api<Event> = Api::all(client);
     let mut found =

@@ -1,0 +1,133 @@
+//! `orlop kubeconfig`: puts the administrator's context among those that a user has.
+
+use super::Folders;
+use anyhow::{Context, Result, ensure};
+use nix::unistd::{self, User};
+use serde_json::{Value, json};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{env, fs};
+
+/// How long a server that was just started may take to write its file.
+const START: Duration = Duration::from_secs(5);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct KubeconfigArgs {
+    #[command(flatten)]
+    folders: Folders,
+    /// The file to add to, or `-` to print [default: $KUBECONFIG, then ~/.kube/config; under sudo, that of who called it]
+    #[arg(long, short, value_name = "FILE")]
+    output: Option<PathBuf>,
+    /// Name of the context, of its cluster and of its user; entries of that name are replaced
+    #[arg(long, default_value = "orlop")]
+    name: String,
+}
+
+pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
+    let (from, begun) = (args.folders.data_dir.join("admin.kubeconfig"), Instant::now());
+    while matches!(from.try_exists(), Ok(false)) && begun.elapsed() < START {
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let admin = fs::read(&from).with_context(|| {
+        format!("cannot read {} (run this with sudo, on a master that has been started)", from.display())
+    })?;
+    let admin: Value =
+        orlop_yaml::from_slice(&admin).with_context(|| format!("{} is damaged", from.display()))?;
+    if args.output.as_deref() == Some(Path::new("-")) {
+        return Ok(std::io::stdout().write_all(merged(b"", &admin, &args.name)?.as_bytes())?);
+    }
+    let said =
+        env::var_os("KUBECONFIG").and_then(|all| env::split_paths(&all).find(|path| path != Path::new("")));
+    let to = args.output.clone().or(said).map_or_else(|| home().map(|home| home.join(".kube/config")), Ok)?;
+    // A link stays one.
+    let to = fs::canonicalize(&to).or_else(|_| std::path::absolute(&to))?;
+    let old = match fs::read(&to) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        old => old.with_context(|| format!("cannot read {}", to.display()))?,
+    };
+    let text = merged(&old, &admin, &args.name).with_context(|| {
+        format!("{} was left as it is; repair it, or name another file by --output", to.display())
+    })?;
+    replace(&to, &text).with_context(|| format!("cannot write {}", to.display()))?;
+    println!("{} has the context {}, which is the current one now", to.display(), args.name);
+    Ok(())
+}
+
+/// Under sudo, this process goes on as the user who called it: the files are theirs.
+fn home() -> Result<PathBuf> {
+    let caller = env::var("SUDO_USER").ok().filter(|_| unistd::geteuid().is_root());
+    let Some(user) = caller.and_then(|name| User::from_name(&name).ok()?) else {
+        return env::home_dir().context("there is no home folder; name a file by --output");
+    };
+    unistd::setgroups(&[user.gid])?;
+    unistd::setgid(user.gid)?;
+    unistd::setuid(user.uid)?;
+    Ok(user.dir)
+}
+
+fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
+    let mut config = orlop_yaml::from_slice::<Option<Value>>(old)?
+        .unwrap_or_else(|| json!({ "apiVersion": "v1", "kind": "Config" }));
+    ensure!(
+        config.is_object() && config.get("kind").is_none_or(|kind| kind == "Config"),
+        "it is no kubeconfig"
+    );
+    for (list, field) in [("clusters", "cluster"), ("users", "user"), ("contexts", "context")] {
+        let all: Option<Vec<Value>> = serde_json::from_value(config[list].take())
+            .ok()
+            .with_context(|| format!("`{list}` is no list"))?;
+        let (ours, mut all): (Vec<_>, Vec<_>) =
+            all.into_iter().flatten().partition(|entry| entry["name"] == name);
+        let mut value = admin[list][0][field].clone();
+        if field == "context" {
+            let namespace =
+                ours.first().and_then(|entry| entry[field]["namespace"].as_str()).unwrap_or("default");
+            value = json!({ "cluster": name, "user": name, "namespace": namespace });
+        }
+        all.push(json!({ "name": name, field: value }));
+        config[list] = all.into();
+    }
+    config["current-context"] = name.into();
+    Ok(orlop_yaml::to_string(&config))
+}
+
+/// In one step, and for its owner alone to read.
+fn replace(file: &Path, text: &str) -> Result<()> {
+    let folder = file.parent().context("it is no file")?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    let mut fresh = tempfile::NamedTempFile::new_in(folder)?;
+    fresh.write_all(text.as_bytes())?;
+    if let Ok(old) = nix::sys::stat::stat(file) {
+        std::os::unix::fs::fchown(&fresh, Some(old.st_uid), None)?;
+    }
+    fresh.as_file().sync_all()?;
+    fresh.persist(file)?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_contexts_stay_and_ours_is_there_once() {
+        let admin =
+            json!({"clusters": [{"cluster": {"server": "new"}}], "users": [{"user": {"token": "t"}}]});
+        let old = "\u{feff}clusters: [{name: work, cluster: {server: a}}, {name: orlop, cluster: {server: old}}]\r\n\
+                   users: null\r\ncontexts: [{name: orlop, context: {namespace: shop}}]\r\n";
+        let text = merged(old.as_bytes(), &admin, "orlop").unwrap();
+        let new: Value = orlop_yaml::from_str(&text).unwrap();
+        assert_eq!(
+            [0, 1, 2].map(|i| new["clusters"][i]["cluster"]["server"].as_str()),
+            [Some("a"), Some("new"), None]
+        );
+        assert_eq!(new["contexts"][0]["context"]["namespace"], "shop");
+        assert_eq!(merged(text.as_bytes(), &admin, "orlop").unwrap(), text);
+        assert!(merged(b"# empty", &admin, "orlop").is_ok());
+        for bad in ["a: [", "text", "kind: Pod", "users: 3"] {
+            assert!(merged(bad.as_bytes(), &admin, "orlop").is_err(), "{bad}");
+        }
+    }
+}

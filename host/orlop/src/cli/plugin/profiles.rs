@@ -1,0 +1,156 @@
+//! `orlop plugin enable` and `disable`: they edit a SchedulerProfile, and wait for the scheduler's word.
+
+use super::api::{FIELD_MANAGER, TRIES, api, field, items, number, plugins, until};
+use super::cluster::PATIENCE;
+use super::{Connection, Verdict, spec};
+use anyhow::{Context, Result, bail, ensure};
+use kube::api::{Api, ListParams, PostParams};
+use kube::core::DynamicObject;
+use orlop_scheduler::config::DEFAULT_PLUGINS;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// How long the status of a plugin may lag behind that of a profile.
+const LAG: Duration = Duration::from_secs(10);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Target {
+    /// The Plugin object, or the name in its manifest
+    name: String,
+    /// The `schedulerName` of the pods; a new profile begins with the default plugins
+    #[arg(long, default_value = "default-scheduler")]
+    profile: String,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct EnableArgs {
+    #[command(flatten)]
+    target: Target,
+    /// Weight of its score [default: as before, else 1]
+    #[arg(long, value_parser = clap::value_parser!(i64).range(1..=1_000_000))]
+    weight: Option<i64>,
+    /// Its arguments in this profile, as a JSON object [default: as before]
+    #[arg(long, value_name = "JSON")]
+    config: Option<String>,
+}
+
+pub(super) async fn enable(args: EnableArgs) -> Result<Verdict> {
+    let config = args.config.as_deref().map(spec::config).transpose()?;
+    let edit = |spec: &mut Value, name: &str| {
+        let before = forget(spec, name);
+        let weight = args.weight.or(before).or(default_weight(name)).unwrap_or(1).max(1);
+        push(&mut spec["plugins"]["multiPoint"]["enabled"], json!({ "name": name, "weight": weight }));
+        if let Some(config) = &config {
+            take(&mut spec["pluginConfig"], name);
+            push(&mut spec["pluginConfig"], json!({ "name": name, "args": config }));
+        }
+    };
+    change(&args.target, true, &edit).await
+}
+
+pub(super) async fn disable(target: Target) -> Result<Verdict> {
+    let edit = |spec: &mut Value, name: &str| {
+        forget(spec, name);
+        if let Some(config) = spec.get_mut("pluginConfig") {
+            take(config, name);
+        }
+        if default_weight(name).is_some() {
+            push(&mut spec["plugins"]["multiPoint"]["disabled"], json!({ "name": name }));
+        }
+    };
+    change(&target, false, &edit).await
+}
+
+fn default_weight(name: &str) -> Option<i64> {
+    DEFAULT_PLUGINS.iter().find(|(default, _)| *default == name).map(|(_, weight)| *weight)
+}
+
+/// Takes a plugin out of all lists; returns the weight that it had.
+fn forget(spec: &mut Value, name: &str) -> Option<i64> {
+    let sets = spec.get_mut("plugins")?.as_object_mut()?.values_mut();
+    let lists = sets.filter_map(Value::as_object_mut).flat_map(|set| set.values_mut());
+    lists.filter_map(|list| take(list, name)?["weight"].as_i64()).max()
+}
+
+fn take(list: &mut Value, name: &str) -> Option<Value> {
+    let list = list.as_array_mut()?;
+    Some(list.remove(list.iter().position(|item| item["name"] == name)?))
+}
+
+fn push(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(list) => list.push(item),
+        None => *list = json!([item]),
+    }
+}
+
+async fn change(
+    Target { name, profile, connection }: &Target,
+    enables: bool,
+    edit: &dyn Fn(&mut Value, &str),
+) -> Result<Verdict> {
+    let plugins = plugins(connection).await?;
+    let all = plugins.list(&ListParams::default()).await.context("cannot list the plugins of the cluster")?;
+    let found =
+        all.iter().find(|p| p.metadata.name.as_ref() == Some(name) || field(p, "/status/plugin") == *name);
+    let plugin = found.with_context(|| {
+        format!("plugin.orlop.dev/{name} does not exist; `orlop plugin list` shows what does")
+    })?;
+    let (object, called) = (plugin.metadata.name.as_ref().unwrap_or(name), field(plugin, "/status/plugin"));
+    match &*field(plugin, "/status/kind") {
+        "scheduler" => {}
+        "" if !enables => {}
+        "" => bail!("plugin.orlop.dev/{object} does not run; `orlop plugin status {object}` says why"),
+        kind => bail!(
+            "profiles are for scheduler plugins; this {kind} plugin decides unless its spec.enabled is false"
+        ),
+    }
+    let profiles = api(plugins.clone().into_client(), "SchedulerProfile", "schedulerprofiles");
+    let (before, generation) = write(&profiles, profile, &|spec| edit(spec, &called)).await?;
+    let judged =
+        until(&profiles, profile, PATIENCE, |p| number(p, "/status/observedGeneration") >= generation)
+            .await?;
+    let judged = judged.context("the profile was written, but no scheduler has looked at it")?;
+    let message = field(&judged, "/status/conditions/0/message");
+    if field(&judged, "/status/conditions/0/status") != "True" {
+        write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
+        eprintln!("error: the profile {profile} was refused: {message}");
+        return Ok(Verdict::No);
+    }
+    let is_as_asked = |p: &DynamicObject| items(p, "/status/profiles").contains(&json!(profile)) == enables;
+    let is_overruled = message.split("; ").any(|remark| remark.ends_with(&format!(" {called}")));
+    if is_overruled || until(&plugins, object, LAG, is_as_asked).await?.is_none() {
+        eprintln!("error: the server's scheduler.yaml decides about {called} in {profile}; change it there");
+        return Ok(Verdict::No);
+    }
+    println!("{called} is {} in {profile}", if enables { "enabled" } else { "disabled" });
+    Ok(Verdict::Yes)
+}
+
+/// Returns the spec as it was, and the generation that it has now.
+async fn write(profiles: &Api<DynamicObject>, name: &str, edit: &dyn Fn(&mut Value)) -> Result<(Value, i64)> {
+    let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
+    let new = json!({ "apiVersion": "orlop.dev/v1", "kind": "SchedulerProfile", "metadata": { "name": name }, "spec": {} });
+    for _ in 0..TRIES {
+        let mut object =
+            profiles.get_opt(name).await?.map_or_else(|| serde_json::from_value(new.clone()), Ok)?;
+        let before = object.data["spec"].clone();
+        let maps = [&before["plugins"], &before["plugins"]["multiPoint"]];
+        ensure!(
+            maps.iter().all(|map| map.is_object() || map.is_null()),
+            "spec.plugins is malformed: `kubectl edit schedulerprofile {name}`"
+        );
+        edit(&mut object.data["spec"]);
+        let written = match object.metadata.uid {
+            Some(_) => profiles.replace(name, &params, &object).await,
+            None => profiles.create(&params, &object).await,
+        };
+        match written {
+            Err(kube::Error::Api(status)) if status.code == 409 => {}
+            written => return Ok((before, written?.metadata.generation.unwrap_or(0))),
+        }
+    }
+    bail!("the profile {name} cannot be written: others change it again and again")
+}

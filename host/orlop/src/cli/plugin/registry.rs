@@ -1,0 +1,107 @@
+//! Modules in registries, and their signatures.
+
+use super::{Verdict, inspect, show};
+use anyhow::{Context, Result, ensure};
+use ed25519_dalek::SigningKey;
+use ed25519_dalek::pkcs8::DecodePrivateKey;
+use orlop_container::Registries;
+use orlop_container::image::artifact;
+use orlop_plugin::{Digest, Inspection};
+use orlop_plugin_manager::object::{MAX_MODULE, SIGNATURE};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::pki_types::pem::PemObject;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const KIND: &str = "dev.orlop.plugin.kind";
+const TITLE: &str = "org.opencontainers.image.title";
+const VERSION: &str = "org.opencontainers.image.version";
+const DESCRIPTION: &str = "org.opencontainers.image.description";
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct PushArgs {
+    /// The module
+    file: PathBuf,
+    /// Where to, such as oci://registry.example.org/team/quota:1.2
+    reference: String,
+    /// Sign it with this key, which `openssl genpkey -algorithm ed25519` makes
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+}
+
+/// What stands in the place of a file, where that names an artifact.
+pub(super) fn reference(file: &Path) -> Option<&str> {
+    file.to_str().filter(|text| text.starts_with("oci://"))
+}
+
+/// Reads a module from a file or a registry.
+pub(super) async fn load(file: &Path) -> Result<(Vec<u8>, Inspection)> {
+    let Some(reference) = reference(file) else { return inspect::load(file) };
+    inspect::checked(
+        file,
+        artifact::pull_module(reference, &Registries::of_machine(), MAX_MODULE).await?.module,
+    )
+}
+
+pub(super) fn sign(file: &Path, digest: Digest) -> Result<String> {
+    let pem = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
+    let der = PrivatePkcs8KeyDer::from_pem_slice(pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&pem)).ok();
+    let key = der.and_then(|der| SigningKey::from_pkcs8_der(der.secret_pkcs8_der()).ok());
+    let key = key.with_context(|| {
+        format!(
+            "{} is no private ed25519 key without a password; `openssl genpkey -algorithm ed25519` makes one",
+            file.display()
+        )
+    })?;
+    Ok(orlop_plugin_manager::sign(&key, digest))
+}
+
+/// A name without a host would mean a public registry.
+fn check_host(place: &str) -> Result<()> {
+    let host = place.trim_start_matches("oci://").split('/').next().unwrap_or_default();
+    ensure!(
+        host.contains(['.', ':']) || host == "localhost",
+        "begin with the host of the registry, as in oci://registry.example.org/team/quota"
+    );
+    Ok(())
+}
+
+pub(super) async fn push(args: PushArgs) -> Result<Verdict> {
+    check_host(args.reference.trim_start_matches("oci://").rsplit_once('/').unwrap_or_default().0)?;
+    let (wasm, found) = inspect::load(&args.file)?;
+    let manifest = &found.manifest;
+    let mut annotations = BTreeMap::from([
+        (KIND, manifest.kind.as_str().to_owned()),
+        (TITLE, manifest.name.clone()),
+        (VERSION, manifest.version.clone()),
+        (DESCRIPTION, manifest.description.clone()),
+    ]);
+    if let Some(key) = &args.key {
+        annotations.insert(SIGNATURE, sign(key, found.digest)?);
+    }
+    println!(
+        "{}",
+        artifact::push_module(&args.reference, &Registries::of_machine(), wasm, &annotations).await?
+    );
+    Ok(Verdict::Yes)
+}
+
+pub(super) async fn search(place: &str) -> Result<Verdict> {
+    check_host(place)?;
+    let found = artifact::list_modules(place, &Registries::of_machine()).await?;
+    if found.is_empty() {
+        eprintln!("there are no plugins at {place}");
+        return Ok(Verdict::No);
+    }
+    let row = |(reference, annotations): (&String, &BTreeMap<String, String>)| {
+        let said = |key| annotations.get(key).map_or("", String::as_str);
+        let signed = if said(SIGNATURE).is_empty() { "no" } else { "yes" };
+        [reference, said(KIND), said(VERSION), signed, said(DESCRIPTION)]
+            .map(|cell| cell.replace(char::is_control, " "))
+    };
+    show::table(
+        ["REFERENCE", "KIND", "VERSION", "SIGNED", "DESCRIPTION"],
+        &found.iter().map(row).collect::<Vec<_>>(),
+    )?;
+    Ok(Verdict::Yes)
+}

@@ -1,0 +1,92 @@
+//! What a plugin needs and may not do.
+
+use super::api::{get, items, plugins};
+use super::cluster::{PATIENCE, patch, wait};
+use super::{NameArgs, Verdict};
+use anyhow::{Context, Result};
+use kube::core::DynamicObject;
+use orlop_apimachinery::UserInfo;
+use orlop_plugin::manifest::Permission;
+use orlop_plugin_manager::access;
+use serde_json::{Value, json};
+
+/// `list, watch deployments.apps`
+pub(super) fn words(rule: &Permission) -> String {
+    let named: Vec<String> = pairs(rule)
+        .map(|(group, resource)| format!("{resource}.{group}").trim_end_matches('.').to_owned())
+        .collect();
+    format!("{} {}", rule.verbs.join(", "), named.join(", "))
+}
+
+fn pairs(rule: &Permission) -> impl Iterator<Item = (&String, &String)> {
+    rule.api_groups.iter().flat_map(|group| rule.resources.iter().map(move |resource| (group, resource)))
+}
+
+/// `spec.grants` with more rules.
+pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
+    let mut all = grants.as_array().cloned().unwrap_or_default();
+    for rule in more.iter().map(|rule| json!(rule)) {
+        if !all.contains(&rule) {
+            all.push(rule);
+        }
+    }
+    all.into()
+}
+
+/// What neither its grants nor a role allow it in all namespaces.
+pub(super) async fn missing(
+    client: kube::Client,
+    name: &str,
+    plugin: &DynamicObject,
+) -> Result<Vec<Permission>> {
+    let rules = |pointer| serde_json::from_value::<Vec<Permission>>(items(plugin, pointer).into());
+    let (user, granted) = (UserInfo::plugin(name), access::grants(&rules("/spec/grants")?));
+    let mut missing = Vec::new();
+    for rule in rules("/status/needs")? {
+        for (group, whole) in pairs(&rule) {
+            let (resource, sub) = whole.split_once('/').unwrap_or((whole, ""));
+            let mut verbs = Vec::new();
+            for verb in
+                rule.verbs.iter().filter(|verb| !granted.iter().any(|g| g.allows(verb, group, resource, sub)))
+            {
+                let asked = json!({ "verb": verb, "group": group, "resource": resource, "subresource": sub });
+                if !may(&client, &user, asked).await.context("the rights of the plugin cannot be checked")? {
+                    verbs.push(verb.clone());
+                }
+            }
+            if !verbs.is_empty() {
+                missing.push(Permission {
+                    api_groups: vec![group.clone()],
+                    resources: vec![whole.clone()],
+                    verbs,
+                });
+            }
+        }
+    }
+    Ok(missing)
+}
+
+async fn may(client: &kube::Client, user: &UserInfo, attributes: Value) -> Result<bool> {
+    let review = json!({
+        "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
+        "spec": { "user": user.name, "groups": user.groups, "resourceAttributes": attributes },
+    });
+    let request = http::Request::post("/apis/authorization.k8s.io/v1/subjectaccessreviews")
+        .header(http::header::CONTENT_TYPE, "application/json");
+    Ok(client.request::<Value>(request.body(serde_json::to_vec(&review)?)?).await?["status"]["allowed"]
+        == true)
+}
+
+pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
+    let plugins = plugins(&connection).await?;
+    let plugin = get(&plugins, &name).await?;
+    let missing = missing(plugins.clone().into_client(), &name, &plugin).await?;
+    if missing.is_empty() {
+        println!("plugin.orlop.dev/{name} lacks no right");
+        return Ok(Verdict::Yes);
+    }
+    let generation =
+        patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
+    missing.iter().for_each(|rule| println!("granted: {}", words(rule)));
+    wait(&plugins, &name, generation, PATIENCE, |_| true).await
+}

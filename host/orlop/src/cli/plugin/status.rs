@@ -1,0 +1,78 @@
+//! `orlop plugin status`: all that an operator asks about one plugin, on one screen.
+
+use super::api::{field, get, items, plugins};
+use super::{NameArgs, Verdict, cluster, rights, told};
+use anyhow::Result;
+use orlop_apimachinery::selector::format_label_selector;
+use serde_json::Value;
+use std::io::Write;
+
+/// The answer is no where the plugin does not do what its object asks for.
+pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
+    let (plugins, name) = (plugins(&args.connection).await?, &args.name);
+    let plugin = get(&plugins, name).await?;
+    let said = |path: &str| field(&plugin, &format!("/status/{path}"));
+    let mut is_well = matches!(&*said("state"), "Active" | "Shadow" | "Canary");
+    let mut lines = vec![
+        ("plugin", said("plugin")),
+        ("kind", said("kind")),
+        ("state", said("state")),
+        ("stage", said("stage")),
+        ("message", said("message")),
+        ("failures", said("failures")),
+    ];
+    if let Some(profiles) = plugin.data["status"]["profiles"].as_array() {
+        let names: Vec<&str> = profiles.iter().filter_map(Value::as_str).collect();
+        is_well &= !names.is_empty();
+        lines.push((
+            "profiles",
+            if names.is_empty() {
+                format!("none; run `orlop plugin enable {name}`")
+            } else {
+                names.join(", ")
+            },
+        ));
+    }
+    for (label, selector) in [("namespaces", "namespaceSelector"), ("objects", "objectSelector")] {
+        lines.extend(
+            plugin.data["spec"].get(selector).map(|selector| (label, format_label_selector(selector))),
+        );
+    }
+    if let shadow @ Value::Object(_) = &plugin.data["status"]["shadow"] {
+        let [revision, differences, compared, failures] =
+            ["revision", "differences", "compared", "failures"].map(|f| &shadow[f]);
+        lines.push((
+            "shadow",
+            format!("revision {revision}: {differences} of {compared} decisions differ, {failures} failures"),
+        ));
+        for example in items(&plugin, "/status/shadow/examples") {
+            let [key, active, candidate] =
+                ["key", "active", "candidate"].map(|f| example[f].as_str().unwrap_or_default());
+            lines.push(("", format!("{key}: {active} -> {candidate}")));
+        }
+    }
+    if let canary @ Value::Object(_) = &plugin.data["status"]["canary"] {
+        let [revision, percent, requests, failures] =
+            ["revision", "percent", "requests", "failures"].map(|f| &canary[f]);
+        lines.push((
+            "canary",
+            format!("revision {revision} at {percent} %: {requests} decisions, {failures} failures"),
+        ));
+    }
+    match rights::missing(plugins.into_client(), name, &plugin).await {
+        Ok(missing) if missing.is_empty() => {}
+        Ok(missing) => {
+            is_well = false;
+            lines.extend(missing.iter().map(|rule| ("may not", rights::words(rule))));
+            lines.push(("", format!("`orlop plugin grant {name}` allows that in all namespaces")));
+        }
+        Err(error) => lines.push(("rights", told(&error))),
+    }
+    let mut out = std::io::stdout();
+    for (label, text) in lines.iter().filter(|(_, text)| !text.is_empty()) {
+        writeln!(out, "{label:12}{text}")?;
+    }
+    writeln!(out)?;
+    cluster::history(args).await?;
+    Ok(if is_well { Verdict::Yes } else { Verdict::No })
+}

@@ -1,0 +1,64 @@
+//! Whether a request lies in a namespace that a plugin selects. The Namespace is looked up as a context object is.
+
+use super::chain::{Link, is_namespace};
+use super::context::{self, ContextError, ContextSource, Place, Prefetched};
+use orlop_client::admission::AdmissionRequest;
+use orlop_plugin::manifest::admission::ContextObject;
+use std::sync::LazyLock;
+
+/// Its number, which no context object of a manifest has.
+pub(super) const NUMBER: usize = usize::MAX;
+
+static NAMESPACE: LazyLock<ContextObject> = LazyLock::new(|| ContextObject {
+    name: "namespaceSelector".to_owned(),
+    api_version: "v1".to_owned(),
+    resource: "namespaces".to_owned(),
+    object_name: Some("{namespace}".to_owned()),
+    cluster_scoped: true,
+    live: true,
+    required: false,
+    wait_for: Vec::new(),
+    only_for: Vec::new(),
+    most: None,
+});
+
+/// What must be looked up for this plugin.
+pub(super) fn wanted(link: &Link) -> Option<&'static ContextObject> {
+    link.selection.has_namespaces().then(|| &*NAMESPACE)
+}
+
+/// Whether what was prefetched shows that the plugin is not asked.
+pub(super) fn is_left_out(
+    link: &Link,
+    place: Place,
+    request: &AdmissionRequest,
+    prefetched: &Prefetched,
+) -> bool {
+    let stored =
+        wanted(link).and_then(|wanted| context::prefetched(prefetched, place, NUMBER, wanted, request));
+    stored.is_some_and(|stored| !takes(link, request, &stored))
+}
+
+/// For worker threads.
+pub(super) fn is_selected(
+    source: &ContextSource,
+    link: &Link,
+    place: Place,
+    request: &AdmissionRequest,
+    prefetched: &mut Prefetched,
+) -> Result<bool, ContextError> {
+    let Some(wanted) = wanted(link) else { return Ok(true) };
+    Ok(takes(link, request, &source.get(prefetched, place, NUMBER, wanted, request, usize::MAX)?))
+}
+
+fn takes(link: &Link, request: &AdmissionRequest, stored: &[u8]) -> bool {
+    match &request.object {
+        Some(itself) if is_namespace(request) && request.subresource.is_empty() => {
+            link.selection.takes_namespace(itself)
+        }
+        _ => {
+            request.namespace.is_empty()
+                || link.selection.takes_namespace(&serde_json::from_slice(stored).unwrap_or_default())
+        }
+    }
+}

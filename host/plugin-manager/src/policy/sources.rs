@@ -1,0 +1,109 @@
+//! Where the policy comes from: `plugins.yaml`, the PluginPolicy object on top of it, and what only the host knows.
+
+use super::{DEFAULT, PluginPolicy, PolicyError};
+use crate::acceptance::{Acceptance, Followed, specs};
+use orlop_apimachinery::{ErrorChain, Object};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// Of the one object.
+const NAME: &str = "default";
+
+/// See the module.
+pub(crate) struct PolicySources {
+    path: Option<PathBuf>,
+    /// The file as it was last found good.
+    text: String,
+    of_file: PluginPolicy,
+    /// Configuration that only the host knows, by name of the plugin; the operator's comes first.
+    host_config: Vec<(String, Value)>,
+    pub(crate) policy: watch::Sender<Arc<PluginPolicy>>,
+}
+
+/// The file, or the built-in policy where there is none.
+fn read(path: Option<&PathBuf>) -> Result<String, PolicyError> {
+    let Some(path) = path.filter(|path| path.exists()) else { return Ok(DEFAULT.to_owned()) };
+    std::fs::read_to_string(path).map_err(|source| PolicyError::File { path: path.clone(), source })
+}
+
+impl PolicySources {
+    /// Begins with the file.
+    pub(crate) fn new(path: Option<PathBuf>, host_config: Vec<(String, Value)>) -> Result<Self, PolicyError> {
+        let text = read(path.as_ref())?;
+        let of_file = PluginPolicy::parse(&text)?;
+        let this =
+            Self { path, text, policy: watch::Sender::new(Arc::new(of_file.clone())), of_file, host_config };
+        this.publish(None);
+        Ok(this)
+    }
+
+    /// Puts file and object in force.
+    pub(crate) fn apply(&self, objects: &Followed) -> Option<(Arc<Object>, Acceptance)> {
+        let object = objects.cache.get("", NAME);
+        let (policy, acceptance) = object.as_deref().map(|object| self.judge(object)).unzip();
+        self.publish(policy.flatten());
+        object.zip(acceptance)
+    }
+
+    fn judge(&self, object: &Object) -> (Option<PluginPolicy>, Acceptance) {
+        if !self.of_file.yields {
+            let why = "the server's plugins.yaml decides alone; `precedence: object` in that file lets this object count";
+            return (None, Acceptance::Overridden(why.to_owned()));
+        }
+        let (spec, accepted) = specs(object);
+        match PluginPolicy::overlaid(&self.text, &spec) {
+            Ok(policy) => (Some(policy), Acceptance::InForce),
+            Err(why) => (
+                accepted.and_then(|spec| PluginPolicy::overlaid(&self.text, &spec).ok()),
+                Acceptance::Refused(why),
+            ),
+        }
+    }
+
+    fn publish(&self, of_object: Option<PluginPolicy>) {
+        let mut policy = of_object.unwrap_or_else(|| self.of_file.clone());
+        for (name, config) in &self.host_config {
+            policy.default_config(name, config);
+        }
+        if policy != **self.policy.borrow() {
+            self.policy.send_replace(Arc::new(policy));
+        }
+    }
+
+    /// Returns whether the file has changed.
+    fn read_again(&mut self) -> Result<bool, PolicyError> {
+        let text = read(self.path.as_ref())?;
+        if text == self.text {
+            return Ok(false);
+        }
+        self.of_file = PluginPolicy::parse(&text)?;
+        self.text = text;
+        Ok(true)
+    }
+
+    /// Publishes each good change. `speaks` says whether this master writes the object's status.
+    pub(crate) async fn follow(mut self, objects: Followed, speaks: impl Fn() -> bool) {
+        let (mut seen, mut judged, mut refusal) = (None, None, None);
+        while objects.next().await {
+            let read = self.read_again().map_err(|error| ErrorChain(&error).to_string());
+            if read == Ok(true) || seen != Some(objects.cache.changes()) {
+                seen = Some(objects.cache.changes());
+                judged = self.apply(&objects);
+            }
+            match &read {
+                Ok(is_new) if *is_new || refusal.is_some() => tracing::info!("plugin policy read again"),
+                Err(error) if refusal.as_ref() != Some(error) => {
+                    tracing::warn!(error, "plugin policy refused, the one before stays");
+                    objects.announce(NAME, "FileRefused", error.clone());
+                }
+                _ => {}
+            }
+            refusal = read.err();
+            if let Some((object, acceptance)) = judged.as_ref().filter(|_| speaks()) {
+                objects.tell(object, acceptance).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! `spec.namespaceSelector` and `spec.objectSelector`, with the meaning that they have for Kubernetes' webhooks.
+
+use crate::object::SpecError;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::selector::Selector;
+use serde_json::Value;
+
+/// The default selects everything.
+#[derive(Debug, Default)]
+pub struct Selection {
+    namespace: Option<Selector>,
+    object: Option<Selector>,
+}
+
+impl Selection {
+    pub(crate) fn new(namespace: Option<&Value>, object: Option<&Value>) -> Result<Self, SpecError> {
+        let parse = |path, given: Option<&Value>| match given.map(Selector::from_label_selector).transpose() {
+            Ok(selector) => Ok(selector.filter(|selector| !selector.is_everything())),
+            Err(error) => Err(SpecError::Field { path, message: error.0 }),
+        };
+        Ok(Self {
+            namespace: parse("namespaceSelector", namespace)?,
+            object: parse("objectSelector", object)?,
+        })
+    }
+
+    pub(crate) const fn is_everything(&self) -> bool {
+        self.namespace.is_none() && self.object.is_none()
+    }
+
+    /// Whether the labels of namespaces matter.
+    #[must_use]
+    pub const fn has_namespaces(&self) -> bool {
+        self.namespace.is_some()
+    }
+
+    /// Either is enough, so that nobody escapes a check by taking a label away.
+    #[must_use]
+    pub fn takes_object(&self, new: Option<&Value>, old: Option<&Object>) -> bool {
+        self.object.as_ref().is_none_or(|selector| {
+            new.is_some_and(|new| selector.matches_value(&new["metadata"]["labels"]))
+                || old.is_some_and(|old| selector.matches(&old.meta().labels))
+        })
+    }
+
+    /// Whether this Namespace and what lies in it are selected.
+    #[must_use]
+    pub fn takes_namespace(&self, namespace: &Value) -> bool {
+        self.namespace
+            .as_ref()
+            .is_none_or(|selector| selector.matches_value(&namespace["metadata"]["labels"]))
+    }
+}

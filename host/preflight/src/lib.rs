@@ -1,0 +1,92 @@
+//! What a machine lacks, in the words of its package manager. Without dependencies: it runs before anything is compiled.
+#![forbid(unsafe_code)]
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Packages that are not called as in Debian.
+type Names = &'static [(&'static str, &'static str)];
+
+/// Program, its arguments, and its names.
+const MANAGERS: [(&str, &str, Names); 6] = [
+    ("apt-get", "install", &[]),
+    ("dnf", "install", &[("nfs-common", "nfs-utils"), ("iptables", "iptables-nft")]),
+    ("yum", "install", &[("nfs-common", "nfs-utils")]),
+    ("zypper", "install", &[("nfs-common", "nfs-client")]),
+    ("pacman", "-S", &[("nfs-common", "nfs-utils"), ("kubernetes-client", "kubectl")]),
+    ("apk", "add", &[("nfs-common", "nfs-utils"), ("kubernetes-client", "kubectl")]),
+];
+
+/// The target that plugins are built for.
+pub const WASM: &str = "wasm32-unknown-unknown";
+
+fn path() -> Vec<PathBuf> {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect()
+}
+
+/// Whether this process can run a program by its name.
+#[must_use]
+pub fn is_on_path(name: &str) -> bool {
+    path().iter().any(|folder| folder.join(name).is_file())
+}
+
+/// Where a program is: on the PATH, or where root would find it.
+#[must_use]
+pub fn which(name: &str) -> Option<PathBuf> {
+    let usual = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin"].map(PathBuf::from);
+    path().iter().chain(&usual).map(|folder| folder.join(name)).find(|file| file.is_file())
+}
+
+/// The command that installs packages here, which are named as in Debian.
+#[must_use]
+pub fn install(packages: &[&str]) -> String {
+    install_with(packages, |manager| which(manager).is_some())
+}
+
+fn install_with(packages: &[&str], is_there: impl Fn(&str) -> bool) -> String {
+    let (manager, verb, names) = MANAGERS.into_iter().find(|(manager, ..)| is_there(manager)).unwrap_or((
+        "install",
+        "the packages for",
+        &[],
+    ));
+    let mut own: Vec<&str> = packages
+        .iter()
+        .map(|package| names.iter().find(|(of, _)| of == package).map_or(*package, |(_, own)| own))
+        .collect();
+    own.dedup();
+    format!("{manager} {verb} {}", own.join(" "))
+}
+
+/// Whether Rust can build plugins.
+#[must_use]
+pub fn has_wasm_target() -> bool {
+    let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    let said = rustc.args(["--print", "target-libdir", "--target", WASM]).output();
+    said.is_ok_and(|out| Path::new(String::from_utf8_lossy(&out.stdout).trim()).is_dir())
+}
+
+/// For build scripts: stops the build of a release that would fail later, with all that is missing.
+pub fn check_build() {
+    println!("cargo::rerun-if-changed=build.rs");
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        if !is_on_path("make") {
+            println!("cargo::error=make is missing: {}", install(&["make"]));
+        }
+        if !has_wasm_target() {
+            println!("cargo::error=Rust cannot build the plugins yet: rustup target add {WASM}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_manager_has_its_own_words() {
+        let with =
+            |manager| super::install_with(&["iptables", "iptables", "nfs-common"], |name| name == manager);
+        assert_eq!(with("apt-get"), "apt-get install iptables nfs-common");
+        assert_eq!(with("dnf"), "dnf install iptables-nft nfs-utils");
+        assert_eq!(with("other"), "install the packages for iptables nfs-common");
+    }
+}

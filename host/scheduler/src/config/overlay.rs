@@ -1,0 +1,165 @@
+//! SchedulerProfile objects on top of the file.
+//!
+//! An object adds to the profile of its name, or makes one. Where both name a plugin, the file wins.
+
+use super::{ConfigError, DEFAULT_CONFIG, File, FileProfile, invalid};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// By profile: what of its object has no effect.
+pub(crate) type Remarks = BTreeMap<String, BTreeSet<String>>;
+
+/// Specs by the name of their profile.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Overlays(BTreeMap<String, Value>);
+
+impl Overlays {
+    /// Sets or removes one.
+    pub(crate) fn set(&mut self, name: &str, spec: Option<&Value>) -> Result<(), ConfigError> {
+        let Some(spec) = spec else {
+            self.0.remove(name);
+            return Ok(());
+        };
+        let profile: FileProfile =
+            serde_json::from_value(spec.clone()).map_err(|e| invalid("spec", e.to_string()))?;
+        if profile.scheduler_name.as_ref().is_some_and(|said| said != name) {
+            return Err(invalid("spec.schedulerName", "must be the name of the object, or be left out"));
+        }
+        // By itself, so that a fault is named by its place in the object.
+        let named: Vec<String> =
+            profile.plugins.sets().iter().flat_map(|set| &set.enabled).map(|p| p.name.clone()).collect();
+        let defaults = super::DEFAULT_PLUGINS.map(|(name, _)| name.to_owned());
+        super::resolve(&profile, "spec", &[&named[..], &defaults].concat())?;
+        self.0.insert(name.to_owned(), spec.clone());
+        Ok(())
+    }
+
+    /// The whole configuration as text. `file` is `None` where there is none; `known` are the plugins that exist.
+    pub(crate) fn upon(
+        &self,
+        file: Option<&str>,
+        known: &[String],
+    ) -> Result<(String, Remarks), ConfigError> {
+        let (text, mut remarks) = (file.unwrap_or(DEFAULT_CONFIG), Remarks::new());
+        if self.0.is_empty() {
+            return Ok((text.to_owned(), remarks));
+        }
+        orlop_yaml::from_str::<File>(text).map_err(ConfigError::Malformed)?;
+        let mut whole: Value = orlop_yaml::from_str(text).map_err(ConfigError::Malformed)?;
+        edit(&mut whole, &["profiles"], |profiles| {
+            if profiles.is_empty() {
+                profiles.push(json!({}));
+            }
+            for (name, spec) in &self.0 {
+                let is_it = |p: &Value| p["schedulerName"].as_str().unwrap_or("default-scheduler") == name;
+                if !profiles.iter().any(is_it) {
+                    profiles.push(json!({ "schedulerName": name }));
+                }
+                if let Some(profile) = profiles.iter_mut().find(|p| is_it(p)) {
+                    let winner = if file.is_some() { profile.clone() } else { Value::Null };
+                    remarks.insert(name.clone(), add(profile, spec, &winner, known));
+                }
+            }
+        });
+        Ok((whole.to_string(), remarks))
+    }
+}
+
+fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTreeSet<String> {
+    let mut remarks = BTreeSet::new();
+    for (point, list, plugin) in choices(spec) {
+        let name = name_of(plugin);
+        // A `*` would take away what the file enables.
+        let collides =
+            |(_, list, other): (_, &str, _)| name_of(other) == name || name == "*" && list == "enabled";
+        if choices(file).any(collides) {
+            remarks.insert(format!("scheduler.yaml decides about {name}"));
+        } else if name != "*" && !known.iter().any(|known| known == name) {
+            remarks.insert(format!("{name} is no active scheduler plugin"));
+        } else {
+            edit(profile, &["plugins", point, list], |plugins| plugins.push(plugin.clone()));
+        }
+    }
+    for args in items(&spec["pluginConfig"]) {
+        let name = name_of(args);
+        if items(&file["pluginConfig"]).any(|other| name_of(other) == name) {
+            remarks.insert(format!("scheduler.yaml has the arguments of {name}"));
+        } else if !known.iter().any(|known| known == name) {
+            remarks.insert(format!("{name} is no active scheduler plugin"));
+        } else {
+            edit(profile, &["pluginConfig"], |all| {
+                all.retain(|built_in| name_of(built_in) != name);
+                all.push(args.clone());
+            });
+        }
+    }
+    remarks
+}
+
+/// Extension point, `enabled` or `disabled`, and the plugin.
+fn choices(profile: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
+    let sets = profile["plugins"].as_object().into_iter().flatten();
+    let lists =
+        sets.flat_map(|(point, set)| ["enabled", "disabled"].map(|list| (point.as_str(), list, &set[list])));
+    lists.flat_map(|(point, list, plugins)| items(plugins).map(move |plugin| (point, list, plugin)))
+}
+
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn name_of(plugin: &Value) -> &str {
+    plugin["name"].as_str().unwrap_or_default()
+}
+
+/// Changes the list at `path`, which is made where it is missing.
+fn edit(mut at: &mut Value, path: &[&str], change: impl FnOnce(&mut Vec<Value>)) {
+    for field in path {
+        if !at.is_object() {
+            *at = json!({});
+        }
+        at = &mut at[*field];
+    }
+    let mut list = at.as_array_mut().map(std::mem::take).unwrap_or_default();
+    change(&mut list);
+    *at = list.into();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SchedulerConfig;
+
+    #[test]
+    fn a_file_wins_and_the_built_in_configuration_loses() {
+        let known = ["NodeResourcesFit", "Mine", "Yours"].map(str::to_owned);
+        let enabled =
+            json!([{"name": "Mine", "weight": 7}, {"name": "Yours", "weight": 2}, {"name": "Late"}]);
+        let spec = json!({"plugins": {"multiPoint": {"enabled": enabled}}, "pluginConfig": [{"name": "NodeResourcesFit", "args": {"a": 1}}]});
+        let mut overlays = Overlays::default();
+        overlays.set("default-scheduler", Some(&spec)).unwrap();
+        let seen = |file| {
+            let (text, remarks) = overlays.upon(file, &known).unwrap();
+            let plugins = SchedulerConfig::parse(&text, &known).unwrap().profiles.remove(0).plugins;
+            (
+                plugins[0].args["a"] == 1,
+                plugins[1].weight,
+                plugins[2].weight,
+                remarks["default-scheduler"].len(),
+            )
+        };
+        assert_eq!(seen(None), (true, 7, 2, 1));
+        let file = format!(
+            "{DEFAULT_CONFIG}    plugins: {{multiPoint: {{enabled: [{{name: Mine, weight: 3}}]}}}}\n"
+        );
+        assert_eq!(seen(Some(&file)), (false, 3, 2, 3));
+    }
+
+    #[test]
+    fn faults_are_named_by_their_place_in_the_object() {
+        let fault = |spec| Overlays::default().set("p", Some(&spec)).unwrap_err().to_string();
+        assert!(fault(json!({"plugins": {"scor": {}}})).contains("unknown field `scor`"));
+        let heavy = json!({"plugins": {"score": {"enabled": [{"name": "A", "weight": -1}]}}});
+        assert!(fault(heavy).contains("spec.plugins.score.enabled[0]: weight"));
+    }
+}

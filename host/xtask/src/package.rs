@@ -1,0 +1,147 @@
+//! `package`: one tree of files, packed for dpkg and as a tarball. What is no program lies in `packaging/`.
+
+use crate::artifacts::{self, Profile};
+use crate::prerequisites;
+use crate::shell::{cargo, output, root, run, step, target, which};
+use anyhow::{Context, Result};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    /// Pack this program and build none; compresses less, to be quick
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// Where the packages go [default: target/package]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+}
+
+pub(crate) fn make(args: Args) -> Result<()> {
+    let level = if args.binary.is_some() { 1 } else { 9 };
+    if args.binary.is_none() {
+        prerequisites::packages_to_run()?;
+        prerequisites::wasm_target()?;
+        artifacts::release()?;
+    }
+    let out = std::path::absolute(args.out.unwrap_or_else(|| target().join("package")))?;
+    let name = format!("orlop-{VERSION}-linux-{}", std::env::consts::ARCH);
+    let work = out.join(format!("{name}.work"));
+    if work.exists() {
+        fs::remove_dir_all(&work)?;
+    }
+    let tree = work.join(&name);
+    step("gathering the files");
+    gather(&args.binary.unwrap_or_else(|| artifacts::binary(Profile::Release)), &tree)?;
+
+    step("packing");
+    let tarball = out.join(format!("{name}.tar.gz"));
+    let mut tar = Command::new("tar");
+    tar.args(["--owner=0", "--group=0", "--sort=name", "-I", &format!("gzip -{level}"), "-cf"]);
+    run(tar.arg(&tarball).arg(&name).current_dir(&work))?;
+    println!("{}", tarball.display());
+    match which("dpkg-deb") {
+        Some(_) => println!("{}", debian(&tree, &work.join("deb"), &out, level)?.display()),
+        None => eprintln!("no Debian package was made: this machine has no dpkg-deb"),
+    }
+    Ok(fs::remove_dir_all(work)?)
+}
+
+/// Fills `tree` as `/usr` or `/usr/local` will be.
+fn gather(binary: &Path, tree: &Path) -> Result<()> {
+    let program = tree.join("bin/orlop");
+    copy(binary, &program)?;
+    run(Command::new("strip").arg(&program))?;
+    for (shell, file) in [
+        ("bash", "bash-completion/completions/orlop"),
+        ("zsh", "zsh/vendor-completions/_orlop"),
+        ("fish", "fish/vendor_completions.d/orlop.fish"),
+    ] {
+        write(&tree.join("share").join(file), &output(Command::new(&program).args(["completion", shell]))?)?;
+    }
+    let pages = tree.join("share/man/man1");
+    fs::create_dir_all(&pages)?;
+    run(Command::new(&program).arg("man").arg(&pages))?;
+    run(Command::new("gzip").arg("-rn9").arg(&pages))?;
+    for role in ["server", "agent"] {
+        let other = if role == "server" { "agent" } else { "server" };
+        let unit = template("orlop.service")?.replace("@ROLE@", role).replace("@OTHER@", other);
+        let unit =
+            unit.replace("@FLAGS@", if role == "server" { " --policies=/etc/orlop/policies" } else { "" });
+        write(&tree.join(format!("lib/systemd/system/orlop-{role}.service")), &unit)?;
+    }
+    for (from, to) in [
+        ("packaging/install.sh", "install.sh"),
+        ("packaging/orlop.env", "share/orlop/orlop.env"),
+        ("packaging/remove.sh", "share/orlop/remove.sh"),
+        ("LICENSE", "share/doc/orlop/copyright"),
+    ] {
+        copy(&root().join(from), &tree.join(to))?;
+    }
+    let docs = tree.join("share/doc/orlop");
+    for name in ["README.md", "CHANGELOG.md", "docs", "wit", "policies"] {
+        copy(&root().join(name), &docs.join(name))?;
+    }
+    // Machines that drop documentation keep these.
+    for name in ["authorization.yaml", "plugins.yaml", "scheduler.yaml"] {
+        copy(&root().join("policies").join(name), &tree.join("share/orlop/policies").join(name))?;
+    }
+    run(cargo()
+        .args(["doc", "--quiet", "--no-deps", "-p", "orlop-sdk", "-p", "orlop-apimachinery", "--target-dir"])
+        .arg(target().join("sdk-doc")))?;
+    copy(&target().join("sdk-doc/doc"), &docs.join("sdk"))?;
+    run(Command::new("chmod").args(["-R", "u+w,go=rX"]).arg(tree))
+}
+
+fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
+    copy(&root().join("packaging/debian"), &deb.join("DEBIAN"))?;
+    copy(&tree.join("share/orlop/orlop.env"), &deb.join("etc/orlop/orlop.env"))?;
+    fs::create_dir(deb.join("etc/orlop/policies"))?;
+    fs::remove_file(tree.join("install.sh"))?;
+    fs::rename(tree, deb.join("usr"))?;
+    let word = |command: &mut Command, at| {
+        anyhow::Ok(output(command)?.split_whitespace().nth(at).unwrap_or_default().to_owned())
+    };
+    let architecture = word(Command::new("dpkg").arg("--print-architecture"), 0)?;
+    let control = template("debian/control")?
+        .replace("@VERSION@", VERSION)
+        .replace("@ARCHITECTURE@", &architecture)
+        .replace("@LIBC@", &word(Command::new("getconf").arg("GNU_LIBC_VERSION"), 1)?)
+        .replace("@SIZE@", &word(Command::new("du").arg("-sk").arg(deb), 0)?);
+    write(&deb.join("DEBIAN/control"), &control)?;
+    // Their functions must be there when the files of the package are gone.
+    for script in ["prerm", "postrm"] {
+        write(
+            &deb.join("DEBIAN").join(script),
+            &template(&format!("debian/{script}"))?.replace("#REMOVE#", &template("remove.sh")?),
+        )?;
+    }
+    run(Command::new("chmod").args(["-R", "go=rX"]).arg(deb))?;
+    run(Command::new("chmod").arg("600").arg(deb.join("etc/orlop/orlop.env")))?;
+    let file = out.join(format!("orlop_{VERSION}_{architecture}.deb"));
+    output(
+        Command::new("dpkg-deb")
+            .args(["--root-owner-group", "-Zgzip", &format!("-z{level}"), "--build"])
+            .arg(deb)
+            .arg(&file),
+    )?;
+    Ok(file)
+}
+
+fn template(name: &str) -> Result<String> {
+    fs::read_to_string(root().join("packaging").join(name))
+        .with_context(|| format!("cannot read packaging/{name}"))
+}
+
+fn write(file: &Path, text: &str) -> Result<()> {
+    fs::create_dir_all(file.parent().unwrap_or(file))?;
+    fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to.parent().unwrap_or(to))?;
+    run(Command::new("cp").arg("-RLT").arg(from).arg(to))
+}

@@ -1,0 +1,54 @@
+//! How far a build is. Cargo's own bar knows one call, and several run at once.
+
+use crate::shell::{cargo, output};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Time between two lines.
+const PACE: Duration = Duration::from_secs(10);
+
+/// Runs `cargo build` with `packages` (`-p …`, `--target …`) and `more`, and says now and then how many crates are done.
+pub(crate) fn build(what: &str, packages: &[String], more: &[&str]) -> Result<()> {
+    let tree = output(cargo().args(["tree", "--edges=normal,build", "--prefix=none"]).args(packages))?;
+    let total = tree
+        .lines()
+        .filter(|line| !line.is_empty())
+        .map(|line| line.trim_end_matches(" (*)"))
+        .collect::<BTreeSet<_>>()
+        .len();
+    follow(
+        what,
+        total,
+        cargo()
+            .args(["build", "--quiet", "--message-format=json-render-diagnostics"])
+            .args(packages)
+            .args(more),
+    )
+}
+
+fn follow(what: &str, total: usize, command: &mut Command) -> Result<()> {
+    let mut child = command.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
+    let (begun, mut said, mut done) = (Instant::now(), Instant::now(), BTreeSet::new());
+    for line in BufReader::new(child.stdout.take().context("cargo has no output")?).lines() {
+        let message: Value = serde_json::from_str(&line?).unwrap_or_default();
+        let is_crate =
+            message["reason"] == "compiler-artifact" && message["target"]["kind"][0] != "custom-build";
+        if is_crate && done.insert(message["package_id"].to_string()) && said.elapsed() >= PACE {
+            said = Instant::now();
+            let (seconds, name) =
+                (begun.elapsed().as_secs(), message["target"]["name"].as_str().unwrap_or_default());
+            eprintln!(
+                "    {:2}:{:02}  {what}: {} of {total} crates ({name})",
+                seconds / 60,
+                seconds % 60,
+                done.len()
+            );
+        }
+    }
+    ensure!(child.wait()?.success(), "{what} could not be built");
+    Ok(())
+}

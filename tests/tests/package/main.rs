@@ -1,0 +1,58 @@
+//! The packages, installed on a clean Debian by somebody who has no clone.
+
+mod booted;
+mod root;
+
+use anyhow::{Result, ensure};
+use orlop_tests::{NetNs, repository, succeed};
+use root::Root;
+use std::process::Command;
+
+const JOB: &str = include_str!("job.sh");
+
+#[test]
+fn both_packages_run_a_cluster_and_ask_before_they_delete_it() -> Result<()> {
+    let (root, host) = (Root::new()?, NetNs::new()?);
+    let run = |script: &str| root.run(host.command("unshare"), script);
+    let said = run(
+        "tar -xf orlop-*.tar.gz; orlop-*/install.sh; orlop check && exit 1; /usr/local/share/orlop/install.sh --remove",
+    )?;
+    ensure!(said.contains("MISSING  runc: apt-get install runc"), "{said}");
+    root.install("apt-get update; apt-get install -y --no-install-recommends ./orlop_*.deb")?;
+
+    // With the SDK of the package, and the compiler of this machine.
+    for line in ["new first --kind scheduler", "build first", "test first"] {
+        let mut orlop = Command::new(root.path("usr/bin/orlop"));
+        orlop
+            .env("CARGO_TARGET_DIR", repository().join("target/author"))
+            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1");
+        succeed(
+            orlop
+                .arg("plugin")
+                .args(line.split(' '))
+                .env("CARGO_NET_OFFLINE", "true")
+                .current_dir(root.path("in")),
+        )?;
+    }
+    ensure!(root.path("in/first/sdk/src/lib.rs").is_file());
+
+    let purge = "DEBIAN_FRONTEND=teletype dpkg --purge orlop";
+    let said = run(&format!(
+        "prefix=/usr; orlop image import busybox.tar\n{JOB}\ndpkg --purge orlop 2>&1; ! traces"
+    ))?;
+    ensure!(said.contains("data stays in /var/lib/orlop") && !root.path("etc/orlop").exists(), "{said}");
+
+    // Objects and images have stayed for the other package.
+    let remove = "/usr/local/share/orlop/install.sh --remove";
+    let said = run(&format!("prefix=/usr/local; orlop-*/install.sh\n{JOB}\necho n | {remove}; ! traces"))?;
+    ensure!(said.contains("web unchanged") && said.contains("data stays"), "{said}");
+    ensure!(run("find /usr/local -type f")?.is_empty());
+
+    for (install, remove) in [("orlop-*/install.sh", remove), ("dpkg -i orlop_*.deb", purge)] {
+        let said = run(&format!(
+            "mkdir -p /var/lib/orlop/pki; {install}; echo yes | script -qec '{remove}' /dev/null"
+        ))?;
+        ensure!(said.contains("Delete ") && !root.path("var/lib/orlop").exists(), "{said}");
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! A Debian with nothing on it but what `cargo xtask package` made, in `/in`.
+
+use anyhow::{Context, Result};
+use orlop_tests::{artifact, binary, repository, succeed};
+use std::path::PathBuf;
+use std::process::Command;
+use tempfile::TempDir;
+
+/// The release and the mirror are this machine's, and so is the way there.
+const MAKE: &str = r#"
+. /etc/os-release
+mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $VERSION_CODENAME" 'Component: main' | head -n 1)
+debootstrap --variant=minbase "$VERSION_CODENAME" root "$mirror"
+cp -L /etc/hosts /etc/resolv.conf root/etc/
+apt-config dump Acquire::http >root/etc/apt/apt.conf
+echo force-unsafe-io >root/etc/dpkg/dpkg.cfg.d/quick
+printf '#!/bin/sh\nexit 101\n' >root/usr/sbin/policy-rc.d
+chmod +x root/usr/sbin/policy-rc.d
+cp -L "$(command -v kubectl)" root/usr/bin/
+mkdir root/in
+cp "$@" root/in/
+"#;
+
+/// runc cannot work in a chroot. Its processes and mounts end with the script.
+const ENTER: &str = r#"
+mount --bind . . && cd "$PWD"
+mount -t proc proc proc && mount --rbind /sys sys && mount --rbind /dev dev && mount -t tmpfs run run
+pivot_root . mnt && umount -l /mnt && cd /in
+exec env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root DEBIAN_FRONTEND=noninteractive bash -euxc "$1"
+"#;
+
+pub(crate) struct Root(pub(crate) TempDir);
+
+impl Root {
+    pub(crate) fn new() -> Result<Self> {
+        let this = Self(tempfile::Builder::new().prefix("orlop-test-").tempdir()?);
+        let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;
+        let mut make = Command::new("unshare");
+        make.args(["--mount", "sh", "-ec", MAKE, "make"])
+            .arg(&image)
+            .arg(repository().join("docs/examples/web.yaml"));
+        succeed(make.current_dir(this.0.path()))?;
+        let xtask = image.ancestors().nth(2).context("the target folder")?.join("debug/orlop-xtask");
+        succeed(
+            Command::new(xtask)
+                .args(["package", "--binary"])
+                .arg(binary()?)
+                .arg("--out")
+                .arg(this.path("in")),
+        )?;
+        Ok(this)
+    }
+
+    pub(crate) fn path(&self, below: &str) -> PathBuf {
+        self.0.path().join("root").join(below)
+    }
+
+    /// Runs a script on this machine's network, for apt.
+    pub(crate) fn install(&self, script: &str) -> Result<String> {
+        self.run(Command::new("unshare"), script)
+    }
+
+    /// Runs a script by a command for `unshare`.
+    pub(crate) fn run(&self, mut unshare: Command, script: &str) -> Result<String> {
+        unshare.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-ec", ENTER, "enter", script]);
+        succeed(unshare.current_dir(self.path("")))
+    }
+}

@@ -1,0 +1,189 @@
+//! What an operator does who has a kubeconfig and none of the server's files.
+
+use crate::admission::quiet;
+use crate::{huge, profile, unschedulable, write_profile};
+use anyhow::{Result, ensure};
+use orlop_plugin_fixtures::admission;
+use orlop_tests::fixture::Guard;
+use orlop_tests::{Cluster, Running, capture, eventually, succeed};
+use serde_json::{Value, json};
+use std::fs;
+
+const REASON: &str = "{.status.conditions[0].reason}";
+
+fn set(c: &Cluster, kind: &str, name: &str, spec: &Value, reason: &str) -> Result<()> {
+    c.apply(
+        &json!({"apiVersion": "orlop.dev/v1", "kind": kind, "metadata": {"name": name}, "spec": spec})
+            .to_string(),
+    )?;
+    c.wait_for(&[kind, name], REASON, reason)
+}
+
+fn event(c: &Cluster, reason: &str, words: &str) -> Result<()> {
+    let selector = format!("--field-selector=reason={reason}");
+    eventually(words, || {
+        Ok(c.jsonpath(&["events", "-A", &selector], "{.items[*].message}")?.contains(words).then_some(()))
+    })
+}
+
+fn patch(c: &Cluster, spec: &Value) -> Result<()> {
+    let patch = json!({ "spec": spec }).to_string();
+    let generation = c.kubectl(&[
+        "patch",
+        "plugin",
+        "door",
+        "--type=merge",
+        "-p",
+        &patch,
+        "-ojsonpath={.metadata.generation}",
+    ])?;
+    c.wait_for(&["plugin", "door"], "{.status.observedGeneration}", &generation)
+}
+
+fn enters(c: &Cluster, namespace: &str, label: &str) -> Result<bool> {
+    Ok(c.try_kubectl(&["run", "p", "--image=none", "--dry-run=server", "-n", namespace, "-l", label])?
+        .success)
+}
+
+#[test]
+fn profiles_are_objects() -> Result<()> {
+    let mut c = quiet()?;
+    fs::write(c.dir().join("guard.wasm"), Guard::default().build()?)?;
+    c.plugin("enable guard", 2, "does not exist")?;
+    c.wait_for(&["plugin", "node-ports"], "{.status.profiles[*]}", "default-scheduler")?;
+    c.plugin("disable NodePorts --profile wide", 0, "disabled in wide")?;
+    c.plugin("apply guard.wasm", 0, "no profile enables it")?;
+    c.plugin("status guard", 1, "`orlop plugin enable guard`")?;
+    c.plugin("enable guard --weight 5", 0, "Guard is enabled in default-scheduler")?;
+    c.plugin("status guard", 0, "default-scheduler")?;
+    c.plugin("enable deployment", 2, "profiles are for scheduler plugins")?;
+    c.plugin(
+        r#"enable NodeResourcesFit --profile wide --config {"scoringStrategy":{"type":"Guess"}}"#,
+        1,
+        "Guess",
+    )?;
+    c.plugin("disable NodeResourcesFit --profile wide", 0, "disabled in wide")?;
+
+    // What is refused leaves the spec before in force, over a restart too.
+    set(&c, "SchedulerProfile", "wide", &json!({"plugins": {"scor": {}}}), "Refused")?;
+    event(&c, "Refused", "`scor`")?;
+    c.stop()?;
+    c.restart()?;
+    c.apply(&huge("narrow"))?;
+    c.apply(&format!("{}  schedulerName: wide\n", huge("wide")))?;
+    c.wait_for(&["pod", "wide"], "{.spec.nodeName}", "node-1")?;
+    unschedulable(&c, "narrow")?;
+
+    write_profile(&c, &profile("{multiPoint: {disabled: [{name: Guard}]}}")?)?;
+    c.wait_for(&["schedulerprofile", "default-scheduler"], REASON, "PartlyInForce")?;
+    c.plugin("enable guard", 1, "scheduler.yaml decides")?;
+    write_profile(&c, "profiles: [")?;
+    event(&c, "FileRefused", "malformed")?;
+    c.kubectl(&["delete", "schedulerprofile", "wide"])?;
+    c.wait_for(&["plugin", "node-name"], "{.status.profiles[*]}", "default-scheduler")
+}
+
+#[test]
+fn the_policy_is_an_object_where_the_file_lets_it() -> Result<()> {
+    let mut c = quiet()?;
+    fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
+    set(&c, "PluginPolicy", "default", &json!({"userPlugins": false}), "InForce")?;
+    set(&c, "PluginPolicy", "default", &json!({"limits": {"memoryBytes": 1}}), "Refused")?;
+    event(&c, "Refused", "spec.limits.memoryBytes")?;
+    c.stop()?;
+    c.restart()?;
+    c.plugin("apply door.wasm", 1, "built-in plugins only")?;
+    ensure!(set(&c, "PluginPolicy", "second", &json!({}), "").is_err());
+    set(&c, "PluginPolicy", "default", &json!({"userPlugins": true}), "InForce")?;
+    c.wait_for(&["plugin", "door"], "{.status.state}", "Active")?;
+
+    // A file of 0.1.0 says nothing of precedence, and binds as it did.
+    fs::write(
+        c.dir().join("policies/plugins.yaml"),
+        "apiVersion: orlop.dev/v1\nkind: PluginPolicy\nuserPlugins: false\n",
+    )?;
+    c.wait_for(&["pluginpolicy", "default"], REASON, "Overridden")?;
+    c.wait_for(&["plugin", "door"], "{.status.state}", "Refused")
+}
+
+#[test]
+fn selectors_choose_what_is_checked_and_audited() -> Result<()> {
+    let c = quiet()?;
+    c.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {checked: strictly}}")?;
+    for (namespace, name) in [("default", "a"), ("shop", "a"), ("shop", "b")] {
+        c.kubectl(&["run", name, "--image=none", "--image-pull-policy=Never", "-n", namespace])?;
+    }
+    fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
+    c.plugin("audit door.wasm", 1, "3 objects: 3 refused")?;
+    c.plugin("audit door.wasm -n default", 1, "refused  pods default/a")?;
+    c.wait_for(&["plugin", "service-account"], "{.status.state}", "Active")?;
+    c.plugin("audit service-account", 0, "3 objects: 0 refused")?;
+    c.plugin("apply door.wasm", 0, "is active")?;
+    patch(
+        &c,
+        &json!({"namespaceSelector": {"matchLabels": {"checked": "strictly"}}, "objectSelector": {"matchLabels": {"run": "a"}}}),
+    )?;
+    ensure!(!enters(&c, "shop", "run=a")? && enters(&c, "shop", "run=b")? && enters(&c, "default", "run=a")?);
+    c.plugin("audit door", 1, "1 objects: 1 refused")?;
+    c.kubectl(&["label", "namespace", "default", "checked=strictly"])?;
+    eventually("the label to count", || Ok((!enters(&c, "default", "run=a")?).then_some(())))?;
+    patch(&c, &json!({"objectSelector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}))?;
+    c.plugin("status door", 1, "spec.objectSelector").map(drop)
+}
+
+#[test]
+fn a_plugin_in_trouble_says_what_to_do() -> Result<()> {
+    let c = quiet()?;
+    let mut manifest: Value = serde_json::from_str(&admission::manifest("Door"))?;
+    manifest["admission"]["context"] = json!([{"name": "all", "apiVersion": "v1", "resource": "configmaps"}]);
+    fs::write(
+        c.dir().join("door.wasm"),
+        admission::build(&manifest.to_string(), "", "(i32.const 32)", "unreachable"),
+    )?;
+    c.plugin("apply door.wasm", 1, "`orlop plugin grant door`")?;
+    c.plugin("status door", 1, "may not     list, watch configmaps")?;
+    c.plugin("grant door", 0, "is active")?;
+    c.plugin("status door", 0, "REVISION")?;
+    for _ in 0..3 {
+        ensure!(!enters(&c, "default", "odd=yes")?);
+    }
+    c.wait_for(&["plugin", "door"], "{.status.state}", "Suspended")?;
+    ensure!(c.plugin("status door", 1, "spec.objectSelector")?.contains("default/p"));
+    patch(
+        &c,
+        &json!({"objectSelector": {"matchExpressions": [{"key": "odd", "operator": "DoesNotExist"}]}}),
+    )?;
+    ensure!(enters(&c, "default", "odd=yes")?);
+    Ok(())
+}
+
+#[test]
+fn signed_plugins_are_pushed_found_and_applied() -> Result<()> {
+    let mut c = quiet()?;
+    let config = json!({"version": "0.1", "http": {"addr": "127.0.0.1:5000"}, "storage": {"inmemory": {}}});
+    fs::write(c.dir().join("registry.yml"), config.to_string())?;
+    fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
+    c.plugin("push door.wasm 127.0.0.1:5000/team/door:1", 2, "does not answer")?;
+    let _registry =
+        Running(c.command("docker-registry").arg("serve").arg(c.dir().join("registry.yml")).spawn()?);
+    eventually("the registry", || {
+        Ok(capture(c.command("curl").arg("127.0.0.1:5000/v2/"))?.success.then_some(()))
+    })?;
+    let keys = "openssl genpkey -algorithm ed25519 -out key.pem && openssl pkey -in key.pem -pubout";
+    let public = succeed(c.command("sh").args(["-c", keys]).current_dir(c.dir()))?;
+    let signatures =
+        json!({"keys": [{"name": "k", "publicKey": public}], "rules": [{"requireSignature": true}]});
+    set(&c, "PluginPolicy", "default", &json!({ "signatures": signatures }), "InForce")?;
+
+    c.plugin("push door.wasm door:1", 2, "host of the registry")?;
+    c.plugin("push door.wasm 127.0.0.1:5000/team/door:1 --key door.wasm", 2, "no private ed25519 key")?;
+    let bare = c.plugin("push door.wasm 127.0.0.1:5000/teammate/door:1", 0, "@sha256:")?;
+    c.plugin("push door.wasm 127.0.0.1:5000/team/door:1 --key key.pem", 0, "@sha256:")?;
+    c.plugin("search 127.0.0.1:5000", 0, "teammate/door:1")?;
+    ensure!(!c.plugin("search 127.0.0.1:5000/team", 0, "team/door:1   admission")?.contains("teammate"));
+    c.plugin("search 127.0.0.1:5000/nobody", 1, "no plugins")?;
+    c.plugin(&format!("apply {}", bare.trim()), 1, "signed")?;
+    c.plugin("apply oci://127.0.0.1:5000/team/door:1", 0, "is active")?;
+    c.kill()?;
+    c.plugin("list", 2, "the cluster cannot be reached").map(drop)
+}
