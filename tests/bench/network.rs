@@ -17,8 +17,7 @@ const ROUND: Duration = Duration::from_millis(200);
 const PORT: u16 = 5001;
 
 fn main() {
-    let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
-    if !wanted.is_empty() && !wanted.iter().any(|w| w == "network") {
+    if !orlop_tests::is_wanted("network") {
         return;
     }
     println!("machine noise: {}", noise());

@@ -29,6 +29,13 @@ use std::time::{Duration, Instant};
 /// where a test fails anyhow.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Whether the command line asks for the bench of this name, or for all.
+#[must_use]
+pub fn is_wanted(bench: &str) -> bool {
+    let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
+    wanted.is_empty() || wanted.iter().any(|name| name == bench)
+}
+
 /// A process that ends with this value.
 pub struct Running(pub std::process::Child);
 

@@ -28,6 +28,8 @@ pub struct Machines {
     dir: TempDir,
     masters: u8,
     machines: Vec<Machine>,
+    /// More arguments for the first master, at each of its starts.
+    pub founding: Vec<String>,
 }
 
 impl Machines {
@@ -48,7 +50,7 @@ impl Machines {
             fs::create_dir_all(folder.join("data"))?;
             machines.push(Machine { name, folder, process: None });
         }
-        Ok(Self { lan: Lan::new(masters + workers)?, dir, masters, machines })
+        Ok(Self { lan: Lan::new(masters + workers)?, dir, masters, machines, founding: Vec::new() })
     }
 
     /// A cluster whose nodes are all Ready.
@@ -296,7 +298,11 @@ impl Machines {
         self.machines.get_mut(usize::from(at)).context("there is no such machine")
     }
 
-    fn import(&self, at: u8) -> Result<()> {
+    /// Gives a machine the image of the tests.
+    ///
+    /// # Errors
+    /// Where the command fails.
+    pub fn import(&self, at: u8) -> Result<()> {
         let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;
         let out = self.orlop(at, &["image", "import", &image.to_string_lossy()])?;
         if !out.success {
@@ -338,6 +344,7 @@ impl Machines {
     pub fn spawn(&mut self, at: u8, role: &str, args: &[&str]) -> Result<()> {
         let (address, data) = (self.lan.address(at), self.data(at));
         let mut command = self.lan.command(at, binary()?);
+        let founding = if at == 0 { self.founding.clone() } else { Vec::new() };
         let machine = self.machine_mut(at)?;
         let log = File::options().create(true).append(true).open(machine.folder.join("log"))?;
         command.arg(role).arg("--data-dir").arg(data).args([
@@ -346,7 +353,7 @@ impl Machines {
             &machine.name,
             "--node-ip",
         ]);
-        command.arg(address.to_string()).args(args);
+        command.arg(address.to_string()).args(args).args(founding);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         machine.process = Some(command.spawn().context("cannot start orlop")?);
         Ok(())

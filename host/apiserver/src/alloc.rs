@@ -5,6 +5,7 @@
 //!
 //! The store has the last word ([`Claims`]): where another master was quicker, the write is tried again with others.
 
+mod addresses;
 mod claims;
 mod ranges;
 
@@ -16,9 +17,9 @@ use orlop_apimachinery::{Status, field};
 use orlop_registry::{Allocation, Resource, find};
 use parking_lot::Mutex;
 use ranges::Ranges;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::HashMap;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// First and last node port.
@@ -30,7 +31,7 @@ type Port = (Box<str>, u16);
 #[derive(Default)]
 struct Taken {
     /// Address and the uid of the Service that has it.
-    ips: HashMap<Ipv4Addr, Box<str>>,
+    ips: HashMap<IpAddr, Box<str>>,
     ports: HashMap<Port, Box<str>>,
 }
 
@@ -67,10 +68,10 @@ pub(crate) struct ServiceAllocator {
 #[must_use]
 pub(crate) struct Reservation {
     allocator: ServiceAllocator,
-    ips: Vec<Ipv4Addr>,
+    ips: Vec<IpAddr>,
     ports: Vec<Port>,
     /// Given back when the write is kept: what the old state had and the new one has not.
-    freed_ips: Vec<Ipv4Addr>,
+    freed_ips: Vec<IpAddr>,
     freed_ports: Vec<Port>,
     owner: Box<str>,
     kept: bool,
@@ -107,7 +108,7 @@ impl Drop for Reservation {
 /// What a Service has, read from the object.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Holding {
-    ips: Vec<Ipv4Addr>,
+    ips: Vec<IpAddr>,
     ports: Vec<Port>,
 }
 
@@ -214,8 +215,9 @@ impl ServiceAllocator {
         let name = crate::metadata::text(new, "name").to_owned();
         let had = old.map(Holding::of).unwrap_or_default();
         let filled = self
-            .fill_ip(&mut reservation, new, &had)
-            .and_then(|()| self.fill_ports(&mut reservation, new, &had));
+            .fill_ips(&mut reservation, new, old, &had)
+            .and_then(|()| self.fill_ports(&mut reservation, new, &had))
+            .and_then(|()| self.fill_health_port(&mut reservation, new, &had));
         filled.map_err(|cause| Status::invalid(&row.gvr.group, &row.kind, &name, vec![cause]))?;
         let has = Holding::of(new);
         reservation.freed_ips = had.ips.into_iter().filter(|ip| !has.ips.contains(ip)).collect();
@@ -223,93 +225,32 @@ impl ServiceAllocator {
         Ok(reservation)
     }
 
-    fn fill_ip(
+    /// A load balancer that sends only to nodes with endpoints asks each node at a port of its own.
+    fn fill_health_port(
         &self,
         reservation: &mut Reservation,
         service: &mut Value,
         had: &Holding,
     ) -> Result<(), orlop_apimachinery::status::Cause> {
-        let Some(spec) = service.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
-        if spec.get("type").and_then(Value::as_str) == Some("ExternalName") {
-            return Ok(());
-        }
-        let first =
-            spec.get("clusterIPs").and_then(Value::as_array).and_then(|l| l.first()).and_then(Value::as_str);
-        let asked = spec
-            .get("clusterIP")
-            .and_then(Value::as_str)
-            .filter(|t| !t.is_empty())
-            .or(first)
-            .unwrap_or_default();
-        if asked == "None" {
-            spec.insert("clusterIP".to_owned(), "None".into());
-            spec.insert("clusterIPs".to_owned(), json!(["None"]));
-            return Ok(());
-        }
-        let path = field::Path::new("spec").child("clusterIPs");
-        let ip = if asked.is_empty() {
-            match had.ips.first() {
-                Some(ip) => *ip,
-                None => self.next_ip(reservation).ok_or_else(|| {
-                    field::invalid(&path, json!([""]), "failed to allocate IP 0: range is full")
-                })?,
+        let checks =
+            |spec: &&mut Value| spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local";
+        let Some(spec) = service.get_mut("spec").filter(checks) else { return Ok(()) };
+        let (mut taken, (low, high)) = (self.taken.lock(), NODE_PORTS);
+        let port = number(spec, "healthCheckNodePort").or_else(|| next_port(&taken, &[], "TCP")).unwrap_or(0);
+        let key: Port = ("TCP".into(), port);
+        if !had.ports.contains(&key) {
+            if !(low..=high).contains(&port) || taken.ports.contains_key(&key) {
+                return Err(field::invalid(
+                    &field::Path::new("spec.healthCheckNodePort"),
+                    port,
+                    &format!("must be a free port of the range {low}-{high}"),
+                ));
             }
-        } else {
-            let listed = json!([asked]);
-            let ip = asked.parse::<Ipv4Addr>().ok();
-            let usable = self.ranges.usable();
-            // `default/kubernetes` has its place whatever becomes of the range.
-            let is_usable = |ip: &Ipv4Addr| {
-                *ip == self.ranges.own.at(1) || usable.iter().any(|network| network.contains(*ip))
-            };
-            let ip = ip.filter(is_usable).ok_or_else(|| {
-                let ranges: Vec<String> = usable.iter().map(ToString::to_string).collect();
-                field::invalid(
-                    &path,
-                    listed.clone(),
-                    &format!(
-                        "failed to allocate IP {asked}: the provided IP ({asked}) is not in the valid range. The range of valid IPs is {}",
-                        ranges.join(", ")
-                    ),
-                )
-            })?;
-            if !had.ips.contains(&ip) {
-                let mut taken = self.taken.lock();
-                if taken.ips.contains_key(&ip) {
-                    return Err(field::invalid(
-                        &path,
-                        listed,
-                        &format!("failed to allocate IP {asked}: provided IP is already allocated"),
-                    ));
-                }
-                taken.ips.insert(ip, reservation.owner.clone());
-                reservation.ips.push(ip);
-            }
-            ip
-        };
-        spec.insert("clusterIP".to_owned(), ip.to_string().into());
-        spec.insert("clusterIPs".to_owned(), json!([ip.to_string()]));
-        spec.entry("ipFamilies").or_insert_with(|| json!(["IPv4"]));
-        spec.entry("ipFamilyPolicy").or_insert_with(|| json!("SingleStack"));
+            taken.ports.insert(key.clone(), reservation.owner.clone());
+            reservation.ports.push(key);
+        }
+        spec["healthCheckNodePort"] = port.into();
         Ok(())
-    }
-
-    /// Dynamic addresses come from the upper part of a network, so that asked-for ones seldom
-    /// collide with them.
-    fn next_ip(&self, reservation: &mut Reservation) -> Option<Ipv4Addr> {
-        let mut taken = self.taken.lock();
-        let free = self.ranges.usable().into_iter().find_map(|network| {
-            let size = network.size();
-            let lower = (size / 16).clamp(16, 256).min(size / 2);
-            let span = size - 1 - lower;
-            let start = rand::random_range(0..span);
-            let upper = (0..span).map(|i| lower + (start + i) % span);
-            let mut candidates = upper.chain(1..lower).map(|offset| network.at(offset));
-            candidates.find(|ip| network.contains(*ip) && !taken.ips.contains_key(ip))
-        })?;
-        taken.ips.insert(free, reservation.owner.clone());
-        reservation.ips.push(free);
-        Some(free)
     }
 
     fn fill_ports(
@@ -394,6 +335,7 @@ fn next_port(taken: &Taken, mine: &[Port], protocol: &str) -> Option<u16> {
 mod tests {
     use super::*;
     use orlop_registry::{Row, find};
+    use serde_json::json;
 
     fn service(uid: &str, spec: Value) -> Value {
         json!({"metadata":{"name":"s","uid":uid},"spec":spec})

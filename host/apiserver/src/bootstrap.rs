@@ -65,12 +65,16 @@ pub(crate) async fn run(core: &Arc<Core>, client_ca: &str) -> Result<(), Status>
         },
     });
     ensure(core, &cx, row("", "v1", "services")?, "default", "kubernetes", service, false).await?;
-    let range = json!({
-        "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": "kubernetes"},
-        "spec": {"cidrs": [core.services.network().to_string()]},
-    });
-    ensure(core, &cx, row("networking.k8s.io", "v1", "servicecidrs")?, "", "kubernetes", range, false)
-        .await?;
+    for (name, network) in
+        [("kubernetes", Some(config.service_network)), ("kubernetes-ipv6", config.service_network_ipv6)]
+    {
+        let Some(network) = network else { continue };
+        let range = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": name},
+            "spec": {"cidrs": [network.to_string()]},
+        });
+        ensure(core, &cx, row("networking.k8s.io", "v1", "servicecidrs")?, "", name, range, false).await?;
+    }
     let server = std::net::SocketAddr::new(config.advertise_address, port);
     let mut info = json!({
         "apiVersion": "v1", "kind": "ConfigMap",

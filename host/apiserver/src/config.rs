@@ -60,6 +60,8 @@ pub struct Config {
     pub secure_port: u16,
     /// Network of the cluster addresses of Services.
     pub service_network: ServiceNetwork,
+    /// A second one, of IPv6.
+    pub service_network_ipv6: Option<ServiceNetwork>,
     /// Where every node answers for the Service `kube-system/kube-dns`: its cluster address, and the port behind 53. `None`
     /// where they do not; then there is no such Service unless somebody makes it.
     pub cluster_dns: Option<SocketAddr>,
@@ -106,6 +108,7 @@ impl Default for Config {
             advertise_address: IpAddr::from([127, 0, 0, 1]),
             secure_port: 6443,
             service_network: ServiceNetwork::DEFAULT,
+            service_network_ipv6: None,
             cluster_dns: None,
             api_audiences: vec![issuer.clone()],
             service_account_issuer: issuer,

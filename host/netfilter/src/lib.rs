@@ -7,15 +7,18 @@
 #![forbid(unsafe_code)]
 
 mod conntrack;
+mod embedding;
 mod netlink;
 mod owned;
 mod program;
 
 pub use conntrack::{ConntrackError, UdpTargets, forget_stale};
+pub use embedding::{Embedding, Spelling};
+pub use netlink::rules_generation;
 pub use owned::{Jump, OwnedRules, Owner, Place};
 pub use program::{NetfilterError, run};
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// IPv4 or IPv6: each has its own rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,15 @@ impl Family {
     #[must_use]
     pub const fn has(self, ip: IpAddr) -> bool {
         matches!((self, ip), (Self::V4, IpAddr::V4(_)) | (Self::V6, IpAddr::V6(_)))
+    }
+
+    /// The address that is all zeros but for its last byte.
+    #[must_use]
+    pub fn ending(self, last: u8) -> IpAddr {
+        match self {
+            Self::V4 => Ipv4Addr::from_bits(last.into()).into(),
+            Self::V6 => Ipv6Addr::from_bits(last.into()).into(),
+        }
     }
 
     /// `iptables` or `ip6tables` with a suffix such as `-save`.

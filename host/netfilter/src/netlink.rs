@@ -160,7 +160,7 @@ pub(crate) fn put(out: &mut Vec<u8>, kind: u16, content: &[u8]) {
 
 /// A number that grows with every change of the nf_tables rules of this network namespace, which
 /// those of `iptables-nft` are.
-pub(crate) fn rules_generation() -> io::Result<Option<u32>> {
+pub fn rules_generation() -> io::Result<Option<u32>> {
     let request = Request {
         subsystem: NFNL_SUBSYS_NFTABLES,
         message: NFT_MSG_GETGEN,

@@ -24,7 +24,7 @@ pub(crate) const WAIT: [&str; 2] = ["-w", "5"];
 #[derive(Debug, thiserror::Error)]
 pub enum NetfilterError {
     /// The program is not installed. The operator must install it.
-    #[error("`{program}` was not found; install the package iptables")]
+    #[error("`{program}` was not found; install the package {}", if program == "nft" { "nftables" } else { "iptables" })]
     Missing {
         /// The program.
         program: String,

@@ -6,7 +6,7 @@ use crate::state::Needed;
 use crate::watches::Watches;
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
-use orlop_netfilter::{NetfilterError, OwnedRules};
+use orlop_netfilter::{Family, NetfilterError, OwnedRules};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +64,9 @@ impl PolicyController {
     /// # Errors
     /// [`NetfilterError`]; retryable. Where iptables is not installed there is nothing to remove.
     pub async fn cleanup() -> Result<(), NetfilterError> {
-        match ruleset::clean_up().await {
+        // A kernel may have no IPv6.
+        let _ = ruleset::clean_up(Family::V6).await;
+        match ruleset::clean_up(Family::V4).await {
             Err(NetfilterError::Missing { .. }) => Ok(()),
             other => other,
         }
@@ -76,7 +78,8 @@ async fn work(shared: &Shared, watches: &mut Watches) {
     if !watches.policies().await {
         return;
     }
-    let mut applied = Applied { rules: ruleset::owned(), is_known: false, is_used: true };
+    let family = shared.state.lock().rules.spelling.family();
+    let mut applied = Applied { rules: ruleset::owned(family), is_known: false, is_used: true };
     let mut failures = 0u32;
     loop {
         let started = Instant::now();

@@ -21,14 +21,14 @@ pub(crate) struct Shared {
 #[derive(Clone)]
 pub struct Isolation(pub(crate) Arc<Shared>);
 
-impl Default for Isolation {
-    fn default() -> Self {
-        let (applied, _) = watch::channel(0);
-        Self(Arc::new(Shared { state: Mutex::new(State::new()), changed: Notify::new(), applied }))
-    }
-}
-
 impl Isolation {
+    /// For the rules of one family.
+    #[must_use]
+    pub fn new(spelling: orlop_netfilter::Spelling) -> Self {
+        let (applied, _) = watch::channel(0);
+        Self(Arc::new(Shared { state: Mutex::new(State::new(spelling)), changed: Notify::new(), applied }))
+    }
+
     /// The sandbox of a pod got an address, and runs nothing yet. Returns as soon as its policies hold: at once where its namespace has none,
     /// or where no policies are known, as before any master was reached.
     pub async fn attached(&self, namespace: &str, name: &str, sandbox: &str, address: Ipv4Addr) {

@@ -5,7 +5,7 @@ use orlop_apimachinery::{ErrorChain, Object};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// Labels as objects have them: sorted by key.
 pub(crate) type Labels = Vec<(Box<str>, Box<str>)>;
@@ -20,19 +20,19 @@ pub(crate) enum Protocol {
     Sctp,
 }
 
-/// A network of IPv4.
+/// A network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Network {
-    address: Ipv4Addr,
+    pub(crate) address: IpAddr,
     bits: u8,
 }
 
 impl Network {
-    /// `None` for one of IPv6, and for what is none.
+    /// `None` for what is none.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (address, bits) = text.split_once('/')?;
-        let (address, bits): (Ipv4Addr, u8) = (address.parse().ok()?, bits.parse().ok()?);
-        (bits <= 32).then_some(Self { address, bits })
+        let (address, bits): (IpAddr, u8) = (address.parse().ok()?, bits.parse().ok()?);
+        (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some(Self { address, bits })
     }
 }
 
@@ -217,7 +217,7 @@ impl RawPort {
 }
 
 impl RawPeer {
-    /// `None` for a block of IPv6, where nobody is.
+    /// `None` for a block that is no network.
     fn read(self) -> Result<Option<Peer>, SelectorError> {
         if let Some(block) = self.ip_block {
             let except = block.except.unwrap_or_default();
@@ -349,7 +349,8 @@ mod tests {
             Some(vec![
                 Peer::Pods(Group { namespaces: None, pods: labels }),
                 Peer::Pods(Group { namespaces: Some(Selector::everything()), pods: Selector::everything() }),
-                Peer::Block { network: network("10.0.0.0/8"), except: vec![network("10.1.0.0/16")] }
+                Peer::Block { network: network("10.0.0.0/8"), except: vec![network("10.1.0.0/16")] },
+                Peer::Block { network: network("2001:db8::/32"), except: Vec::new() }
             ])
         );
     }

@@ -83,6 +83,7 @@ impl Ports {
 pub(crate) fn isolate<'a>(
     chain: &str,
     direction: Direction,
+    spelling: orlop_netfilter::Spelling,
     (namespace, pod, address): (&str, &Pod, Ipv4Addr),
     rules: impl Iterator<Item = &'a Rule>,
 ) -> Option<Isolating> {
@@ -122,6 +123,7 @@ pub(crate) fn isolate<'a>(
                         let found = ask(&mut out, scope, pods, name.clone());
                         asking.insert((matches.clone(), found));
                     }
+                    Peer::Block { network, .. } if !spelling.family().has(network.address) => {}
                     Peer::Block { network, except } if except.is_empty() && name.is_none() => {
                         passing.insert(format!("{matches} {} {network}", other.option()));
                     }
@@ -144,7 +146,7 @@ pub(crate) fn isolate<'a>(
         }
     }
     // Nobody keeps a pod from itself, whom it also meets behind a Service.
-    let mut text = format!("-A {chain} {} {address}/32 -j RETURN\n", other.option());
+    let mut text = format!("-A {chain} {} {} -j RETURN\n", other.option(), spelling.network(address, 32));
     for matches in passing {
         let _ = writeln!(text, "-A {chain}{matches} -j RETURN");
     }
@@ -176,7 +178,7 @@ mod tests {
     }
 
     fn chain(direction: Direction, rules: &[Rule]) -> Option<(String, Isolating)> {
-        let all = isolate("C", direction, ("default", &pod(), OWN), rules.iter())?;
+        let all = isolate("C", direction, Default::default(), ("default", &pod(), OWN), rules.iter())?;
         Some((all.chains["C"].clone(), all))
     }
 

@@ -3,7 +3,7 @@
 //! They are in the table `mangle`, whose FORWARD comes before that of `filter`: whatever a firewall, Services or the pod
 //! network accept there has passed the policies already.
 
-use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place};
+use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place, Spelling};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -33,8 +33,8 @@ static OWNER: Owner = Owner {
 };
 
 /// The rules of the policies, of which none is known to be there.
-pub(crate) const fn owned() -> OwnedRules {
-    OwnedRules::new(&OWNER, Family::V4)
+pub(crate) const fn owned(family: Family) -> OwnedRules {
+    OwnedRules::new(&OWNER, family)
 }
 
 /// Chains of ours that are in the packet filter.
@@ -44,8 +44,8 @@ pub(crate) async fn chains(rules: &OwnedRules) -> Result<BTreeSet<Box<str>>, Net
 }
 
 /// Removes all that the policies have there. Twice changes nothing.
-pub(crate) async fn clean_up() -> Result<(), NetfilterError> {
-    owned().clean_up(&[TABLE], |_, chain| chain == ROOT || chain.starts_with(PREFIX)).await
+pub(crate) async fn clean_up(family: Family) -> Result<(), NetfilterError> {
+    owned(family).clean_up(&[TABLE], |_, chain| chain == ROOT || chain.starts_with(PREFIX)).await
 }
 
 /// A name for the chain of whatever `text` says: kernels want short ones.
@@ -56,6 +56,7 @@ pub(crate) fn chain_name(text: &str) -> Box<str> {
 
 /// Chains by their names.
 pub(crate) struct Ruleset {
+    pub(crate) spelling: Spelling,
     chains: BTreeMap<Box<str>, String>,
     /// Names of those that differ from what was last taken.
     touched: BTreeSet<Box<str>>,
@@ -63,13 +64,25 @@ pub(crate) struct Ruleset {
 
 impl Ruleset {
     /// What is there whatever the policies say.
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(spelling: Spelling) -> Self {
+        // Pods of one bridge must find each other, and must not get past their policies by addresses of the link.
+        let link = [
+            "-p icmpv6 --icmpv6-type 135 -j RETURN",
+            "-p icmpv6 --icmpv6-type 136 -j RETURN",
+            "-s fe80::/10 -j DROP",
+            "-d fe80::/10 -j DROP",
+        ];
+        let link: String = link
+            .iter()
+            .filter(|_| spelling.family() == Family::V6)
+            .map(|rule| format!("-A {ROOT} {rule}\n"))
+            .collect();
         let root = format!(
             "-A {ROOT} -m conntrack --ctstate RELATED -j RETURN\n\
              -A {ROOT} -m conntrack --ctstate ESTABLISHED --ctdir REPLY -j RETURN\n\
-             -A {ROOT} -j {FROM}\n-A {ROOT} -j {TO}\n"
+             {link}-A {ROOT} -j {FROM}\n-A {ROOT} -j {TO}\n"
         );
-        let mut all = Self { chains: BTreeMap::new(), touched: BTreeSet::new() };
+        let mut all = Self { spelling, chains: BTreeMap::new(), touched: BTreeSet::new() };
         all.set(ROOT, root);
         all.set(FROM, String::new());
         all.set(TO, String::new());
@@ -128,7 +141,7 @@ mod tests {
 
     #[test]
     fn only_what_differs_is_written() {
-        let mut all = Ruleset::new();
+        let mut all = Ruleset::new(Default::default());
         assert!(all.difference().contains(":ORLOP-NETPOL - [0:0]\n"));
         assert_eq!(all.difference(), "");
         all.set("ORLOP-NP-a", "-A ORLOP-NP-a -j DROP\n".to_owned());

@@ -8,6 +8,7 @@ use crate::peers::{PeerSet, Scope};
 use crate::render::{Direction, isolate};
 use crate::ruleset::{FROM, Ruleset, TO, chain_name};
 use crate::tree::{Side, Tree};
+use orlop_netfilter::Spelling;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
@@ -83,8 +84,8 @@ pub(crate) struct State {
 
 impl State {
     /// Nothing is known.
-    pub(crate) fn new() -> Self {
-        let mut rules = Ruleset::new();
+    pub(crate) fn new(spelling: Spelling) -> Self {
+        let mut rules = Ruleset::new(spelling);
         Self {
             policies: BTreeMap::new(),
             namespaces: HashMap::new(),
@@ -295,7 +296,9 @@ impl State {
                     continue;
                 }
                 let chain = chain_name(&format!("{direction:?} of {}/{}", key.0, key.1));
-                let Some(all) = isolate(&chain, direction, (&key.0, pod, address), rules.flatten()) else {
+                let Some(all) =
+                    isolate(&chain, direction, self.rules.spelling, (&key.0, pod, address), rules.flatten())
+                else {
                     continue;
                 };
                 let comment = format!("{}/{}", key.0, key.1);

@@ -165,13 +165,17 @@ impl Tree {
         let mut text = String::new();
         if splits {
             for part in network.parts().filter(|part| self.has(*part)) {
-                let (first, bits, next) = (Ipv4Addr::from(part.first), part.bits, self.chain(part));
-                let _ = writeln!(text, "-A {chain} {option} {first}/{bits} -g {next}");
+                let (within, next) = (rules.spelling.network(part.first.into(), part.bits), self.chain(part));
+                let _ = writeln!(text, "-A {chain} {option} {within} -g {next}");
             }
         } else {
             for (address, ends) in within() {
                 for end in ends.keys() {
-                    let _ = writeln!(text, "-A {chain} {option} {}/32 {end}", Ipv4Addr::from(*address));
+                    let _ = writeln!(
+                        text,
+                        "-A {chain} {option} {} {end}",
+                        rules.spelling.network((*address).into(), 32)
+                    );
                 }
             }
         }
@@ -191,7 +195,7 @@ mod tests {
     }
 
     fn filled(order: impl Iterator<Item = u32>) -> (Tree, Ruleset) {
-        let mut rules = Ruleset::new();
+        let mut rules = Ruleset::new(Default::default());
         let mut tree = Tree::new("T", Side::Source, &mut rules);
         order.for_each(|n| tree.insert(ip(n), "-j DROP", &mut rules));
         (tree, rules)

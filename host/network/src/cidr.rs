@@ -20,7 +20,9 @@ pub enum CidrError {
         text: String,
     },
     /// It is one of IPv6.
-    #[error("{text} is an IPv6 network, and pods get IPv4 addresses only; choose one such as 10.244.0.0/16")]
+    #[error(
+        "{text} is an IPv6 network, and pods need IPv4 addresses first; choose one such as 10.244.0.0/16"
+    )]
     Ipv6 {
         /// The text.
         text: String,

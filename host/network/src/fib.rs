@@ -2,9 +2,9 @@
 //!
 //! Our routes carry a protocol number of their own. Those of others are never changed.
 
-use crate::cidr::Cidr;
 use crate::links::{EEXIST, ENODEV, ENOENT, LinkError, code, netlink};
 use crate::routing::Entry;
+use crate::{Cidr, Embedding};
 use futures::TryStreamExt;
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::neighbour::{
@@ -16,7 +16,7 @@ use rtnetlink::packet_route::route::{
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
 use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Whose routes are ours: a number that nobody is known to use.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(79);
@@ -53,20 +53,28 @@ pub(crate) enum Event {
 
 /// A route of the main table: its destination, next hop and interface; `None` for one to nowhere or
 /// everywhere.
-fn route(message: &RouteMessage) -> Option<(Cidr, Option<Ipv4Addr>, Option<u32>)> {
+fn route(message: &RouteMessage) -> Option<(Entry, Option<Ipv4Addr>, Option<u32>)> {
     if message.header.table != RouteHeader::RT_TABLE_MAIN {
         return None;
     }
     let (mut destination, mut gateway, mut interface) = (None, None, None);
+    let bits = message.header.destination_prefix_length;
     for attribute in &message.attributes {
         match attribute {
-            RouteAttribute::Destination(RouteAddress::Inet(ip)) => destination = Some(*ip),
+            RouteAttribute::Destination(RouteAddress::Inet(ip)) => {
+                destination = Cidr::of(*ip, bits).map(Entry::Route)
+            }
+            RouteAttribute::Destination(RouteAddress::Inet6(ip)) => {
+                let (prefix, ip) = Embedding::split(*ip);
+                destination = Cidr::of(ip, bits.checked_sub(96)?).map(|to| Entry::Route6(prefix, to));
+            }
+            RouteAttribute::Gateway(RouteAddress::Inet6(ip)) => gateway = Some(Embedding::split(*ip).1),
             RouteAttribute::Gateway(RouteAddress::Inet(ip)) => gateway = Some(*ip),
             RouteAttribute::Oif(index) => interface = Some(*index),
             _ => {}
         }
     }
-    Some((Cidr::of(destination?, message.header.destination_prefix_length)?, gateway, interface))
+    Some((destination?, gateway, interface))
 }
 
 /// A neighbour or forwarding entry of the VXLAN device, and what it holds.
@@ -78,6 +86,9 @@ fn neighbour(message: &NeighbourMessage, device: Option<u32>) -> Option<(Entry, 
     for attribute in &message.attributes {
         match attribute {
             NeighbourAttribute::Destination(NeighbourAddress::Inet(ip)) => destination = Some(*ip),
+            NeighbourAttribute::Destination(NeighbourAddress::Inet6(ip)) => {
+                destination = Some(Embedding::split(*ip).1)
+            }
             NeighbourAttribute::Destination(NeighbourAddress::Other(ip)) => {
                 destination = <[u8; 4]>::try_from(ip.as_slice()).ok().map(Ipv4Addr::from);
             }
@@ -89,6 +100,9 @@ fn neighbour(message: &NeighbourMessage, device: Option<u32>) -> Option<(Entry, 
     match message.header.family {
         AddressFamily::Bridge => {
             Some((Entry::Forwarding(node?), destination.filter(|_| lasts).unwrap_or(FOREIGN)))
+        }
+        AddressFamily::Inet6 => {
+            Some((Entry::Neighbour6(destination?), node.filter(|_| lasts).unwrap_or(FOREIGN)))
         }
         AddressFamily::Inet => {
             Some((Entry::Neighbour(destination?), node.filter(|_| lasts).unwrap_or(FOREIGN)))
@@ -104,7 +118,9 @@ pub(crate) fn event(message: &NetlinkMessage<RouteNetlinkMessage>, device: Optio
     };
     match message {
         RouteNetlinkMessage::NewRoute(new) => {
-            if new.header.protocol == RouteProtocol::Kernel {
+            if new.header.protocol == RouteProtocol::Kernel
+                && new.header.address_family == AddressFamily::Inet
+            {
                 let interface = new.attributes.iter().find_map(|a| match a {
                     RouteAttribute::Oif(index) => Some(*index),
                     _ => None,
@@ -113,9 +129,9 @@ pub(crate) fn event(message: &NetlinkMessage<RouteNetlinkMessage>, device: Optio
             }
             let (to, gateway, _) = route(new)?;
             let ours = new.header.protocol == PROTOCOL;
-            Some(Event::Entry(Entry::Route(to), Some(gateway.filter(|_| ours).unwrap_or(FOREIGN))))
+            Some(Event::Entry(to, Some(gateway.filter(|_| ours).unwrap_or(FOREIGN))))
         }
-        RouteNetlinkMessage::DelRoute(old) => Some(Event::Entry(Entry::Route(route(old)?.0), None)),
+        RouteNetlinkMessage::DelRoute(old) => Some(Event::Entry(route(old)?.0, None)),
         RouteNetlinkMessage::NewNeighbour(new) => {
             neighbour(new, device).map(|(entry, now)| Event::Entry(entry, Some(now)))
         }
@@ -133,22 +149,22 @@ pub(crate) async fn read(
     device: Option<u32>,
 ) -> Result<BTreeMap<Entry, Ipv4Addr>, LinkError> {
     let mut found = BTreeMap::new();
-    let mut routes = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
+    let mut routes = handle.route().get(RouteMessage::default()).execute();
     while let Some(message) = routes.try_next().await.map_err(netlink("read the routes"))? {
         if message.header.protocol != PROTOCOL {
             continue;
         }
         if let Some((to, gateway, interface)) = route(&message) {
             let fits = device.is_none() || device == interface;
-            found.insert(Entry::Route(to), gateway.filter(|_| fits).unwrap_or(FOREIGN));
+            found.insert(to, gateway.filter(|_| fits).unwrap_or(FOREIGN));
         }
     }
     if let Some(index) = device {
-        for family in [AddressFamily::Inet, AddressFamily::Bridge] {
+        for family in [AddressFamily::Inet, AddressFamily::Inet6, AddressFamily::Bridge] {
             let mut request = handle.neighbours().get().set_address_family(family);
             // The first is heard for forwarding entries, the second for neighbours.
             request.message_mut().header.ifindex = index;
-            if family == AddressFamily::Inet {
+            if family != AddressFamily::Bridge {
                 request.message_mut().attributes.push(NeighbourAttribute::IfIndex(index));
             }
             let mut entries = request.execute();
@@ -199,6 +215,12 @@ fn route_to(to: Cidr) -> RouteMessageBuilder<Ipv4Addr> {
     RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to.base(), to.prefix()).protocol(PROTOCOL)
 }
 
+fn route6_to(prefix: Embedding, to: Cidr) -> RouteMessageBuilder<Ipv6Addr> {
+    RouteMessageBuilder::<Ipv6Addr>::new()
+        .destination_prefix(prefix.of(to.base()), 96 + to.prefix())
+        .protocol(PROTOCOL)
+}
+
 /// Whether the route to a network that is there is ours.
 async fn is_our_route(handle: &Handle, to: Cidr) -> Result<bool, LinkError> {
     let mut question = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to.base(), 32).build();
@@ -242,6 +264,15 @@ pub(crate) async fn set(
                 handle.neighbours().add_bridge(index, &hardware(node)).destination(IpAddr::V4(target));
             request.flags(NeighbourFlags::Own).replace().execute().await
         }
+        (Entry::Neighbour6(hop), Some(index)) => {
+            let request = handle.neighbours().add(index, Embedding::LINK_LOCAL.of(hop).into());
+            request.link_layer_address(&hardware(target)).replace().execute().await
+        }
+        (Entry::Route6(prefix, to), Some(index)) => {
+            let route =
+                route6_to(prefix, to).gateway(Embedding::LINK_LOCAL.of(target)).output_interface(index);
+            handle.route().add(route.build()).replace().execute().await
+        }
         (_, None) => return Ok(Outcome::NoDevice),
     };
     match done {
@@ -267,6 +298,12 @@ pub(crate) async fn remove(handle: &Handle, device: Option<u32>, entry: Entry) -
             message.header.ifindex = index;
             message.header.flags = NeighbourFlags::Own;
             message.attributes.push(NeighbourAttribute::LinkLayerAddress(hardware(node).to_vec()));
+            handle.neighbours().del(message).execute().await
+        }
+        (Entry::Route6(prefix, to), _) => handle.route().del(route6_to(prefix, to).build()).execute().await,
+        (Entry::Neighbour6(hop), Some(index)) => {
+            let message =
+                handle.neighbours().add(index, Embedding::LINK_LOCAL.of(hop).into()).message_mut().clone();
             handle.neighbours().del(message).execute().await
         }
         (_, None) => return Ok(Outcome::Done),

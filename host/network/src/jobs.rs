@@ -59,7 +59,7 @@ impl Notifications {
         if mode == Mode::None {
             return Ok(Self { connection: Box::pin(std::future::pending()), messages: None });
         }
-        let groups = [MulticastGroup::Ipv4Route, MulticastGroup::Neigh];
+        let groups = [MulticastGroup::Ipv4Route, MulticastGroup::Ipv6Route, MulticastGroup::Neigh];
         let (connection, _, messages) =
             rtnetlink::new_multicast_connection(&groups).map_err(io(Path::new("netlink socket")))?;
         Ok(Self { connection: Box::pin(connection), messages: Some(messages) })

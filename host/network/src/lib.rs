@@ -10,10 +10,11 @@
 //! The thread also looks after all that it made: where somebody else has removed rules, routes or
 //! devices they are back within seconds, and a write that failed is tried again with a pause.
 //!
-//! Not here: IPv6. Network policies are enforced by a crate of their own, `orlop-network-policy`.
+//! With [`Config::ipv6`] pods have addresses of both families. Network policies are enforced by a crate of their own, `orlop-network-policy`.
 #![forbid(unsafe_code)]
 
 mod addresses;
+pub mod announce;
 mod cidr;
 mod fib;
 mod jobs;
@@ -31,7 +32,7 @@ mod worker;
 pub use addresses::{HostPort, Protocol};
 pub use cidr::{Cidr, CidrError};
 pub use links::LinkError;
-pub use orlop_netfilter::NetfilterError;
+pub use orlop_netfilter::{Embedding, NetfilterError, Spelling};
 pub use peer::{Peer, PeerError};
 pub use route_controller::RouteController;
 pub use routing::Mode;
@@ -59,6 +60,10 @@ pub struct Config {
     /// Networks that pods reach without masquerade: the cluster CIDR. Other nodes are reached only
     /// where their podCIDRs are in it.
     pub direct: Vec<Cidr>,
+    /// Where pods have IPv6 addresses, too: their prefix. [`Mode::HostGw`] does not route them.
+    pub ipv6: Option<Embedding>,
+    /// As `service_cidr`, of IPv6.
+    pub service_cidr_ipv6: Option<ipnet::Ipv6Net>,
     /// Where Services have their cluster IPs. A host without a default route gets a route there, so
     /// that packets for a Service come as far as its rules.
     pub service_cidr: Option<Cidr>,
@@ -91,6 +96,8 @@ impl Config {
             bridge: "orlop0".to_owned(),
             pod_cidr: pod_cidr.into(),
             direct: Vec::new(),
+            ipv6: None,
+            service_cidr_ipv6: None,
             service_cidr: None,
             dns: None,
             foreign_pods: false,

@@ -1,5 +1,6 @@
 //! Netlink: the bridge, a veth pair per pod, addresses and routes.
 
+pub(crate) mod ipv6;
 pub(crate) mod pod;
 
 use crate::cidr::Cidr;
@@ -228,6 +229,8 @@ pub(crate) async fn underlay_mtu(handle: &Handle, address: Option<Ipv4Addr>) -> 
 pub(crate) struct Bridge {
     pub(crate) index: u32,
     mtu: u32,
+    /// The prefix of pods, where they have IPv6.
+    pub(crate) ipv6: Option<crate::Embedding>,
 }
 
 /// Makes the bridge, or takes the one that is there, with the gateways of `ranges`. Twice changes
@@ -258,7 +261,7 @@ pub(crate) async fn set_up_bridge(
     for range in ranges {
         add_address(handle, index, (range.gateway(), range.prefix())).await?;
     }
-    Ok(Bridge { index, mtu })
+    Ok(Bridge { index, mtu, ipv6: None })
 }
 
 /// Whether the bridge is as [`set_up_bridge`] left it.
@@ -327,7 +330,7 @@ pub(crate) async fn remove(handle: &Handle, name: &str) -> Result<(), LinkError>
 /// Removes the bridge and the interfaces on it; it may be gone already.
 pub(crate) async fn remove_bridge(handle: &Handle, name: &str) -> Result<(), LinkError> {
     let Some(link) = find(handle, name).await? else { return Ok(()) };
-    let bridge = Bridge { index: link.header.index, mtu: 0 };
+    let bridge = Bridge { index: link.header.index, mtu: 0, ipv6: None };
     for port in ports(handle, &bridge).await? {
         remove(handle, &port).await?;
     }

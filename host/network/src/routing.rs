@@ -3,8 +3,8 @@
 //! Pure: the same nodes, the same entries, in whatever order they came. [`crate::router`] brings
 //! them into the kernel. A change of one node costs the entries of that node.
 
-use crate::cidr::Cidr;
 use crate::peer::{Peer, PeerError};
+use crate::{Cidr, Embedding};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
@@ -53,6 +53,7 @@ pub(crate) struct Local {
     pub(crate) pod_cidr: Cidr,
     /// Where podCIDRs may be.
     pub(crate) cluster: Vec<Cidr>,
+    pub(crate) ipv6: Option<Embedding>,
 }
 
 /// One entry of a table of the kernel. Entries that others need come first.
@@ -64,6 +65,9 @@ pub(crate) enum Entry {
     Neighbour(Ipv4Addr),
     /// The next hop to a network of pods.
     Route(Cidr),
+    /// The same two of IPv6, where next hops are link-local.
+    Neighbour6(Ipv4Addr),
+    Route6(Embedding, Cidr),
 }
 
 /// What leads to the pods of a peer: each entry, and the address that it holds.
@@ -91,6 +95,10 @@ pub(crate) fn entries(local: &Local, peer: &Peer) -> Result<Vec<(Entry, Ipv4Addr
             Mode::Vxlan => {
                 all.push((Entry::Neighbour(cidr.base()), peer.address));
                 all.push((Entry::Route(*cidr), cidr.base()));
+                if let Some(prefix) = local.ipv6 {
+                    all.push((Entry::Neighbour6(cidr.base()), peer.address));
+                    all.push((Entry::Route6(prefix, *cidr), cidr.base()));
+                }
             }
             Mode::HostGw => all.push((Entry::Route(*cidr), peer.address)),
             Mode::None => {}

@@ -3,7 +3,7 @@
 
 use crate::addresses::{Lease, Protocol};
 use crate::cidr::Cidr;
-use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place, UdpTargets};
+use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place, Spelling, UdpTargets};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -37,8 +37,8 @@ static OWNER: Owner = Owner {
 const TABLES: [&str; 2] = ["nat", "filter"];
 
 /// The rules of this network, of which none is known to be there.
-pub(crate) const fn owned() -> OwnedRules {
-    OwnedRules::new(&OWNER, Family::V4)
+pub(crate) const fn owned(family: Family) -> OwnedRules {
+    OwnedRules::new(&OWNER, family)
 }
 
 /// What the rules depend on beside the pods.
@@ -59,9 +59,12 @@ pub(crate) struct Networks<'a> {
 /// Renders our chains.
 pub(crate) fn render<'a>(
     networks: &Networks<'_>,
+    spelling: Spelling,
     leases: impl Iterator<Item = (Ipv4Addr, &'a Lease)>,
 ) -> String {
     let Networks { bridge, tunnel, own, direct, dns, dns_from } = networks;
+    let is_v4 = spelling.family() == Family::V4;
+    let (dns, spell) = (dns.filter(|_| is_v4), |range: &Cidr| spelling.network(range.base(), range.prefix()));
     let mut masquerade = String::new();
     let mut ports = String::new();
     for (address, lease) in leases {
@@ -69,25 +72,33 @@ pub(crate) fn render<'a>(
             continue;
         }
         // A pod that reaches itself through the host's port must see an answer from there.
-        let _ = writeln!(masquerade, "-A {MASQUERADE} -s {address}/32 -d {address}/32 -j MASQUERADE");
-        for port in &lease.host_ports {
+        let pod = spelling.network(address, 32);
+        let _ = writeln!(masquerade, "-A {MASQUERADE} -s {pod} -d {pod} -j MASQUERADE");
+        for port in lease.host_ports.iter().filter(|port| is_v4 || port.address().is_none()) {
             let protocol = port.protocol.lower();
             let to = port.address().map_or_else(String::new, |ip| format!(" -d {ip}/32"));
             let _ = writeln!(
                 ports,
-                "-A {HOST_PORTS}{to} -p {protocol} -m {protocol} --dport {} -j DNAT --to-destination {address}:{}",
-                port.host_port, port.container_port
+                "-A {HOST_PORTS}{to} -p {protocol} -m {protocol} --dport {} -j DNAT --to-destination {}",
+                port.host_port,
+                SocketAddr::new(spelling.address(address), port.container_port)
             );
         }
     }
     let mut out = format!("*nat\n:{MASQUERADE} - [0:0]\n:{HOST_PORTS} - [0:0]\n");
     out.push_str(&masquerade);
-    let _ = writeln!(out, "-A {MASQUERADE} -s 127.0.0.0/8 -o {bridge} -j MASQUERADE");
-    for pods in *own {
-        for to in own.iter().chain(*direct) {
+    if is_v4 {
+        let _ = writeln!(out, "-A {MASQUERADE} -s 127.0.0.0/8 -o {bridge} -j MASQUERADE");
+    } else {
+        // Nothing from there can be sent on, and a refusal lets clients try 127.0.0.1.
+        let _ = writeln!(out, "-A {HOST_PORTS} -d ::1 -j RETURN");
+    }
+    let multicast = if is_v4 { "224.0.0.0/4" } else { "ff00::/8" };
+    for pods in own.iter().map(spell) {
+        for to in own.iter().chain(*direct).map(spell) {
             let _ = writeln!(out, "-A {MASQUERADE} -s {pods} -d {to} -j RETURN");
         }
-        let _ = writeln!(out, "-A {MASQUERADE} -s {pods} -d 224.0.0.0/4 -j RETURN");
+        let _ = writeln!(out, "-A {MASQUERADE} -s {pods} -d {multicast} -j RETURN");
         let _ = writeln!(out, "-A {MASQUERADE} -s {pods} ! -o {bridge} -j MASQUERADE --random-fully");
     }
     if let Some(tunnel) = tunnel {
@@ -134,5 +145,8 @@ pub(crate) fn note_udp(targets: &mut UdpTargets, lease: &Lease, server: Option<I
 
 /// Removes all chains and rules of this module.
 pub(crate) async fn remove() -> Result<(), NetfilterError> {
-    owned().clean_up(&TABLES, |_, chain| [MASQUERADE, HOST_PORTS, FORWARD, INPUT].contains(&chain)).await
+    let ours = |_: &str, chain: &str| [MASQUERADE, HOST_PORTS, FORWARD, INPUT].contains(&chain);
+    // A kernel may have no IPv6.
+    let _ = owned(Family::V6).clean_up(&TABLES, ours).await;
+    owned(Family::V4).clean_up(&TABLES, ours).await
 }

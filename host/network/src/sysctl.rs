@@ -58,3 +58,42 @@ pub(crate) fn loosen_reverse_path(interface: &str) {
         set(&name, "2", "connections between hosts and pods of other nodes may hang");
     }
 }
+
+/// Forwards IPv6, and lets its bridged packets pass ip6tables.
+pub(crate) fn forward_ipv6() {
+    let says = |name: &str, value| {
+        std::fs::read_to_string(Path::new(ROOT).join(name)).is_ok_and(|now| now.trim() == value)
+    };
+    if says("ipv6/conf/all/forwarding", "0") {
+        // A host that forwards would stop listening to its router, and lose its default route.
+        let interfaces = std::fs::read_dir(Path::new(ROOT).join("ipv6/conf"))
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.file_name());
+        let names = interfaces
+            .filter(|name| name != "default" && name != "all")
+            .map(|name| format!("ipv6/conf/{}/accept_ra", name.display()));
+        names
+            .filter(|name| says(name, "1"))
+            .for_each(|name| _ = set(&name, "2", "the host loses its IPv6 routes"));
+        set("ipv6/conf/all/forwarding", "1", "pods reach nothing outside their node by IPv6");
+    }
+    set(
+        "bridge/bridge-nf-call-ip6tables",
+        "1",
+        "IPv6 Services and policies do not work between pods of this node",
+    );
+}
+
+/// In the namespace of a pod, before it gets its interface: it is to have no address that policies do not know.
+pub(crate) fn confine_ipv6(has_ipv6: bool) {
+    if Path::new(ROOT).join("ipv6").exists() {
+        let without = "pods of this node reach each other past their policies";
+        set("ipv6/conf/default/accept_ra", "0", without);
+        match has_ipv6 {
+            true => set("ipv6/conf/default/accept_dad", "0", "IPv6 works a second later"),
+            false => set("ipv6/conf/default/addr_gen_mode", "1", without),
+        };
+    }
+}

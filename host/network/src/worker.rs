@@ -10,7 +10,7 @@ use crate::routing::{Local, Mode};
 use crate::rules::{self, Networks};
 use crate::{Attachment, Cidr, Config, HostPort, NetworkError, fib, io, remembered, sysctl, vxlan};
 use orlop_apimachinery::ErrorChain;
-use orlop_netfilter::{Family, NetfilterError, OwnedRules, UdpTargets, forget_stale};
+use orlop_netfilter::{Family, NetfilterError, OwnedRules, Spelling, UdpTargets, forget_stale};
 use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkMessage;
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -39,7 +39,7 @@ pub(crate) struct Worker {
     addresses: Addresses,
     /// Ways to other nodes; `None` where somebody else sees to them.
     router: Option<Router>,
-    owned: OwnedRules,
+    owned: Vec<(Spelling, OwnedRules)>,
     /// Whether the rules of all leases, and those that lead to them, were written.
     written: bool,
     /// Tries to write them that failed, one after the other.
@@ -59,7 +59,13 @@ fn local(config: &Config, pod_cidr: Cidr) -> Result<Option<Local>, NetworkError>
         (_, Some(IpAddr::V4(address))) => address,
         (mode, address) => return Err(NetworkError::NodeAddress { mode, address }),
     };
-    Ok(Some(Local { mode: config.mode, address, pod_cidr, cluster: config.direct.clone() }))
+    Ok(Some(Local {
+        mode: config.mode,
+        address,
+        pod_cidr,
+        cluster: config.direct.clone(),
+        ipv6: config.ipv6,
+    }))
 }
 
 impl Worker {
@@ -69,6 +75,9 @@ impl Worker {
         let local = local(&config, cidr)?;
         let forwards = sysctl::forward();
         sysctl::bridge_netfilter().await;
+        if config.ipv6.is_some() {
+            sysctl::forward_ipv6();
+        }
         let underlay = links::underlay_mtu(&handle, local.as_ref().map(|l| l.address)).await;
         let underlay = underlay.unwrap_or(ETHERNET_MTU);
         let mtu = match (config.mtu, config.mode) {
@@ -106,6 +115,8 @@ impl Worker {
             }
         };
         remembered::remember(&config.state, cidr).map_err(io(&config.state))?;
+        let owned =
+            Spelling::all(config.ipv6).map(|spelling| (spelling, rules::owned(spelling.family()))).collect();
         let mut worker = Self {
             config,
             handle,
@@ -115,7 +126,7 @@ impl Worker {
             bridge,
             addresses,
             router,
-            owned: rules::owned(),
+            owned,
             written: false,
             failures: 0,
             look_at: Instant::now(),
@@ -198,7 +209,8 @@ impl Worker {
 
     async fn look_after_rules(&mut self) {
         if self.written {
-            match self.owned.intact().await {
+            let each = futures::future::try_join_all(self.owned.iter_mut().map(|(_, owned)| owned.intact()));
+            match each.await.map(|intact| !intact.contains(&false)) {
                 Ok(true) => return,
                 Ok(false) => {
                     tracing::warn!(
@@ -232,11 +244,13 @@ impl Worker {
             dns: self.config.dns,
             dns_from: if self.config.foreign_pods { "+" } else { &self.config.bridge },
         };
-        let rules = rules::render(&networks, self.addresses.iter());
-        if all {
-            self.owned.restore(&rules).await?;
-        } else {
-            self.owned.update(&rules).await?;
+        for (spelling, owned) in &mut self.owned {
+            let rules = rules::render(&networks, *spelling, self.addresses.iter());
+            if all {
+                owned.restore(&rules).await?;
+            } else {
+                owned.update(&rules).await?;
+            }
         }
         self.written = true;
         self.failures = 0;
@@ -292,7 +306,7 @@ impl Worker {
         if let Some(address) = known {
             if interface::is_attached(handle, home, bridge, pod, netns, address).await? {
                 let range = self.ranges.iter().copied().find(|range| range.has(address));
-                return Ok(attachment(address, range.unwrap_or(cidr)));
+                return Ok(attachment(bridge, address, range.unwrap_or(cidr)));
             }
             // What is made anew gets an address to which other nodes send.
             if !cidr.has(address) {
@@ -310,7 +324,7 @@ impl Worker {
             }
             return Err(error.into());
         }
-        Ok(attachment(address, cidr))
+        Ok(attachment(bridge, address, cidr))
     }
 
     async fn detach(&mut self, pod: &str) -> Result<(), NetworkError> {
@@ -347,9 +361,9 @@ impl Worker {
     }
 }
 
-fn attachment(address: Ipv4Addr, range: Cidr) -> Attachment {
+fn attachment(bridge: &Bridge, address: Ipv4Addr, range: Cidr) -> Attachment {
     Attachment {
-        addresses: vec![IpAddr::V4(address)],
+        addresses: Spelling::all(bridge.ipv6).map(|spelling| spelling.address(address)).collect(),
         gateway: IpAddr::V4(range.gateway()),
         interface: interface::POD_INTERFACE,
     }
@@ -371,7 +385,26 @@ async fn set_up_bridge(
     ranges: &[Cidr],
     mtu: u32,
 ) -> Result<Bridge, LinkError> {
-    let bridge = links::set_up_bridge(handle, &config.bridge, ranges, mtu).await?;
+    let mut bridge = links::set_up_bridge(handle, &config.bridge, ranges, mtu).await?;
+    bridge.ipv6 = config.ipv6;
+    if let Some(prefix) = config.ipv6 {
+        sysctl::set(
+            &format!("ipv6/conf/{}/accept_dad", config.bridge),
+            "0",
+            "the first pod is reached by IPv6 a second later",
+        );
+        sysctl::set(
+            &format!("ipv6/conf/{}/accept_ra", config.bridge),
+            "0",
+            "a pod can pose as the host's router",
+        );
+        for range in ranges {
+            links::ipv6::add_address(handle, bridge.index, prefix, range.gateway(), *range).await?;
+        }
+    }
+    if let Some(services) = config.service_cidr_ipv6 {
+        links::ipv6::add_route(handle, bridge.index, services, None).await?;
+    }
     reach_services(config, handle, &bridge).await?;
     // For host ports on 127.0.0.1.
     let name = format!("ipv4/conf/{}/route_localnet", config.bridge);

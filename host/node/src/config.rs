@@ -94,6 +94,8 @@ pub struct NodeServer {
     pub tls: Arc<rustls::ServerConfig>,
     /// Tells who shows a client certificate.
     pub certificates: CertificateUser,
+    /// What other parts of the node add to `/metrics`.
+    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 /// The user whom the client certificates of a connection name; `None` where there are none, or none

@@ -26,8 +26,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// What clients may take of the node.
-const LIMITS: Limits =
-    Limits { connections: 256, patience: Some(Duration::from_secs(60)), drain: Duration::from_secs(2) };
+const LIMITS: Limits = Limits {
+    connections: 256,
+    patience: Some(Duration::from_secs(60)),
+    drain: Duration::from_secs(2),
+    idle: Duration::from_hours(1),
+};
 
 /// See the module.
 #[derive(Clone)]

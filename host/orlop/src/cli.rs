@@ -142,6 +142,12 @@ pub(crate) struct NodeArgs {
     /// (`net.core.*`), separated by commas; only those with a namespace of the pod's own
     #[arg(long, value_name = "SYSCTL", value_delimiter = ',')]
     pub(crate) allowed_unsafe_sysctls: Vec<String>,
+    /// Parts that this machine leaves to others, such as Kubernetes' own; separated by commas
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    pub(crate) disable: Vec<Part>,
+    /// What writes the rules of Services
+    #[arg(long, value_name = "MODE", default_value = "iptables")]
+    pub(crate) proxy_mode: ProxyMode,
     /// Port of the node's own API (logs, exec)
     #[arg(long, value_name = "PORT", default_value_t = 10250)]
     pub(crate) kubelet_port: u16,
@@ -177,10 +183,10 @@ pub(crate) struct ServerArgs {
     /// Addresses of this node's pods [default: the first of the cluster's; on further nodes, as the cluster says]
     #[arg(long, value_name = "CIDR")]
     pub(crate) pod_cidr: Option<String>,
-    /// Addresses of all pods, of which each node gets a range [default: 10.244.0.0/16]
+    /// Addresses of all pods, of which each node gets a range; for dual stack, a range of IPv6 after a comma [default: 10.244.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub(crate) cluster_cidr: Option<String>,
-    /// Addresses of Services [default: 10.96.0.0/16]
+    /// Addresses of Services; for dual stack, a range of IPv6 after a comma [default: 10.96.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub(crate) service_cidr: Option<String>,
     /// How pods reach those of other nodes: `vxlan`, `host-gw` where all nodes share a link, or `none` where you see to it
@@ -205,9 +211,9 @@ pub(crate) struct ServerArgs {
     pub(crate) audit: audit::AuditArgs,
     #[command(flatten)]
     pub(crate) authentication: authentication::AuthenticationArgs,
-    /// Parts that this master leaves to others, such as Kubernetes' own; separated by commas
-    #[arg(long, value_name = "PART", value_delimiter = ',')]
-    pub(crate) disable: Vec<Part>,
+    /// A free IPv4 address on the masters' link, which one living master holds; it is in their certificates and kubeconfigs
+    #[arg(long, value_name = "ADDRESS")]
+    pub(crate) virtual_ip: Option<std::net::Ipv4Addr>,
     /// After which time without a word from the master that schedules another one takes over
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = disk::duration)]
     pub(crate) leader_elect_lease_duration: Duration,
@@ -219,11 +225,29 @@ pub(crate) struct ServerArgs {
     pub(crate) leader_elect_retry_period: Duration,
 }
 
-/// What a master can do without.
+/// What a machine can do without.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Scheduler,
     ControllerManager,
+    Proxy,
+    NetworkPolicy,
+    LoadBalancer,
+    Ingress,
+}
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ProxyMode {
+    Iptables,
+    Nftables,
+    /// nftables where `nft` is installed
+    Auto,
+}
+
+impl NodeArgs {
+    pub(crate) fn runs(&self, part: Part) -> bool {
+        !self.disable.contains(&part)
+    }
 }
 
 #[derive(clap::Args, Clone, Debug)]

@@ -13,6 +13,7 @@ mod pod_network;
 
 mod runtime;
 mod settings;
+mod traffic;
 
 use anyhow::Result;
 use std::time::Duration;

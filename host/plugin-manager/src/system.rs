@@ -50,6 +50,8 @@ pub struct Options {
     pub ca_certificate: String,
     /// Addresses of all pods, of which each node gets a range.
     pub cluster_cidr: String,
+    /// Ranges that no load balancer gets an address of, with commas between them.
+    pub reserved: String,
     /// Identity and times in elections. The names of the Leases are upstream's, whatever it says.
     pub election: LeaderConfig,
     /// Whether this master stands for election as the scheduler.
@@ -109,6 +111,7 @@ impl PluginSystem {
             vec![
                 ("root-ca-certificate-publisher-controller".to_owned(), rootca.clone()),
                 ("serviceaccount-token-controller".to_owned(), rootca),
+                ("load-balancer-controller".to_owned(), json!({ "reserved": options.reserved })),
                 ("node-ipam-controller".to_owned(), node_ipam(&options.cluster_cidr)),
             ],
         )?;
@@ -237,8 +240,14 @@ async fn nobody_led(client: Arc<dyn ApiClient>, lease: LeaderConfig) {
 
 /// Each node gets 256 addresses, or all where there are less.
 fn node_ipam(cluster_cidr: &str) -> Value {
+    let (cluster_cidr, ipv6) = cluster_cidr.split_once(',').unwrap_or((cluster_cidr, ""));
     let prefix = cluster_cidr.rsplit_once('/').and_then(|(_, prefix)| prefix.parse::<u8>().ok());
-    json!({ "clusterCIDR": cluster_cidr, "nodeCIDRMaskSize": prefix.unwrap_or_default().max(24) })
+    let mut config =
+        json!({ "clusterCIDR": cluster_cidr, "nodeCIDRMaskSize": prefix.unwrap_or_default().max(24) });
+    if !ipv6.is_empty() {
+        config["embeddedIn"] = ipv6.into();
+    }
+    config
 }
 
 /// The Lease of the controllers.

@@ -4,11 +4,12 @@ use crate::model::Protocol;
 use sha2::{Digest, Sha256};
 use std::fmt::Display;
 
-/// Prefixes of chains that belong to one Service port or endpoint.
-pub(crate) const SERVICE_CHAINS: [&str; 5] = ["KUBE-SVC-", "KUBE-SVL-", "KUBE-SEP-", "KUBE-EXT-", "KUBE-FW-"];
+/// Prefixes of chains that belong to one Service port or endpoint, or are a part of a shared chain.
+pub(crate) const SERVICE_CHAINS: [&str; 6] =
+    ["KUBE-PART-", "KUBE-SVC-", "KUBE-SVL-", "KUBE-SEP-", "KUBE-EXT-", "KUBE-FW-"];
 
 /// The first 16 characters of the base32 of the SHA-256: kernels want short chain names.
-fn short_hash(text: &str) -> String {
+pub(crate) fn short_hash(text: &str) -> String {
     const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
     let digest = Sha256::digest(text.as_bytes());
     // 16 characters of 5 bits are 80 bits.

@@ -3,6 +3,8 @@
 //!
 //! Source of the answers: `pkg/proxy/healthcheck/proxier_health.go`.
 
+use crate::applied::Mode;
+use crate::model::ServiceKey;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -22,7 +24,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-const HEALTH: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 10256);
+const HEALTH: u16 = 10256;
 const STATUS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 10249);
 
 /// Changes that are not applied for this long are a fault.
@@ -34,6 +36,7 @@ const LIMITS: Limits = Limits {
     connections: CONNECTIONS,
     patience: Some(Duration::from_secs(10)),
     drain: Duration::from_secs(1),
+    idle: Duration::from_secs(10),
 };
 /// Pause before a port that is taken is tried again.
 const TAKEN: Duration = Duration::from_secs(5);
@@ -68,6 +71,24 @@ impl Health {
         self.0.lock().leaving = leaving;
     }
 
+    /// What a health-check node port answers.
+    pub(crate) fn of_service(
+        &self,
+        (namespace, name): &ServiceKey,
+        endpoints: usize,
+    ) -> (StatusCode, &'static str, String) {
+        let works = self.report(false, Timestamp::now()).0.is_success();
+        let service = format!(r#"{{"namespace": "{namespace}", "name": "{name}"}}"#);
+        let body = format!(
+            r#"{{"service": {service}, "localEndpoints": {endpoints}, "serviceProxyHealthy": {works}}}"#
+        );
+        (
+            if works && endpoints > 0 { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE },
+            "application/json",
+            body,
+        )
+    }
+
     /// Status and body. `whole` asks whether new connections are welcome, too.
     fn report(&self, whole: bool, now: Timestamp) -> (StatusCode, String) {
         let state = self.0.lock();
@@ -85,7 +106,7 @@ impl Health {
     }
 }
 
-type Answer = fn(&Health, &str) -> (StatusCode, &'static str, String);
+type Answer = Arc<dyn Fn(&str) -> (StatusCode, &'static str, String) + Send + Sync>;
 
 fn health(health: &Health, path: &str) -> (StatusCode, &'static str, String) {
     match path {
@@ -97,9 +118,9 @@ fn health(health: &Health, path: &str) -> (StatusCode, &'static str, String) {
     }
 }
 
-fn status(_: &Health, path: &str) -> (StatusCode, &'static str, String) {
+fn status(mode: Mode, path: &str) -> (StatusCode, &'static str, String) {
     match path {
-        "/proxyMode" => (StatusCode::OK, "text/plain; charset=utf-8", "iptables".to_owned()),
+        "/proxyMode" => (StatusCode::OK, "text/plain; charset=utf-8", format!("{mode:?}").to_lowercase()),
         "/healthz" => (StatusCode::OK, "text/plain; charset=utf-8", "ok".to_owned()),
         _ => missing(),
     }
@@ -110,30 +131,35 @@ fn missing() -> (StatusCode, &'static str, String) {
 }
 
 /// Answers on both ports until `cancel`. What it spawns is on `tracker`.
-pub(crate) async fn serve(told: Arc<Health>, tracker: TaskTracker, cancel: CancellationToken) {
-    let both = async {
-        tokio::join!(
-            listen(HEALTH, health, &told, &tracker, &cancel),
-            listen(STATUS, status, &told, &tracker, &cancel),
-        )
-    };
-    cancel.run_until_cancelled(both).await;
+pub(crate) async fn serve(told: Arc<Health>, mode: Mode, tracker: TaskTracker, cancel: CancellationToken) {
+    let health = listen(
+        || orlop_serving::bind_everywhere(HEALTH),
+        Arc::new(move |path| health(&told, path)),
+        tracker.clone(),
+        cancel.clone(),
+    );
+    let status = listen(
+        || orlop_serving::bind(STATUS),
+        Arc::new(move |path| status(mode, path)),
+        tracker,
+        cancel.clone(),
+    );
+    cancel.run_until_cancelled(async { tokio::join!(health, status) }).await;
 }
 
-async fn listen(
-    address: SocketAddr,
+pub(crate) async fn listen(
+    bind: impl Fn() -> std::io::Result<TcpListener>,
     answer: Answer,
-    told: &Arc<Health>,
-    tracker: &TaskTracker,
-    cancel: &CancellationToken,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
 ) {
     let mut failed = false;
     let listener = loop {
-        match TcpListener::bind(address).await {
+        match bind() {
             Ok(listener) => break listener,
             Err(error) => {
                 if !std::mem::replace(&mut failed, true) {
-                    tracing::warn!(%address, error = %ErrorChain(&error), "cannot tell there how the proxy is, trying on");
+                    tracing::warn!(error = %ErrorChain(&error), "cannot tell there how the proxy is, trying on");
                 }
                 tokio::time::sleep(TAKEN).await;
             }
@@ -147,10 +173,10 @@ async fn listen(
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
-        let (told, tasks, cancel) = (told.clone(), tracker.clone(), cancel.clone());
+        let (answer, tasks, cancel) = (answer.clone(), tracker.clone(), cancel.clone());
         tracker.spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
-                let (status, kind, body) = answer(&told, request.uri().path());
+                let (status, kind, body) = answer(request.uri().path());
                 let mut response = Response::new(Full::new(Bytes::from(body)));
                 *response.status_mut() = status;
                 response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
@@ -198,6 +224,6 @@ mod tests {
     fn paths() {
         let told = Health::default();
         assert_eq!(health(&told, "/x").0, StatusCode::NOT_FOUND);
-        assert_eq!(status(&told, "/proxyMode").2, "iptables");
+        assert_eq!(status(Mode::Iptables, "/proxyMode").2, "iptables");
     }
 }

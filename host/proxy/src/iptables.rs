@@ -1,10 +1,13 @@
-//! What the proxy has in the packet filter beside its chains: the rules that lead to them, and the
+//! The backend for iptables. Beside the chains it has the rules that lead to them, and the
 //! canaries, which tell whether somebody else has flushed them.
 
+mod text;
+
+pub use text::iptables_text;
+
 use crate::chains::SERVICE_CHAINS;
-use crate::ruleset::SHARED;
+use crate::rule::{Chains, SHARED};
 use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place};
-use std::collections::BTreeSet;
 
 /// All that a proxy ever used, the ones before this included.
 const TABLES: [&str; 3] = ["mangle", "nat", "filter"];
@@ -54,16 +57,22 @@ fn is_service_chain(chain: &str) -> bool {
     SERVICE_CHAINS.iter().any(|prefix| chain.starts_with(prefix))
 }
 
-/// Chains of the nat table that belong to Services, whoever made them.
-pub(crate) async fn service_chains(rules: &OwnedRules) -> Result<BTreeSet<String>, NetfilterError> {
-    let chains = rules.chains("nat").await?;
-    Ok(chains.into_iter().filter(|chain| is_service_chain(chain)).collect())
+/// Writes all chains, and removes the others of Services, whoever made them.
+pub(crate) async fn replace(rules: &mut OwnedRules, mut chains: Chains) -> Result<(), NetfilterError> {
+    for (table, called) in text::TABLES {
+        for there in rules.chains(called).await?.into_iter().filter(|chain| is_service_chain(chain)) {
+            chains.entry((table, there)).or_insert(None);
+        }
+    }
+    rules.restore(&iptables_text(rules.family(), &chains, true)).await
 }
 
 /// Removes all that the proxy ever made. Twice changes nothing.
 pub(crate) async fn clean_up(family: Family) -> Result<(), NetfilterError> {
     let ours = |table: &str, chain: &str| {
-        SHARED.contains(&(table, chain)) || (table == "nat" && is_service_chain(chain))
+        text::FIXED.contains(&(table, chain))
+            || SHARED.iter().any(|(_, name)| *name == chain)
+            || is_service_chain(chain)
     };
     owned(family).clean_up(&TABLES, ours).await
 }

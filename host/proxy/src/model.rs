@@ -13,7 +13,7 @@ pub type ServiceKey = (Box<str>, Box<str>);
 /// A Service with this label is another proxy's affair.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
-const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
+pub(crate) const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 
 /// Affinity that no timeout was given for, in seconds.
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
@@ -32,6 +32,14 @@ pub enum Protocol {
 }
 
 impl Protocol {
+    pub(crate) const fn number(self) -> u8 {
+        match self {
+            Self::Tcp => 6,
+            Self::Udp => 17,
+            Self::Sctp => 132,
+        }
+    }
+
     /// As iptables spells it.
     #[must_use]
     pub const fn lower(self) -> &'static str {
@@ -73,6 +81,10 @@ pub struct Service {
     pub internal_local: bool,
     /// `externalTrafficPolicy: Local`
     pub external_local: bool,
+    /// Where every node says how many endpoints it has; 0 for nowhere.
+    pub health_check_port: u16,
+    /// The addresses of its load balancer are from an AddressPool, so that one node answers for each.
+    pub is_announced: bool,
     /// In the order of the spec.
     pub ports: Vec<ServicePort>,
 }
@@ -92,6 +104,10 @@ pub struct Endpoint {
     pub terminating: bool,
     /// Runs on this node.
     pub local: bool,
+    /// Is known to run on another one.
+    pub remote: bool,
+    /// Whether the clients of this node should use it; `None` for no hint.
+    pub for_node: Option<bool>,
     /// Zones whose clients should use it; empty for no hint.
     pub zones: Vec<String>,
 }
@@ -127,6 +143,7 @@ struct RawSpec {
     session_affinity_config: RawAffinity,
     internal_traffic_policy: String,
     external_traffic_policy: String,
+    health_check_node_port: u16,
     ports: Vec<RawPort>,
 }
 
@@ -156,6 +173,13 @@ struct RawPort {
 #[serde(default, rename_all = "camelCase")]
 struct RawStatus {
     load_balancer: RawLoadBalancer,
+    conditions: Option<Vec<RawCondition>>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct RawCondition {
+    r#type: String,
 }
 
 #[derive(Deserialize, Default)]
@@ -199,12 +223,13 @@ struct RawConditions {
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
 struct RawHints {
-    for_zones: Vec<RawZone>,
+    for_zones: Vec<RawHint>,
+    for_nodes: Vec<RawHint>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct RawZone {
+struct RawHint {
     name: String,
 }
 
@@ -264,6 +289,8 @@ pub fn service(object: &Object) -> Option<Service> {
         internal_local: spec.internal_traffic_policy == "Local",
         external_local: spec.external_traffic_policy == "Local",
         ports: ports.collect(),
+        health_check_port: spec.health_check_node_port,
+        is_announced: raw.status.conditions.iter().flatten().any(|c| c.r#type == "orlop.dev/AddressAssigned"),
     })
 }
 
@@ -307,6 +334,8 @@ pub fn slice(object: &Object, node: &str) -> Slice {
                 serving: endpoint.conditions.serving.unwrap_or(ready),
                 terminating: endpoint.conditions.terminating.unwrap_or(false),
                 local: !node.is_empty() && endpoint.node_name == node,
+                remote: !endpoint.node_name.is_empty() && endpoint.node_name != node,
+                for_node: endpoint.hints.for_nodes.iter().map(|hint| hint.name == node).max(),
                 zones: endpoint.hints.for_zones.iter().map(|z| z.name.clone()).collect(),
             });
         }

@@ -1,20 +1,22 @@
 //! Watches Services and EndpointSlices and keeps the rules current.
 
+use crate::applied::{Applied, Mode};
 use crate::health::{self, Health};
-use crate::iptables;
 use crate::model::{self, Family, Service, ServiceKey, Slice};
+use crate::outside::{Announced, Outside};
 use crate::render::{Fragment, Settings, render};
-use crate::ruleset::Ruleset;
+use ipnet::IpNet;
+
 use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
-use orlop_netfilter::{NetfilterError, OwnedRules, UdpTargets, forget_stale};
+use orlop_netfilter::NetfilterError;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,6 +25,8 @@ const SERVICES: Gvr = Gvr::new("", "v1", "services");
 const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
+const RANGES: Gvr = Gvr::new("networking.k8s.io", "v1", "servicecidrs");
+const EXCLUDE_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The taint of a node that an autoscaler is about to remove.
 const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
@@ -36,6 +40,11 @@ pub struct Config {
     /// traffic from elsewhere is masqueraded, so that pods of other nodes answer this one. `None`
     /// takes the Node's `spec.podCIDR`, which is right for a cluster of one node only.
     pub cluster_cidr: Option<String>,
+    /// Where Services have their addresses, beside what ServiceCIDRs say. Both fields may have a range of each family,
+    /// with a comma between them.
+    pub service_cidr: String,
+    /// `None` writes no rules, and only watches for its observers.
+    pub mode: Option<Mode>,
     /// How long a change waits for others that come with it. Changes that never end are applied at
     /// least ten times as often as not.
     pub debounce: Duration,
@@ -46,13 +55,15 @@ pub struct Config {
 }
 
 impl Config {
-    /// Changes wait 20 ms; all rules every hour; canaries every 5 s.
+    /// Changes wait 5 ms; all rules every hour; canaries every 5 s.
     #[must_use]
     pub fn new(node: impl Into<String>, cluster_cidr: Option<String>) -> Self {
         Self {
             node: node.into(),
             cluster_cidr,
-            debounce: Duration::from_millis(20),
+            service_cidr: String::new(),
+            mode: Some(Mode::Iptables),
+            debounce: Duration::from_millis(5),
             full_sync: Duration::from_secs(3600),
             canary: Duration::from_secs(5),
         }
@@ -66,7 +77,8 @@ pub trait Observer: Send + Sync {
     fn service(&self, delta: &Delta);
     /// An EndpointSlice has changed.
     fn slice(&self, delta: &Delta);
-    /// Told of all Services and EndpointSlices that there are; these caches hold them.
+    /// Told of all Services and EndpointSlices that there are; these caches hold them. That of slices has the index `service`, by
+    /// `namespace/name`.
     fn complete(&self, services: Cache, slices: Cache);
 }
 
@@ -80,6 +92,10 @@ struct State {
     zone: Option<String>,
     /// Something that all rules depend on has changed.
     all_dirty: bool,
+    /// Of each ServiceCIDR.
+    ranges: BTreeMap<Box<str>, String>,
+    /// This node answers for no load balancer.
+    is_excluded: bool,
 }
 
 struct Shared {
@@ -93,7 +109,8 @@ pub struct Proxy {
     client: Arc<dyn ApiClient>,
     config: Config,
     shared: Arc<Shared>,
-    observer: Option<Arc<dyn Observer>>,
+    observers: Vec<Arc<dyn Observer>>,
+    announced: watch::Sender<Announced>,
 }
 
 #[derive(Deserialize, Default)]
@@ -168,6 +185,22 @@ impl Shared {
         }
     }
 
+    fn range(&self, delta: &Delta) {
+        let Some(object) = delta.latest() else { return };
+        let range = object.to_value();
+        let cidrs: Vec<&str> = range["spec"]["cidrs"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|cidr| cidr.as_str())
+            .collect();
+        match delta.new {
+            Some(_) => self.state.lock().ranges.insert(object.name().into(), cidrs.join(",")),
+            None => self.state.lock().ranges.remove(object.name()),
+        };
+        self.changed.notify_one();
+    }
+
     fn node(&self, delta: &Delta, take_cidr: bool) {
         let Some(object) = &delta.new else { return };
         let zone = object.label(ZONE_LABEL).map(str::to_owned);
@@ -176,6 +209,10 @@ impl Shared {
         self.health.set_leaving(leaves || object.is_being_deleted());
         let cidr = Some(raw.spec.pod_cidr).filter(|c| !c.is_empty());
         let mut state = self.state.lock();
+        let is_excluded = object.label(EXCLUDE_LABEL).is_some();
+        if std::mem::replace(&mut state.is_excluded, is_excluded) != is_excluded {
+            self.changed.notify_one();
+        }
         if state.zone != zone || (take_cidr && cidr.is_some() && state.cluster_cidr != cidr) {
             state.zone = zone;
             if take_cidr && cidr.is_some() {
@@ -188,63 +225,6 @@ impl Shared {
     }
 }
 
-/// The rules of one family, as they are applied.
-struct Applied {
-    rules: OwnedRules,
-    ruleset: Ruleset,
-    /// Whether the chains and jumps are there, and what is applied is known.
-    known: bool,
-    /// Where UDP flows may go to somebody who does not serve them, once the rules are applied.
-    udp: UdpTargets,
-}
-
-impl Applied {
-    fn new(family: Family) -> Self {
-        let (rules, ruleset) = (iptables::owned(family), Ruleset::new(family));
-        Self { rules, ruleset, known: false, udp: UdpTargets::default() }
-    }
-
-    async fn sync(&mut self, changes: Vec<(ServiceKey, Fragment)>, full: bool) -> Result<(), NetfilterError> {
-        let family = self.rules.family();
-        let moved = |(key, new): &&(ServiceKey, Fragment)| {
-            self.ruleset.get(key).map_or(!new.udp.is_empty(), |old| old.udp != new.udp)
-        };
-        let moved: Vec<_> = changes.iter().filter(moved).collect();
-        for (key, _) in &moved {
-            if let Some(old) = self.ruleset.get(key) {
-                self.udp.abandon(&old.udp);
-            }
-        }
-        // After all that was given up: an address may have gone from one Service to another.
-        moved.iter().for_each(|(_, new)| self.udp.extend(&new.udp));
-        let difference = self.ruleset.update(changes);
-        // The hosts of a cluster without IPv6 Services are left alone.
-        if family == Family::V6 && self.ruleset.is_empty() && difference.is_empty() && !self.known {
-            return Ok(());
-        }
-        if full || !self.known {
-            self.known = false;
-            let there = iptables::service_chains(&self.rules).await?;
-            self.rules.restore(&self.ruleset.full(&there)).await?;
-            self.known = true;
-            self.udp.extend(&self.ruleset.udp());
-        } else if !difference.is_empty()
-            && let Err(error) = self.rules.update(&difference).await
-        {
-            // What is applied is no longer known: the next try writes everything.
-            self.known = false;
-            return Err(error);
-        }
-        match forget_stale(family, self.udp.clone()).await {
-            Ok(_) => self.udp = UdpTargets::default(),
-            Err(error) => {
-                tracing::warn!(error = %ErrorChain(&error), "UDP clients of endpoints that went may see no answer for a while")
-            }
-        }
-        Ok(())
-    }
-}
-
 impl Proxy {
     /// A proxy that reads through `client`. It does nothing before [`Proxy::run`].
     #[must_use]
@@ -252,14 +232,20 @@ impl Proxy {
         let state = State { cluster_cidr: config.cluster_cidr.clone(), ..State::default() };
         let shared =
             Arc::new(Shared { state: Mutex::new(state), changed: Notify::new(), health: Arc::default() });
-        Self { client, config, shared, observer: None }
+        Self { client, config, shared, observers: Vec::new(), announced: watch::Sender::default() }
     }
 
     /// Lets somebody see what the proxy watches.
     #[must_use]
     pub fn with_observer(mut self, observer: Arc<dyn Observer>) -> Self {
-        self.observer = Some(observer);
+        self.observers.push(observer);
         self
+    }
+
+    /// The addresses of load balancers that this node can serve, as soon as their rules are there.
+    #[must_use]
+    pub fn announced(&self) -> watch::Receiver<Announced> {
+        self.announced.subscribe()
     }
 
     /// Keeps the rules current until `cancel`, then returns; the rules stay, and Services work on.
@@ -268,12 +254,15 @@ impl Proxy {
     /// [`NetfilterError::Missing`] at once where iptables is not installed. Other failures are tried
     /// again for ever.
     pub async fn run(self, cancel: CancellationToken) -> Result<(), NetfilterError> {
-        if let Err(error @ NetfilterError::Missing { .. }) =
-            iptables::service_chains(&iptables::owned(Family::V4)).await
-        {
-            return Err(error);
+        if let Some(mode) = self.config.mode {
+            orlop_netfilter::run(
+                if mode == Mode::Nftables { "nft" } else { "iptables" },
+                &["--version"],
+                None,
+            )
+            .await?;
+            set_route_localnet();
         }
-        set_route_localnet();
         // The informers live and die with this call.
         let cancel = cancel.child_token();
         let _stop = cancel.clone().drop_guard();
@@ -283,8 +272,18 @@ impl Proxy {
             .with_handler(Box::new(move |delta| shared.service(delta)));
         let (shared, node) = (self.shared.clone(), self.config.node.clone());
         let mut slices = Informer::new(self.client.clone(), SLICES, ListOptions::default())
+            .with_index(
+                "service",
+                Box::new(|slice| {
+                    Vec::from_iter(
+                        slice
+                            .label(model::SERVICE_NAME_LABEL)
+                            .map(|name| format!("{}/{name}", slice.namespace())),
+                    )
+                }),
+            )
             .with_handler(Box::new(move |delta| shared.slice(delta, &node)));
-        if let Some(observer) = &self.observer {
+        for observer in &self.observers {
             let (of_services, of_slices) = (observer.clone(), observer.clone());
             services = services.with_handler(Box::new(move |delta| of_services.service(delta)));
             slices = slices.with_handler(Box::new(move |delta| of_slices.slice(delta)));
@@ -302,12 +301,20 @@ impl Proxy {
         tracker.spawn(run);
         let (nodes, run) = nodes.start(cancel.clone());
         tracker.spawn(run);
-        tracker.spawn(health::serve(self.shared.health.clone(), tracker.clone(), cancel.clone()));
+        let shared = self.shared.clone();
+        let ranges = Informer::new(self.client.clone(), RANGES, ListOptions::default());
+        tracker
+            .spawn(ranges.with_handler(Box::new(move |delta| shared.range(delta))).start(cancel.clone()).1);
+        if let Some(mode) = self.config.mode {
+            tracker.spawn(health::serve(self.shared.health.clone(), mode, tracker.clone(), cancel.clone()));
+        }
+        let outside =
+            Outside::new(self.shared.health.clone(), self.announced.clone(), tracker.clone(), cancel.clone());
         tracker.close();
         let ready = async {
             // Rules from half of the picture would cut connections to the other half.
             let all = services.synced().await && slices.synced().await;
-            if let Some(observer) = self.observer.as_ref().filter(|_| all) {
+            for observer in self.observers.iter().filter(|_| all) {
                 observer.complete(services.clone(), slices.clone());
             }
             all && nodes.synced().await
@@ -319,7 +326,7 @@ impl Proxy {
         if !ended {
             tokio::select! {
                 () = cancel.cancelled() => {}
-                never = self.work() => match never {},
+                never = self.work(outside) => match never {},
             }
         }
         cancel.cancel();
@@ -327,8 +334,12 @@ impl Proxy {
         Ok(())
     }
 
-    async fn work(&self) -> std::convert::Infallible {
-        let mut families = [Applied::new(Family::V4), Applied::new(Family::V6)];
+    async fn work(&self, mut outside: Outside) -> std::convert::Infallible {
+        let mut families = Vec::from_iter(
+            [Family::V4, Family::V6]
+                .into_iter()
+                .filter_map(|family| Some(Applied::new(family, self.config.mode?))),
+        );
         let mut full_at = Instant::now();
         let mut canary_at = Instant::now() + self.config.canary;
         let mut failures = 0u32;
@@ -343,12 +354,14 @@ impl Proxy {
             let now = Instant::now();
             if now >= canary_at {
                 canary_at = now + self.config.canary;
-                self.check_canaries(&mut families).await;
+                for applied in &mut families {
+                    applied.check().await;
+                }
             }
             let full = now >= full_at;
             let started = Instant::now();
             self.shared.health.begin();
-            match self.sync(&mut families, full).await {
+            match self.sync(&mut families, &mut outside, full).await {
                 Ok(()) => {
                     self.shared.health.done();
                     failures = 0;
@@ -370,60 +383,46 @@ impl Proxy {
         }
     }
 
-    async fn check_canaries(&self, families: &mut [Applied; 2]) {
-        for applied in families.iter_mut().filter(|a| a.known) {
-            match applied.rules.intact().await {
-                Ok(true) => {}
-                Ok(false) => {
-                    tracing::warn!("somebody else removed rules of Services, writing all of them again");
-                    applied.known = false;
-                }
-                Err(error) => {
-                    tracing::warn!(error = %ErrorChain(&error), "cannot see whether the iptables rules are there")
-                }
-            }
-        }
-    }
-
-    async fn sync(&self, families: &mut [Applied; 2], full: bool) -> Result<(), NetfilterError> {
-        let changes = {
+    async fn sync(
+        &self,
+        families: &mut [Applied],
+        outside: &mut Outside,
+        full: bool,
+    ) -> Result<(), NetfilterError> {
+        let mut changes = [Vec::new(), Vec::new()];
+        let (ranges, is_excluded) = {
             let mut state = self.shared.state.lock();
             let state = &mut *state;
-            let settings = Settings { cluster_cidr: state.cluster_cidr.clone(), zone: state.zone.clone() };
             if std::mem::take(&mut state.all_dirty) {
                 state.dirty.extend(state.services.keys().cloned());
             }
             let none = BTreeMap::new();
-            let mut changes = [Vec::new(), Vec::new()];
             for key in std::mem::take(&mut state.dirty) {
-                let service = state.services.get(&key);
-                let slices = state.slices.get(&key).unwrap_or(&none).values();
-                for (applied, changes) in families.iter().zip(&mut changes) {
+                let (service, slices) =
+                    (state.services.get(&key), state.slices.get(&key).unwrap_or(&none).values());
+                outside.note(&key, service, slices.clone(), !families.is_empty());
+                for (Applied { family, ruleset, .. }, changes) in families.iter().zip(&mut changes) {
+                    let cluster_cidr = networks(state.cluster_cidr.as_deref().unwrap_or_default())
+                        .find(|range| family.has(range.addr()));
+                    let settings = Settings { cluster_cidr, zone: state.zone.clone() };
                     let new = service
-                        .map(|s| {
-                            render(
-                                &key,
-                                s,
-                                slices.clone(),
-                                applied.rules.family(),
-                                &family_settings(&settings, applied),
-                            )
-                        })
+                        .map(|s| render(&key, s, slices.clone(), *family, &settings))
                         .unwrap_or_default();
-                    if applied.ruleset.get(&key).unwrap_or(&Fragment::default()) != &new {
+                    if ruleset.get(&key).unwrap_or(&Fragment::default()) != &new {
                         changes.push((key.clone(), new));
                     }
                 }
             }
-            changes
+            let ranges =
+                state.ranges.values().chain([&self.config.service_cidr]).flat_map(|text| networks(text));
+            (IpNet::aggregate(&ranges.collect()), state.is_excluded)
         };
         let mut result = Ok(());
         for (applied, changes) in families.iter_mut().zip(changes) {
             // The changes are in the ruleset even where applying them failed: nothing is lost.
-            let done = applied.sync(changes, full).await;
-            result = result.and(done);
+            result = result.and(applied.sync(changes, &ranges, full).await);
         }
-        result
+        result.map(|()| outside.publish(is_excluded))
     }
 
     /// Removes every chain and rule that a proxy made, of both families. Twice changes nothing.
@@ -432,20 +431,15 @@ impl Proxy {
     /// [`NetfilterError`]; retryable. Where iptables is not installed there is nothing to remove.
     pub async fn cleanup() -> Result<(), NetfilterError> {
         for family in [Family::V4, Family::V6] {
-            match iptables::clean_up(family).await {
-                Err(NetfilterError::Missing { .. }) => {}
-                other => other?,
-            }
+            Mode::Iptables.clean_up(family).await?;
+            Mode::Nftables.clean_up(family).await?;
         }
         Ok(())
     }
 }
 
-/// A pod CIDR says nothing about the other family.
-fn family_settings(settings: &Settings, applied: &Applied) -> Settings {
-    let v6 = applied.rules.family() == Family::V6;
-    let cluster_cidr = settings.cluster_cidr.clone().filter(|cidr| cidr.contains(':') == v6);
-    Settings { cluster_cidr, zone: settings.zone.clone() }
+fn networks(text: &str) -> impl Iterator<Item = IpNet> {
+    text.split(',').filter_map(|range| Some(range.parse::<IpNet>().ok()?.trunc()))
 }
 
 /// Lets node ports be reached through 127.0.0.1, as kube-proxy does; `KUBE-FIREWALL` keeps others

@@ -1,16 +1,17 @@
 //! One Service and its endpoints as rules.
 //!
-//! Pure: same input, same bytes. Applying the rules is `iptables`' job.
+//! Pure: same input, same rules. A backend spells and applies them.
 //!
 //! Invariant: a chain never jumps to a chain of this Service that is not in the same fragment.
 //! The rules and their order are kube-proxy's (pkg/proxy/iptables), so that what people know of one
-//! holds for the other.
+//! holds for the other. But an endpoint has a chain only where it needs one: the kernel looks at all chains at each change.
 
 use crate::chains::{PortChains, endpoint_chain};
-use crate::model::{Endpoint, Family, Service, ServiceKey, ServicePort, Slice};
+use crate::model::{Endpoint, Family, Protocol, Service, ServiceKey, ServicePort, Slice};
+use crate::rule::{self, MASQUERADE, Match, Rule, Shared, Target, jump};
+use ipnet::IpNet;
 use orlop_netfilter::UdpTargets;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 /// What holds for all Services.
@@ -18,7 +19,7 @@ use std::net::{IpAddr, SocketAddr};
 pub struct Settings {
     /// Traffic from elsewhere than this (all pods' addresses) to a cluster IP is masqueraded; `None`
     /// masquerades nothing of that kind.
-    pub cluster_cidr: Option<String>,
+    pub cluster_cidr: Option<IpNet>,
     /// The zone of this node, for endpoints with topology hints.
     pub zone: Option<String>,
 }
@@ -26,18 +27,10 @@ pub struct Settings {
 /// The rules of one Service: parts of the chains that all Services share, and chains of its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fragment {
-    /// Of nat `KUBE-SERVICES`.
-    pub nat_services: String,
-    /// Of nat `KUBE-NODEPORTS`.
-    pub nat_node_ports: String,
-    /// Of filter `KUBE-SERVICES`.
-    pub filter_services: String,
-    /// Of filter `KUBE-EXTERNAL-SERVICES`.
-    pub filter_external: String,
-    /// Of filter `KUBE-PROXY-FIREWALL`.
-    pub filter_firewall: String,
-    /// Chains of the nat table by name: their rules, one per line.
-    pub chains: BTreeMap<String, String>,
+    /// Its rules in shared chains.
+    pub shared: Vec<(Shared, Rule)>,
+    /// Chains of the nat table by name.
+    pub chains: BTreeMap<String, Vec<Rule>>,
     /// Who serves UDP clients, which may hold on to an endpoint that has gone.
     pub udp: UdpTargets,
 }
@@ -76,7 +69,11 @@ fn usable<'a>(all: impl Iterator<Item = &'a Endpoint> + Clone) -> Vec<&'a Endpoi
 fn choose<'a>(all: &BTreeMap<SocketAddr, &'a Endpoint>, zone: Option<&str>) -> Chosen<'a> {
     let mut cluster = usable(all.values().copied());
     // Hints count only where every endpoint has one and some are for us.
-    if let Some(zone) = zone
+    if cluster.iter().all(|e| e.ready && e.for_node.is_some())
+        && cluster.iter().any(|e| e.for_node == Some(true))
+    {
+        cluster.retain(|e| e.for_node == Some(true));
+    } else if let Some(zone) = zone
         && cluster.iter().all(|e| e.ready && !e.zones.is_empty())
     {
         let ours: Vec<_> = cluster.iter().copied().filter(|e| e.zones.iter().any(|z| z == zone)).collect();
@@ -98,6 +95,13 @@ pub fn render<'a>(
 ) -> Fragment {
     let mut out = Fragment::default();
     let Some(cluster_ip) = service.cluster_ips.iter().copied().find(|ip| family.has(*ip)) else { return out };
+    if let port @ 1.. = service.health_check_port {
+        let comment = format!("{}/{} health check node port", key.0, key.1);
+        out.shared.push((
+            rule::HEALTH_PORTS,
+            Rule { comment, matches: vec![Match::Ports(Protocol::Tcp, port, port)], target: Target::Accept },
+        ));
+    }
     for port in &service.ports {
         let endpoints = endpoints_of(slices.clone(), port, family);
         let colon = if port.name.is_empty() { "" } else { ":" };
@@ -146,218 +150,145 @@ impl PortRules<'_> {
             || self.load_balancer_ips().next().is_some()
     }
 
-    fn source_ranges(&self) -> Vec<&str> {
-        let ours = |range: &&str| range.contains(':') == (self.family == Family::V6);
-        self.service.source_ranges.iter().map(String::as_str).filter(ours).collect()
+    fn rule(&self, why: &str, matches: Vec<Match>, target: Target) -> Rule {
+        Rule { comment: format!("{} {why}", self.name), matches, target }
     }
 
-    /// `-m tcp -p tcp -d 10.0.0.1 --dport 80`
-    fn to(&self, ip: IpAddr) -> String {
-        let protocol = self.port.protocol.lower();
-        format!("-m {protocol} -p {protocol} -d {ip} --dport {}", self.port.port)
+    fn to(&self, ip: IpAddr) -> Vec<Match> {
+        vec![Match::To(ip), Match::Ports(self.port.protocol, self.port.port, self.port.port)]
     }
 
     fn render(&self, out: &mut Fragment) {
-        let Self { name, chains, service, port, chosen, .. } = self;
-        let protocol = port.protocol.lower();
-        let uses_cluster = !service.internal_local || self.is_external();
-        let uses_local = service.internal_local || (service.external_local && self.is_external());
-        let has_endpoints =
-            (uses_cluster && !chosen.cluster.is_empty()) || (uses_local && !chosen.local.is_empty());
-        let has_internal = has_endpoints && !(service.internal_local && chosen.local.is_empty());
-        let has_external = has_endpoints && !(service.external_local && chosen.local.is_empty());
-        let (refuse, because) =
-            if has_endpoints { ("DROP", "has no local endpoints") } else { ("REJECT", "has no endpoints") };
-        let internal_chain = if service.internal_local { &chains.local } else { &chains.cluster };
-
-        let to_cluster_ip = self.to(self.cluster_ip);
-        let _ = if has_internal {
-            writeln!(
-                out.nat_services,
-                "-A KUBE-SERVICES -m comment --comment \"{name} cluster IP\" {to_cluster_ip} -j {internal_chain}"
-            )
-        } else {
-            writeln!(
-                out.filter_services,
-                "-A KUBE-SERVICES -m comment --comment \"{name} {because}\" {to_cluster_ip} -j {refuse}"
-            )
+        let Self { chains, service, chosen, .. } = self;
+        let uses_cluster = (!service.internal_local || self.is_external()) && !chosen.cluster.is_empty();
+        let uses_local = (service.internal_local || service.external_local && self.is_external())
+            && !chosen.local.is_empty();
+        let has_endpoints = uses_cluster || uses_local;
+        let refusal = |only_local: bool, to| match has_endpoints {
+            false => Some(self.rule("has no endpoints", to, Target::Reject(self.port.protocol))),
+            true => {
+                (only_local && !uses_local).then(|| self.rule("has no local endpoints", to, Target::Drop))
+            }
         };
-        let external = &chains.external;
-        for ip in self.external_ips() {
-            let to = self.to(ip);
-            if has_endpoints {
-                let _ = writeln!(
-                    out.nat_services,
-                    "-A KUBE-SERVICES -m comment --comment \"{name} external IP\" {to} -j {external}"
-                );
-            }
-            if !has_external {
-                self.refuse_external(out, because, &to, refuse);
-            }
-        }
-        let ranges = self.source_ranges();
-        let fenced = !service.source_ranges.is_empty();
-        let balanced = if fenced { &chains.firewall } else { external };
-        for ip in self.load_balancer_ips() {
-            let to = self.to(ip);
-            if has_endpoints {
-                let _ = writeln!(
-                    out.nat_services,
-                    "-A KUBE-SERVICES -m comment --comment \"{name} loadbalancer IP\" {to} -j {balanced}"
-                );
-                if fenced {
-                    let _ = writeln!(
-                        out.filter_firewall,
-                        "-A KUBE-PROXY-FIREWALL -m comment --comment \"{name} traffic not accepted by {balanced}\" {to} -j DROP"
-                    );
-                }
-            }
-            if !has_external {
-                self.refuse_external(out, because, &to, refuse);
-            }
-        }
-        if port.node_port != 0 {
-            let to = format!("-m {protocol} -p {protocol} --dport {}", port.node_port);
-            if has_endpoints {
-                let _ = writeln!(
-                    out.nat_node_ports,
-                    "-A KUBE-NODEPORTS -m comment --comment {name} {to} -j {external}"
-                );
-            }
-            if !has_external {
-                self.refuse_external(out, because, &format!("-m addrtype --dst-type LOCAL {to}"), refuse);
-            }
+        let internal = if service.internal_local { &chains.local } else { &chains.cluster };
+        out.shared.push(match refusal(service.internal_local, self.to(self.cluster_ip)) {
+            Some(refusal) => (rule::REFUSED, refusal),
+            None => (rule::SERVICES, self.rule("cluster IP", self.to(self.cluster_ip), jump(internal))),
+        });
+        for (chain, entry) in self.external_entries() {
+            let to =
+                entry.matches.iter().cloned().chain((chain == rule::NODE_PORTS).then_some(Match::ToLocal));
+            out.shared
+                .extend(refusal(service.external_local, to.collect()).map(|it| (rule::REFUSED_EXTERNAL, it)));
+            out.shared.extend(has_endpoints.then_some((chain, entry)));
         }
         self.note_udp(out);
-        if !has_endpoints {
-            return;
+        if has_endpoints && self.is_external() {
+            self.firewall(out);
+            out.chains.insert(chains.external.clone(), self.external_chain(uses_local));
         }
-        if fenced && self.load_balancer_ips().next().is_some() {
-            let mut rules = String::new();
-            for range in ranges {
-                let _ = writeln!(
-                    rules,
-                    "-A {balanced} -m comment --comment \"{name} loadbalancer IP\" -s {range} -j {external}"
-                );
-            }
-            let _ = writeln!(
-                rules,
-                "-A {balanced} -m comment --comment \"other traffic to {name} will be dropped by KUBE-PROXY-FIREWALL\""
-            );
-            out.chains.insert(balanced.clone(), rules);
+        if uses_cluster {
+            self.policy_chain(out, &chains.cluster, &chosen.cluster, !service.internal_local);
         }
-        if self.is_external() {
-            out.chains.insert(external.clone(), self.external_chain(has_external));
-        }
-        if uses_cluster && !chosen.cluster.is_empty() {
-            self.policy_chain(out, &chains.cluster, &chosen.cluster, !service.internal_local, &to_cluster_ip);
-        }
-        if uses_local && !chosen.local.is_empty() {
-            self.policy_chain(out, &chains.local, &chosen.local, service.internal_local, &to_cluster_ip);
+        if uses_local {
+            self.policy_chain(out, &chains.local, &chosen.local, service.internal_local);
         }
     }
 
-    fn refuse_external(&self, out: &mut Fragment, because: &str, to: &str, refuse: &str) {
-        let name = &self.name;
-        let _ = writeln!(
-            out.filter_external,
-            "-A KUBE-EXTERNAL-SERVICES -m comment --comment \"{name} {because}\" {to} -j {refuse}"
+    /// The ways in from outside.
+    fn external_entries(&self) -> Vec<(Shared, Rule)> {
+        let external = &self.chains.external;
+        let balanced = if self.service.source_ranges.is_empty() { external } else { &self.chains.firewall };
+        let entry = |why, ip, chain| (rule::SERVICES, self.rule(why, self.to(ip), jump(chain)));
+        let mut all: Vec<_> = self.external_ips().map(|ip| entry("external IP", ip, external)).collect();
+        all.extend(self.load_balancer_ips().map(|ip| entry("loadbalancer IP", ip, balanced)));
+        if let port @ 1.. = self.port.node_port {
+            all.push((
+                rule::NODE_PORTS,
+                self.rule("node port", vec![Match::Ports(self.port.protocol, port, port)], jump(external)),
+            ));
+        }
+        all
+    }
+
+    /// Only the source ranges are led on; what is left for a load balancer's address is dropped.
+    fn firewall(&self, out: &mut Fragment) {
+        if self.service.source_ranges.is_empty() || self.load_balancer_ips().next().is_none() {
+            return;
+        }
+        let ranges = self.service.source_ranges.iter().filter_map(|range| range.parse::<IpNet>().ok());
+        let lead = |range: IpNet| {
+            self.rule("source range", vec![Match::From(range.trunc())], jump(&self.chains.external))
+        };
+        out.chains.insert(
+            self.chains.firewall.clone(),
+            ranges.filter(|range| self.family.has(range.addr())).map(lead).collect(),
+        );
+        out.shared.extend(
+            self.load_balancer_ips()
+                .map(|ip| (rule::FIREWALL, self.rule("from no source range", self.to(ip), Target::Drop))),
         );
     }
 
-    fn external_chain(&self, has_external: bool) -> String {
-        let (name, chain, cluster) = (&self.name, &self.chains.external, &self.chains.cluster);
-        let mut rules = String::new();
-        if self.service.external_local {
-            if let Some(cidr) = &self.settings.cluster_cidr {
-                let _ = writeln!(
-                    rules,
-                    "-A {chain} -m comment --comment \"pod traffic for {name} external destinations\" -s {cidr} -j {cluster}"
-                );
-            }
-            let _ = writeln!(
-                rules,
-                "-A {chain} -m comment --comment \"masquerade LOCAL traffic for {name} external destinations\" \
-                 -m addrtype --src-type LOCAL -j KUBE-MARK-MASQ\n\
-                 -A {chain} -m comment --comment \"route LOCAL traffic for {name} external destinations\" \
-                 -m addrtype --src-type LOCAL -j {cluster}"
-            );
-        } else {
-            let _ = writeln!(
-                rules,
-                "-A {chain} -m comment --comment \"masquerade traffic for {name} external destinations\" -j KUBE-MARK-MASQ"
-            );
+    fn external_chain(&self, has_local: bool) -> Vec<Rule> {
+        let (cluster, outside) =
+            (&self.chains.cluster, |chain| self.rule("from outside", Vec::new(), jump(chain)));
+        if !self.service.external_local {
+            return vec![outside(MASQUERADE), outside(cluster)];
         }
-        if has_external {
-            let to = if self.service.external_local { &self.chains.local } else { cluster };
-            let _ = writeln!(rules, "-A {chain} -j {to}");
-        }
-        rules
+        let pods = self
+            .settings
+            .cluster_cidr
+            .map(|pods| self.rule("from pods", vec![Match::From(pods)], jump(cluster)));
+        let host = [MASQUERADE, cluster]
+            .map(|chain| self.rule("from this node", vec![Match::FromLocal], jump(chain)));
+        pods.into_iter().chain(host).chain(has_local.then(|| outside(&self.chains.local))).collect()
     }
 
     /// A chain that picks one of `endpoints`, and the endpoints' chains.
-    fn policy_chain(
-        &self,
-        out: &mut Fragment,
-        chain: &str,
-        endpoints: &[&Endpoint],
-        internal: bool,
-        to: &str,
-    ) {
-        let (name, protocol) = (&self.name, self.port.protocol);
-        let mut rules = String::new();
-        if internal && let Some(cidr) = &self.settings.cluster_cidr {
-            let _ = writeln!(
-                rules,
-                "-A {chain} -m comment --comment \"{name} cluster IP\" {to} ! -s {cidr} -j KUBE-MARK-MASQ"
-            );
+    fn policy_chain(&self, out: &mut Fragment, chain: &str, endpoints: &[&Endpoint], internal: bool) {
+        let (mut rules, mut picks) = (Vec::new(), Vec::new());
+        if internal && let Some(pods) = self.settings.cluster_cidr {
+            rules.push(self.rule(
+                "from no pod",
+                vec![Match::To(self.cluster_ip), Match::NotFrom(pods)],
+                jump(MASQUERADE),
+            ));
         }
-        let targets: Vec<(SocketAddr, String)> = endpoints
-            .iter()
-            .map(|e| {
-                let at = SocketAddr::new(e.ip, e.port);
-                (at, endpoint_chain(name, protocol, at))
-            })
-            .collect();
-        if let Some(seconds) = self.service.affinity {
-            for (at, target) in &targets {
-                let _ = writeln!(
-                    rules,
-                    "-A {chain} -m comment --comment \"{name} -> {at}\" \
-                     -m recent --name {target} --rcheck --seconds {seconds} --reap -j {target}"
-                );
+        let affinity = self.service.affinity;
+        for (endpoint, left) in endpoints.iter().zip((1..=endpoints.len()).rev()) {
+            let at = SocketAddr::new(endpoint.ip, endpoint.port);
+            let (why, chance) = (format!("-> {at}"), (left > 1).then_some(Match::OneIn(left)));
+            let send = |more: Option<Match>| {
+                self.rule(
+                    &why,
+                    more.into_iter().chain([Match::Protocol(self.port.protocol)]).collect(),
+                    Target::Dnat(at),
+                )
+            };
+            // An endpoint of another node never meets itself here.
+            if endpoint.remote && affinity.is_none() {
+                picks.push(send(chance));
+                continue;
             }
-        }
-        for (n, (at, target)) in targets.iter().enumerate() {
-            let left = targets.len() - n;
-            let chance = if left > 1 {
-                format!(" -m statistic --mode random --probability {:.10}", 1.0 / left as f64)
-            } else {
-                String::new()
-            };
-            let _ = writeln!(rules, "-A {chain} -m comment --comment \"{name} -> {at}\"{chance} -j {target}");
-        }
-        out.chains.insert(chain.to_owned(), rules);
-        for (at, target) in targets {
-            let protocol = protocol.lower();
-            let recent = if self.service.affinity.is_some() {
-                format!(" -m recent --name {target} --set")
-            } else {
-                String::new()
-            };
-            let rules = format!(
-                "-A {target} -m comment --comment {name} -s {} -j KUBE-MARK-MASQ\n\
-                 -A {target} -m comment --comment {name}{recent} -m {protocol} -p {protocol} -j DNAT --to-destination {at}\n",
-                at.ip()
+            let own = endpoint_chain(&self.name, self.port.protocol, at);
+            rules.extend(
+                affinity.map(|seconds| {
+                    self.rule(&why, vec![Match::Remembered(own.clone(), seconds)], jump(&own))
+                }),
             );
-            out.chains.insert(target, rules);
+            picks.push(self.rule(&why, Vec::from_iter(chance), jump(&own)));
+            let hairpin = self.rule("to itself", vec![Match::From(at.ip().into())], jump(MASQUERADE));
+            out.chains.insert(own, vec![hairpin, send(affinity.map(Match::Remember))]);
         }
+        rules.extend(picks);
+        out.chains.insert(chain.to_owned(), rules);
     }
 
     /// Notes where UDP clients come in, and who serves them. Like a TCP connection, a flow stays
     /// with an endpoint that terminates for as long as that one serves.
     fn note_udp(&self, out: &mut Fragment) {
-        if self.port.protocol != crate::model::Protocol::Udp {
+        if self.port.protocol != Protocol::Udp {
             return;
         }
         let addresses =

@@ -4,7 +4,7 @@
 
 use orlop_apimachinery::Gvr;
 use orlop_client::{DeleteOptions, ResourceRef};
-use orlop_proxy::{Config, Proxy};
+use orlop_proxy::{Config, Mode, Proxy};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
 use serde_json::{Value, json};
@@ -18,6 +18,7 @@ const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// A host with three pods, a machine outside, and a proxy.
 struct World {
+    mode: Mode,
     host: Host,
     pods: BTreeMap<&'static str, Netns>,
     outside: Netns,
@@ -26,7 +27,7 @@ struct World {
 }
 
 impl World {
-    fn new() -> Self {
+    fn new(mode: Mode) -> Self {
         let host = Host::new();
         let outside = Netns::new();
         host.netns.connect("uplink", "192.0.2.1/24", &outside, "192.0.2.9/24");
@@ -47,16 +48,25 @@ impl World {
         }
         let api = MemoryApi::new();
         api.put(&NODES, json!({"metadata": {"name": "here"}, "spec": {"podCIDR": "10.88.0.0/16"}})).unwrap();
-        Self { host, pods, outside, api, cancel: CancellationToken::new() }
+        Self { mode, host, pods, outside, api, cancel: CancellationToken::new() }
     }
 
     fn start(&mut self) {
         self.cancel = CancellationToken::new();
         let (cancel, client) = (self.cancel.clone(), self.api.client());
-        let config = Config { canary: Duration::from_millis(300), ..Config::new("here", None) };
+        let config = Config {
+            canary: Duration::from_millis(300),
+            mode: Some(self.mode),
+            service_cidr: "10.96.0.0/16".into(),
+            ..Config::new("here", None)
+        };
         self.host.spawn(async move { Proxy::new(client, config).run(cancel).await.unwrap() });
         // The last of the rules that lead to the others.
-        self.wait_for_rule("-j KUBE-POSTROUTING");
+        self.wait_for_rule(if self.mode == Mode::Iptables {
+            "-j KUBE-POSTROUTING"
+        } else {
+            "nat-postrouting"
+        });
     }
 
     /// Creates or replaces an object, but for its metadata.
@@ -113,12 +123,16 @@ impl World {
     }
 
     fn rules(&self) -> String {
-        self.host.netns.command("iptables-save")
+        self.host.netns.command(if self.mode == Mode::Iptables {
+            "iptables-save"
+        } else {
+            "nft list ruleset"
+        })
     }
 
     /// Servers that answer on an address, each with the client's address as it sees it.
     fn servers(&self, from: &Netns, ip: &str, port: u16) -> HashSet<(String, String)> {
-        (0..24)
+        (0..48)
             .map(|_| from.dial(at(ip, port)).unwrap())
             .map(|c| (c.server.clone(), c.seen.clone()))
             .collect()
@@ -147,9 +161,8 @@ fn names(found: HashSet<(String, String)>) -> HashSet<String> {
     found.into_iter().map(|(server, _)| server).collect()
 }
 
-#[test]
-fn tcp_services() {
-    let mut world = World::new();
+fn tcp_services(mode: Mode) {
+    let mut world = World::new(mode);
     let ports = json!([{"name": "web", "port": 80, "nodePort": 30080}]);
     world.service("web", json!({"type": "NodePort", "clusterIP": "10.96.0.10", "ports": ports}));
     world.endpoints("web", "TCP", &[("a", ""), ("b", "")]);
@@ -194,13 +207,12 @@ fn tcp_services() {
     assert!(c.dial(at("10.96.0.10", 80)).is_err());
 }
 
-#[test]
-fn affinity_and_traffic_policies() {
-    let mut world = World::new();
+fn affinity_and_traffic_policies(mode: Mode) {
+    let mut world = World::new(mode);
     world.start();
     world.service("sticky", json!({"clusterIP": "10.96.0.11", "sessionAffinity": "ClientIP"}));
     world.endpoints("sticky", "TCP", &[("a", ""), ("b", ""), ("c", "")]);
-    world.wait_for_rule("--rcheck --seconds 10800");
+    world.wait_for_rule(if mode == Mode::Iptables { "--rcheck --seconds 10800" } else { "timeout 3h" });
     for from in [&world.host.netns, &world.pods["a"], &world.pods["b"]] {
         let found = names(world.servers(from, "10.96.0.11", 80));
         assert_eq!(found.len(), 1, "a client stays with its endpoint: {found:?}");
@@ -210,9 +222,9 @@ fn affinity_and_traffic_policies() {
     let spec = json!({"type": "NodePort", "clusterIP": "10.96.0.12", "externalTrafficPolicy": "Local", "ports": ports});
     world.service("local", spec);
     world.endpoints("local", "TCP", &[("a", "r"), ("b", ""), ("c", "r")]);
-    world.wait_for_rule("--dport 30081 -j KUBE-EXT");
+    world.wait_for_rule("default/local:web node port");
     assert_eq!(world.servers(&world.outside, "192.0.2.1", 30081), set(&[("b", "192.0.2.9")]));
-    assert_eq!(names(world.servers(&world.pods["c"], "10.96.0.12", 80)).len(), 3, "inside, all endpoints");
+    assert_eq!(names(world.servers(&world.pods["b"], "10.96.0.12", 80)).len(), 3, "inside, all endpoints");
     world.endpoints("local", "TCP", &[("a", "r")]);
     world.wait_for_rule("default/local:web has no local endpoints");
     let dropped = world.outside.dial(at("192.0.2.1", 30081)).err().unwrap();
@@ -222,16 +234,15 @@ fn affinity_and_traffic_policies() {
         json!({"clusterIP": "10.96.0.13", "internalTrafficPolicy": "Local", "externalIPs": ["198.51.100.5"]});
     world.service("inner", spec);
     world.endpoints("inner", "TCP", &[("a", "r"), ("b", "")]);
-    world.wait_for_rule("198.51.100.5/32 -p tcp -m comment --comment \"default/inner:web external IP\"");
+    world.wait_for_rule("default/inner:web external IP");
     assert_eq!(world.servers(&world.pods["c"], "10.96.0.13", 80), set(&[("b", "10.88.2.2")]));
     world.outside.ip("route add 198.51.100.5 via 192.0.2.1");
     let found = names(world.servers(&world.outside, "198.51.100.5", 80));
     assert_eq!(found.len(), 2, "an external IP takes all endpoints: {found:?}");
 }
 
-#[test]
-fn udp_clients_follow_the_endpoints() {
-    let mut world = World::new();
+fn udp_clients_follow_the_endpoints(mode: Mode) {
+    let mut world = World::new(mode);
     world.start();
     let ports = json!([{"name": "web", "port": 53, "protocol": "UDP", "nodePort": 30053}]);
     world.service("dns", json!({"type": "NodePort", "clusterIP": "10.96.0.14", "ports": ports}));
@@ -284,7 +295,7 @@ fn udp_clients_follow_the_endpoints() {
 
 #[test]
 fn restarts_flushes_and_cleanup() {
-    let mut world = World::new();
+    let mut world = World::new(Mode::Iptables);
     world.service("web", json!({"clusterIP": "10.96.0.10"}));
     world.endpoints("web", "TCP", &[("a", "")]);
     world.start();
@@ -327,4 +338,102 @@ fn restarts_flushes_and_cleanup() {
     });
     world.host.block(async { Proxy::cleanup().await.unwrap() });
     assert!(world.rules().contains("-A INPUT -j MINE"), "the rules of others stay");
+}
+
+fn many_services_and_none(mode: Mode) {
+    let mut world = World::new(mode);
+    for n in 1..=100 {
+        let ports = json!([{"name": "web", "port": 80, "nodePort": 30000 + n * 27}]);
+        world.service(
+            &format!("s{n}"),
+            json!({"type": "NodePort", "clusterIP": format!("10.96.1.{}", n * 2), "ports": ports}),
+        );
+        world.endpoints(&format!("s{n}"), "TCP", &[(["a", "b"][n % 2], "r")]);
+    }
+    world.start();
+    world.wait_for_rule("KUBE-PART-");
+    for n in 1..=100_u16 {
+        let wanted = ["a", "b"][usize::from(n % 2)];
+        assert_eq!(world.pods["c"].dial(at(&format!("10.96.1.{}", n * 2), 80)).unwrap().server, wanted);
+        assert_eq!(world.outside.dial(at("192.0.2.1", 30000 + n * 27)).unwrap().server, wanted);
+        for (from, to) in [(&world.pods["c"], at("10.96.1.3", 80)), (&world.host.netns, at("10.96.1.2", 81))]
+        {
+            assert_eq!(from.dial(to).err().unwrap().kind(), std::io::ErrorKind::ConnectionRefused);
+        }
+    }
+}
+
+fn load_balancers(mode: Mode) {
+    let mut world = World::new(mode);
+    world.outside.ip("route add 198.51.100.5 via 192.0.2.1");
+    world.start();
+    for (range, place, code, passes) in [
+        ("192.0.2.9/24", "", "200", true),
+        ("203.0.113.0/24", "", "200", false),
+        ("192.0.2.0/25", "r", "503", false),
+    ] {
+        world.service(
+            "lb",
+            json!({
+                "type": "LoadBalancer", "clusterIP": "10.96.0.9", "loadBalancerSourceRanges": [range],
+                "externalTrafficPolicy": "Local", "healthCheckNodePort": 31000,
+            }),
+        );
+        world.set(&SERVICES, json!({"metadata": {"name": "lb"}, "status": {"loadBalancer": {"ingress": [{"ip": "198.51.100.5"}]}}}));
+        world.endpoints("lb", "TCP", &[("a", place)]);
+        wait_until(range, || world.outside.dial(at("198.51.100.5", 80)).is_ok() == passes);
+        wait_until(code, || {
+            let ask =
+                || std::process::Command::new("curl").args(["-si", "192.0.2.1:31000"]).output().unwrap();
+            world.outside.run(ask).stdout.starts_with(format!("HTTP/1.1 {code}").as_bytes())
+        });
+    }
+}
+
+macro_rules! in_both_modes {
+    ($($test:ident),*) => {$(
+        mod $test {
+            #[test]
+            fn iptables() {
+                super::$test(super::Mode::Iptables);
+            }
+            #[test]
+            fn nftables() {
+                super::$test(super::Mode::Nftables);
+            }
+        }
+    )*};
+}
+in_both_modes!(
+    tcp_services,
+    affinity_and_traffic_policies,
+    udp_clients_follow_the_endpoints,
+    many_services_and_none,
+    load_balancers
+);
+
+#[test]
+fn modes_take_over_from_each_other() {
+    let mut world = World::new(Mode::Iptables);
+    world.service("web", json!({"clusterIP": "10.96.0.10", "sessionAffinity": "ClientIP"}));
+    world.endpoints("web", "TCP", &[("a", "")]);
+    world.start();
+    let mut open = world.pods["c"].dial(at("10.96.0.10", 80)).unwrap();
+    for (mode, list, other) in
+        [(Mode::Nftables, "iptables-save", "KUBE"), (Mode::Iptables, "nft list tables", "orlop")]
+    {
+        world.cancel.cancel();
+        world.mode = mode;
+        world.start();
+        wait_until("the other mode's rules are gone", || !world.host.netns.command(list).contains(other));
+        assert!(open.echo("still there").unwrap());
+    }
+    world.cancel.cancel();
+    world.mode = Mode::Nftables;
+    world.start();
+    world.host.netns.command("nft flush ruleset");
+    world.wait_for_rule("10.88.0.2:8080");
+    world.endpoints("web", "TCP", &[("b", "")]);
+    world.wait_for_no_rule("10.88.0.2:8080");
+    assert_eq!(world.rules().matches("set KUBE-SEP-").count(), 1);
 }

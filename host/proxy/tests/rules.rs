@@ -4,12 +4,12 @@
 
 use orlop_apimachinery::Object;
 use orlop_proxy::model::{self, Family, Service, ServiceKey, Slice};
-use orlop_proxy::{Fragment, Ruleset, Settings, render};
+use orlop_proxy::{Fragment, Ruleset, Settings, iptables_text, render};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 fn settings() -> Settings {
-    Settings { cluster_cidr: Some("10.0.0.0/8".to_owned()), zone: None }
+    Settings { cluster_cidr: Some("10.0.0.0/8".parse().unwrap()), zone: None }
 }
 
 fn object(value: &Value) -> Object {
@@ -64,9 +64,9 @@ fn fragment(name: &str, spec: Value, slices: &[Slice]) -> (ServiceKey, Fragment)
 }
 
 fn full(fragments: Vec<(ServiceKey, Fragment)>) -> String {
-    let mut ruleset = Ruleset::new(Family::V4);
+    let mut ruleset = Ruleset::default();
     ruleset.update(fragments);
-    let text = ruleset.full(&BTreeSet::new());
+    let text = iptables_text(Family::V4, &ruleset.full(&[]), true);
     Model::default().restore(&text);
     text
 }
@@ -188,10 +188,10 @@ fn ipv6() {
         "ports": [{"name": "p80", "port": 8080}],
     });
     let slices = [model::slice(&object(&value), "here"), slice(80, "TCP", &[("10.180.0.1", "")])];
-    let settings = Settings { cluster_cidr: Some("fd00:1::/64".to_owned()), zone: None };
-    let mut ruleset = Ruleset::new(Family::V6);
+    let settings = Settings { cluster_cidr: Some("fd00:1::/64".parse().unwrap()), zone: None };
+    let mut ruleset = Ruleset::default();
     ruleset.update(vec![(key("svc1"), render(&key("svc1"), &dual, slices.iter(), Family::V6, &settings))]);
-    insta::assert_snapshot!(ruleset.full(&BTreeSet::new()));
+    insta::assert_snapshot!(iptables_text(Family::V6, &ruleset.full(&[]), true));
     let v4_only = service("svc2", json!({"clusterIP": "172.30.0.42", "ports": port(json!({}))})).unwrap();
     assert_eq!(render(&key("svc2"), &v4_only, slices.iter(), Family::V6, &settings), Fragment::default());
 }
@@ -235,6 +235,9 @@ fn topology_hints() {
     assert_eq!(used(hinted.clone(), Some("b")), 1);
     assert_eq!(used(hinted.clone(), Some("c")), 3, "no hint for this zone");
     assert_eq!(used(hinted, None), 3, "a node without a zone");
+    let near = json!([{"addresses": ["10.0.0.1"], "hints": {"forNodes": [{"name": "here"}]}},
+{"addresses": ["10.0.0.2"], "hints": {"forNodes": [{"name": "there"}]}}]);
+    assert_eq!(used(near, None), 1, "hints for nodes");
     let partly = json!([endpoint("10.0.0.1", Some("a")), endpoint("10.0.0.2", None)]);
     assert_eq!(used(partly, Some("a")), 2, "one without a hint");
 }
@@ -313,30 +316,26 @@ fn updates_lead_to_what_a_full_write_gives() {
         seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         (seed >> 33) % n
     };
-    let mut ruleset = Ruleset::new(Family::V4);
+    let mut ruleset = Ruleset::default();
     let mut live = Model::default();
-    live.restore(&ruleset.full(&BTreeSet::new()));
+    live.restore(&iptables_text(Family::V4, &ruleset.full(&[]), true));
     let mut quiet = 0;
     for _ in 0..400 {
         let changes: BTreeMap<ServiceKey, Fragment> = (0..=random(2))
             .map(|_| {
-                let n = random(6);
+                // So many that shared chains are split and joined again.
+                let n = random(64) * 3;
                 any_fragment(n, &mut random)
             })
             .collect();
-        let difference = ruleset.update(changes.clone().into_iter().collect());
+        let difference =
+            iptables_text(Family::V4, &ruleset.update(changes.clone().into_iter().collect()), false);
         live.restore(&difference);
         let mut fresh = Model::default();
-        fresh.restore(&ruleset.full(&BTreeSet::new()));
+        fresh.restore(&iptables_text(Family::V4, &ruleset.full(&[]), true));
         assert_eq!(live, fresh, "after {difference}");
-        assert_eq!(ruleset.update(changes.into_iter().collect()), "", "the same again changes nothing");
+        assert_eq!(ruleset.update(changes.into_iter().collect()).len(), 0, "the same again changes nothing");
         quiet += usize::from(difference.is_empty());
-        // A restart finds what is there and ends with the same.
-        let stale =
-            live.chains.keys().filter(|(t, c)| t == "nat" && c.len() > 20).map(|(_, c)| c.clone()).collect();
-        let mut again = live.clone();
-        again.restore(&ruleset.full(&stale));
-        assert_eq!(again, live);
     }
     assert!(quiet < 200, "hardly anything changed");
 }

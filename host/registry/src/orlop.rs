@@ -1,5 +1,6 @@
-//! `orlop.dev/v1`: plugins
+//! `orlop.dev/v1`: plugins, their policies, and addresses of load balancers
 
+mod addresspools;
 mod pluginrevisions;
 mod plugins;
 mod policies;
@@ -10,6 +11,10 @@ pub(crate) fn rows() -> Vec<Resource> {
     const GROUP: &str = "orlop.dev";
     let stream = |name, what, verbs| Subresource::new(name, SubresourceKind::PluginStream(what), verbs);
     vec![
+        Resource::new(GROUP, "addresspools", "AddressPool", addresspools::AddressPools)
+            .cluster()
+            .stored_at("orlop.dev/addresspools")
+            .with([Subresource::status()]),
         Resource::new(GROUP, "pluginpolicies", "PluginPolicy", policies::Policies { only: Some("default") })
             .cluster()
             .stored_at("orlop.dev/pluginpolicies")

@@ -16,12 +16,12 @@ use hyper_util::server::conn::auto;
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use std::error::Error;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -29,8 +29,6 @@ use tokio_util::task::TaskTracker;
 
 /// Longest TLS handshake.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// How long a connection may rest between two requests, or take for the headers of one.
-const IDLE: Duration = Duration::from_secs(3600);
 /// Pause after a connection that could not be accepted: out of file descriptors, mostly.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -43,11 +41,18 @@ pub struct Limits {
     pub patience: Option<Duration>,
     /// How long requests may take to finish once the server is cancelled.
     pub drain: Duration,
+    /// How long a connection of HTTP/1 may rest between two requests, or take for the headers of one.
+    pub idle: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { connections: Semaphore::MAX_PERMITS, patience: None, drain: Duration::from_secs(5) }
+        Self {
+            connections: Semaphore::MAX_PERMITS,
+            patience: None,
+            drain: Duration::from_secs(5),
+            idle: Duration::from_hours(1),
+        }
     }
 }
 
@@ -73,6 +78,31 @@ impl Peer {
     pub fn welcome(&self) {
         self.welcome.store(true, Ordering::Relaxed);
     }
+}
+
+/// Listens at an address; `[::]` takes IPv4, too.
+///
+/// # Errors
+/// With the address in its words.
+pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
+    let bind = || {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        if address.is_ipv6() {
+            SockRef::from(&socket).set_only_v6(false)?;
+        }
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(4096)
+    };
+    bind().map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {address}: {error}")))
+}
+
+/// Listens at a port of all addresses, of both families where the kernel has them.
+///
+/// # Errors
+/// As [`bind`].
+pub fn bind_everywhere(port: u16) -> std::io::Result<TcpListener> {
+    bind((Ipv6Addr::UNSPECIFIED, port).into()).or_else(|_| bind((Ipv4Addr::UNSPECIFIED, port).into()))
 }
 
 /// Serves HTTPS on `listener` until `cancel`. `service` makes what answers the requests of one connection. A certificate
@@ -186,7 +216,7 @@ pub async fn connection<I, S, B>(
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let mut builder = auto::Builder::new(Tracked(tasks));
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.idle);
     builder
         .http2()
         .timer(TokioTimer::new())

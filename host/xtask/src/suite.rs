@@ -101,19 +101,11 @@ pub(crate) fn bench(names: &[String]) -> Result<()> {
     prerequisites::wasm_target()?;
     artifacts::release()?;
     let mut command = cargo();
-    command
-        .args([
-            "bench",
-            "--workspace",
-            "--bench",
-            "cluster",
-            "--bench",
-            "machines",
-            "--bench",
-            "network",
-            "--",
-        ])
-        .args(names);
+    command.args(["bench", "--workspace"]);
+    command.args(
+        ["cluster", "machines", "network", "services", "traffic"].map(|name| format!("--bench={name}")),
+    );
+    command.arg("--").args(names);
     command.env("ORLOP_BIN", artifacts::binary(Profile::Release));
     command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
     run(&mut command)?;

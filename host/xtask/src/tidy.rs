@@ -27,6 +27,7 @@ const LAYERS: &[&[&str]] = &[
         "orlop-controller-manager",
         "orlop-proxy",
         "orlop-dns",
+        "orlop-ingress",
         "orlop-network",
         "orlop-network-policy",
         "orlop-node",

@@ -76,7 +76,7 @@ fn waits_because(c: &Cluster, pod: &str, why: &str) -> Result<()> {
 
 #[test]
 fn a_filter_in_go_keeps_tenants_apart() -> Result<()> {
-    let tools = toolchains::golang(&examples()?.join("go-tenants"))?;
+    let tools = toolchains::oldest_golang()?;
     let module = built(&examples()?, "go-tenants", Some(&tools))?;
     let c = cluster()?;
     paper(&c, "paper-1")?;

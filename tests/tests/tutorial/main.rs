@@ -4,7 +4,7 @@ mod markdown;
 
 use anyhow::{Context, Result, ensure};
 use markdown::{Block, blocks, fits, links};
-use orlop_tests::{Cluster, binary, capture, repository};
+use orlop_tests::{Cluster, Machines, binary, capture, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,8 @@ use std::path::{Path, PathBuf};
 const FOLDER: &str = "docs/tutorials";
 
 /// Every tutorial has a test of its own below.
-const TUTORIALS: [&str; 6] = [
+const TUTORIALS: [&str; 7] = [
+    "follow-a-request",
     "control-across-namespaces",
     "schedule-several-pods",
     "ship-a-plugin",
@@ -47,14 +48,29 @@ fn state(c: &Cluster) -> Result<BTreeSet<String>> {
     Ok(state)
 }
 
-/// Runs the blocks of a tutorial in one shell, and compares.
-fn works(tutorial: &str) -> Result<()> {
-    let blocks = read(tutorial)?;
-    let mut script = String::from("set -euo pipefail\n");
+fn script(blocks: &[Block]) -> String {
+    let mut script = String::from("exec 2>&1\nset -euo pipefail\n");
     for block in blocks.iter().filter(|b| b.language == "sh") {
         script.push_str(&block.lines.join("\n"));
         script.push('\n');
     }
+    script
+}
+
+fn compare(blocks: &[Block], seen: &str) -> Result<()> {
+    let mut lines = seen.lines();
+    for promise in blocks.iter().filter(|b| b.language == "text").flat_map(|b| &b.lines) {
+        ensure!(
+            lines.any(|line| fits(promise, line)),
+            "`{promise}` is promised, but not seen (there, or after what was promised before) in\n{seen}"
+        );
+    }
+    Ok(())
+}
+
+/// Runs the blocks of a tutorial in one shell, and compares.
+fn works(tutorial: &str) -> Result<()> {
+    let blocks = read(tutorial)?;
     let c = Cluster::start()?;
     let before = state(&c)?;
     let root = repository().canonicalize()?;
@@ -65,7 +81,7 @@ fn works(tutorial: &str) -> Result<()> {
     let path = format!("{}:{path}", binary.parent().context("a folder")?.display());
     let output = capture(
         c.command("bash")
-            .args(["-c", &format!("exec 2>&1\n{script}")])
+            .args(["-c", &script(&blocks)])
             .current_dir(&place)
             .env("PATH", path)
             .env("TMPDIR", &place)
@@ -81,13 +97,7 @@ fn works(tutorial: &str) -> Result<()> {
     let seen = &output.stdout;
     ensure!(output.success, "the tutorial fails:\n{seen}\n{}", c.log_tail());
 
-    let mut lines = seen.lines();
-    for promise in blocks.iter().filter(|b| b.language == "text").flat_map(|b| &b.lines) {
-        ensure!(
-            lines.any(|line| fits(promise, line)),
-            "`{promise}` is promised, but not seen (there, or after what was promised before) in\n{seen}"
-        );
-    }
+    compare(&blocks, seen)?;
     // The end is as the beginning.
     let after = state(&c)?;
     let other: Vec<&String> = after.symmetric_difference(&before).collect();
@@ -120,6 +130,22 @@ fn an_admission_check() -> Result<()> {
 #[test]
 fn across_namespaces() -> Result<()> {
     works("control-across-namespaces")
+}
+
+#[test]
+fn a_request() -> Result<()> {
+    let (blocks, mut m) = (read("follow-a-request")?, Machines::new(1, 2)?);
+    m.found()?;
+    m.join_worker(1, &m.token(&[])?)?;
+    m.wait_ready(1)?;
+    m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
+    let mut reader = m.lan().command(2, "bash");
+    reader.env("KUBECONFIG", m.data(0).join("admin.kubeconfig")).env("HOME", m.dir()).env("TMPDIR", m.dir());
+    reader.env("ADDRESS", m.address(100).to_string()).env("EDGE", m.name(1)).env("FAR", m.name(0));
+    compare(
+        &blocks,
+        &succeed(reader.args(["-c", &script(&blocks)])).with_context(|| m.log_tail(0) + &m.log_tail(1))?,
+    )
 }
 
 #[test]

@@ -11,7 +11,7 @@ use orlop_registry::quota::Consumption;
 use orlop_store::{Compare, Op, Range, Store, StoreError, Txn};
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 /// Storage prefix of IPAddresses.
 const ADDRESSES: &str = "ipaddresses";
@@ -29,7 +29,7 @@ pub(crate) struct Claims {
     pub(crate) consumption: Option<Consumption>,
 }
 
-fn address_key(ip: Ipv4Addr) -> Bytes {
+fn address_key(ip: IpAddr) -> Bytes {
     storage::key(ADDRESSES, "", &ip.to_string())
 }
 
@@ -38,7 +38,7 @@ fn port_key((protocol, number): &Port) -> Bytes {
 }
 
 /// The IPAddress of a Service, as upstream's allocator makes it.
-fn address(ip: Ipv4Addr, service: &Value) -> Result<Bytes, StorageError> {
+fn address(ip: IpAddr, service: &Value) -> Result<Bytes, StorageError> {
     let text = |key| crate::metadata::text(service, key);
     storage::encode(&json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
@@ -46,7 +46,7 @@ fn address(ip: Ipv4Addr, service: &Value) -> Result<Bytes, StorageError> {
             "name": ip.to_string(), "uid": crate::core::new_uid(),
             "creationTimestamp": rfc3339(jiff::Timestamp::now()),
             "labels": {
-                "ipaddress.kubernetes.io/ip-family": "IPv4",
+                "ipaddress.kubernetes.io/ip-family": super::addresses::family(ip),
                 "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
             },
         },

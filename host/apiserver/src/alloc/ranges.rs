@@ -2,6 +2,7 @@
 //! and what others are stored.
 
 use crate::cache::WatchCache;
+use ipnet::{IpAdd, IpNet};
 use orlop_registry::find;
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -11,49 +12,45 @@ use std::sync::Arc;
 
 /// Network of the cluster addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ServiceNetwork {
-    base: u32,
-    bits: u8,
-}
+pub struct ServiceNetwork(IpNet);
 
 impl ServiceNetwork {
     /// `10.96.0.0/16`
-    pub const DEFAULT: Self = Self { base: 0x0a60_0000, bits: 16 };
+    pub const DEFAULT: Self = Self(IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 96, 0, 0)), 16));
 
     /// `10.96.0.0/16`; at least four addresses. `None` where the text is no such network.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let (base, bits) = text.split_once('/')?;
-        let base = u32::from(base.parse::<Ipv4Addr>().ok()?);
-        let bits = bits.parse::<u8>().ok().filter(|b| (8..=30).contains(b))?;
-        let mask = u32::MAX << (32 - bits);
-        Some(Self { base: base & mask, bits })
+        let range = text.parse::<IpNet>().ok()?.trunc();
+        (8..=range.max_prefix_len() - 2).contains(&range.prefix_len()).then_some(Self(range))
     }
 
-    /// Number of addresses, network and broadcast included.
-    pub(super) const fn size(self) -> u32 {
-        1 << (32 - self.bits)
+    /// Number of addresses that are handed out unasked, network and broadcast included.
+    pub(super) fn size(self) -> u32 {
+        1 << (self.0.max_prefix_len() - self.0.prefix_len()).min(24)
     }
 
     /// The first usable address: that of `default/kubernetes`.
     #[must_use]
     pub fn first(self) -> IpAddr {
-        IpAddr::V4(self.at(1))
+        self.at(1)
     }
 
-    pub(super) const fn at(self, offset: u32) -> Ipv4Addr {
-        Ipv4Addr::from_bits(self.base + offset)
+    pub(super) fn at(self, offset: u32) -> IpAddr {
+        match self.0.addr() {
+            IpAddr::V4(base) => base.saturating_add(offset).into(),
+            IpAddr::V6(base) => base.saturating_add(u128::from(offset)).into(),
+        }
     }
 
-    pub(super) fn contains(self, ip: Ipv4Addr) -> bool {
-        let offset = u32::from(ip).wrapping_sub(self.base);
-        offset > 0 && offset < self.size() - 1
+    pub(super) fn contains(self, ip: IpAddr) -> bool {
+        self.0.contains(&ip) && ip != self.0.network() && (ip.is_ipv6() || ip != self.0.broadcast())
     }
 }
 
 impl std::fmt::Display for ServiceNetwork {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", Ipv4Addr::from(self.base), self.bits)
+        self.0.fmt(f)
     }
 }
 

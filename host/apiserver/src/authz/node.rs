@@ -50,6 +50,12 @@ impl NodeAuthorizer {
             ("", "services" | "endpoints", "") | ("discovery.k8s.io", "endpointslices", "") => read,
             // Beyond upstream's: a node enforces network policies itself.
             ("", "namespaces", "") | ("networking.k8s.io", "networkpolicies", "") => read,
+            // Beyond upstream's: it is proxy and ingress, too. Roles give it the Secrets for that.
+            ("networking.k8s.io", "servicecidrs" | "ingresses" | "ingressclasses", "")
+            | ("gateway.networking.k8s.io", _, "") => read,
+            ("apiextensions.k8s.io", "customresourcedefinitions", "") => {
+                read && a.name.ends_with(".gateway.networking.k8s.io")
+            }
             ("" | "events.k8s.io", "events", "") => write,
             ("coordination.k8s.io", "leases", "") => {
                 a.namespace == "kube-node-lease" && own && (a.verb == "get" || write || a.verb == "delete")

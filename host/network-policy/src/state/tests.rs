@@ -126,7 +126,7 @@ const PODS: [(&str, &str); 4] =
 
 /// Four pods in two namespaces; those of `x` are of this node.
 fn state() -> State {
-    let mut state = State::new();
+    let mut state = State::new(Default::default());
     for name in ["x", "y"] {
         state.set_namespace(name, Some(vec![("ns".into(), name.into())]));
     }
@@ -168,7 +168,10 @@ fn a_pod_is_open_until_a_policy_selects_it() {
     state.set_policy(key("x/open"), None);
     assert_eq!(reach(&mut state, "x/a", 80).len(), 4);
     assert!(state.peers.is_empty() && !state.has_policies());
-    assert_eq!(state.rules.full(&BTreeSet::new()), super::State::new().rules.full(&BTreeSet::new()));
+    assert_eq!(
+        state.rules.full(&BTreeSet::new()),
+        super::State::new(Default::default()).rules.full(&BTreeSet::new())
+    );
 }
 
 #[test]

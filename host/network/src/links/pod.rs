@@ -1,8 +1,8 @@
 //! A pod's interface: a veth pair between the bridge and the pod's network namespace.
 
 use super::{
-    Bridge, EEXIST, LinkError, code, find, hardware, host_interface, index_of, netlink, remove, set_hairpin,
-    system,
+    Bridge, EEXIST, LinkError, code, find, hardware, host_interface, index_of, ipv6, netlink, remove,
+    set_hairpin, system,
 };
 use crate::cidr::Cidr;
 use futures::TryStreamExt;
@@ -25,10 +25,15 @@ const LOOPBACK: u32 = 1;
 ///
 /// A socket belongs to the namespace of the thread that makes it, so this thread goes there and
 /// comes back. It must be the network's own.
-fn connect_into(netns: &File, home: &File) -> Result<(impl Future<Output = ()> + use<>, Handle), LinkError> {
+fn connect_into(
+    netns: &File,
+    home: &File,
+    has_ipv6: bool,
+) -> Result<(impl Future<Output = ()> + use<>, Handle), LinkError> {
     setns(netns, CloneFlags::CLONE_NEWNET)
         .map_err(|e| system("enter the pod's network namespace")(e.into()))?;
     let connection = new_connection();
+    crate::sysctl::confine_ipv6(has_ipv6);
     if let Err(error) = setns(home, CloneFlags::CLONE_NEWNET) {
         // Whatever this thread did next, it would do in the wrong place.
         tracing::error!(error = %ErrorChain(&error), "cannot come back from a pod's network namespace, stopping");
@@ -50,7 +55,7 @@ pub(crate) async fn attach(
 ) -> Result<(), LinkError> {
     let target =
         File::open(netns).map_err(system(format!("open the network namespace {}", netns.display())))?;
-    let (connection, inside) = connect_into(&target, home)?;
+    let (connection, inside) = connect_into(&target, home, bridge.ipv6.is_some())?;
     let work = async {
         let name = host_interface(pod);
         let new_pair = || {
@@ -95,6 +100,11 @@ pub(crate) async fn attach(
         let give = inside.address().add(index, IpAddr::V4(address), cidr.prefix());
         give.execute().await.map_err(netlink(format!("give {address} to the pod")))?;
         inside.link().set(up(index)).execute().await.map_err(netlink("bring up the pod's interface"))?;
+        if let Some(prefix) = bridge.ipv6 {
+            ipv6::add_address(&inside, index, prefix, address, cidr).await?;
+            ipv6::add_route(&inside, index, ipnet::Ipv6Net::default(), Some(prefix.of(cidr.gateway())))
+                .await?;
+        }
         let route =
             RouteMessageBuilder::<Ipv4Addr>::new().gateway(cidr.gateway()).output_interface(index).build();
         inside.route().add(route).execute().await.map_err(netlink("set the pod's default route"))
@@ -120,7 +130,7 @@ pub(crate) async fn is_attached(
     }
     let target =
         File::open(netns).map_err(system(format!("open the network namespace {}", netns.display())))?;
-    let (connection, inside) = connect_into(&target, home)?;
+    let (connection, inside) = connect_into(&target, home, bridge.ipv6.is_some())?;
     let work = async {
         let Some(link) = find(&inside, POD_INTERFACE).await? else { return Ok(false) };
         let has = inside

@@ -13,7 +13,13 @@ fn peer(name: &str, address: Ipv4Addr, pods: &str) -> Peer {
 }
 
 fn local(mode: Mode) -> Local {
-    Local { mode, address: ip(1), pod_cidr: cidr("10.244.1.0/24"), cluster: vec![cidr("10.244.0.0/16")] }
+    Local {
+        ipv6: None,
+        mode,
+        address: ip(1),
+        pod_cidr: cidr("10.244.1.0/24"),
+        cluster: vec![cidr("10.244.0.0/16")],
+    }
 }
 
 #[test]

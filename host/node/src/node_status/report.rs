@@ -230,8 +230,8 @@ impl Reporter {
         let at = ResourceRef::new(&NODES, "", name);
         let mut spec = serde_json::Map::new();
         if let Some(cidr) = &self.config.pod_cidr {
-            spec.insert("podCIDR".into(), json!(cidr));
-            spec.insert("podCIDRs".into(), json!([cidr]));
+            spec.insert("podCIDR".into(), json!(cidr.split(',').next()));
+            spec.insert("podCIDRs".into(), cidr.split(',').collect());
         }
         let folder = json!(self.config.local_path_dir.to_string_lossy());
         match self.client.get(at).await {

@@ -34,7 +34,8 @@ pub(super) async fn metrics(State(server): State<Server>) -> String {
     for (signal, count) in server.shared.evictions.lock().iter() {
         out.add("kubelet_evictions", &labels(&[("eviction_signal", signal)]), count);
     }
-    text(&server.shared.config.node_name, &all) + &out.text()
+    let more = server.shared.config.server.as_ref().map(|own| (own.metrics)()).unwrap_or_default();
+    text(&server.shared.config.node_name, &all) + &out.text() + &more
 }
 
 fn text(node: &str, pods: &[Published]) -> String {

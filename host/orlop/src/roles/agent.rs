@@ -70,8 +70,14 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     });
 
     let client: Arc<dyn ApiClient> = Arc::new(client);
-    let access =
-        Access { node: client.clone(), proxy: client, tls: keys.server_config()?, clients: keys.clients() };
+    let ingress = orlop_ingress::Ingress::new(client.clone(), &settings.name, None);
+    let access = Access {
+        ingress,
+        node: client.clone(),
+        proxy: client,
+        tls: keys.server_config()?,
+        clients: keys.clients(),
+    };
     machine.run(settings, IpAddr::V4(Ipv4Addr::UNSPECIFIED), access, tasks)?;
     tracing::info!(node = settings.name, "this machine is a node");
     Ok(())

@@ -1,7 +1,7 @@
 //! Whom the pods of this node ask for names, and the DNS that answers them.
 
 use super::Tasks;
-use super::settings::{ClusterSettings, NodeSettings};
+use super::settings::{ClusterSettings, NodeSettings, families};
 use crate::cli::dns::{DnsArgs, NameServers};
 use anyhow::Result;
 use orlop_client::{Cache, Delta};
@@ -22,7 +22,7 @@ pub(super) struct ClusterDns {
 
 /// The address that clusters give to their DNS; `None` where there is no such one.
 fn tenth(services: &str) -> Option<Ipv4Addr> {
-    let services: Cidr = services.parse().ok()?;
+    let services: Cidr = families(services).0.parse().ok()?;
     let tenth = Ipv4Addr::from(u32::from(services.base()) + 10);
     services.number(tenth).map(|_| tenth)
 }
@@ -68,7 +68,7 @@ impl ClusterDns {
             return Ok(None);
         };
         let networks = [&cluster.service_cidr, &cluster.cluster_cidr].into_iter();
-        let networks = networks.filter_map(|cidr| cidr.parse::<Cidr>().ok());
+        let networks = networks.filter_map(|cidr| families(cidr).0.parse::<Cidr>().ok());
         let dns = Dns::new(orlop_dns::Config {
             listen,
             domain: self.domain.clone(),
@@ -110,6 +110,7 @@ mod tests {
             network: "vxlan".to_owned(),
             cluster_dns: None,
             cluster_domain: None,
+            virtual_ip: None,
             masters: Vec::new(),
         };
         let mut args = DnsArgs { cluster_dns: None, cluster_domain: None };

@@ -75,6 +75,7 @@ pub(super) async fn cluster_settings(client: &HttpsClient) -> Result<ClusterSett
         // Older masters do not say.
         cluster_dns: text("cluster-dns").ok(),
         cluster_domain: text("cluster-domain").ok(),
+        virtual_ip: text("virtual-ip").ok().and_then(|ip| ip.parse().ok()),
         masters: Vec::new(),
     })
 }

@@ -5,7 +5,7 @@ use super::joining::{self, Candidate};
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
-use super::{Tasks, block_on, certificates, log, until_signalled};
+use super::{Tasks, block_on, certificates, log, traffic, until_signalled};
 use crate::cli::{Part, ServerArgs};
 use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
@@ -64,6 +64,7 @@ fn founded(args: &ServerArgs, own: IpAddr) -> ClusterSettings {
         network: given(&args.network, if own.is_ipv4() { "vxlan" } else { "none" }),
         cluster_dns: None,
         cluster_domain: None,
+        virtual_ip: None,
         masters: Vec::new(),
     }
 }
@@ -119,6 +120,7 @@ impl Settings {
         cluster.services()?;
         let all = cluster.pods()?;
         cluster.mode()?;
+        cluster.ipv6()?;
         let pods = match &args.pod_cidr {
             Some(text) => Some(text.parse().map_err(|e| anyhow!("--pod-cidr `{text}`: {e}"))?),
             // The first node of a cluster waits for nobody.
@@ -183,13 +185,26 @@ async fn start(
         }
         settings.cluster = candidate.cluster.clone();
     }
+    settings.cluster.virtual_ip = settings.args.virtual_ip.or(settings.cluster.virtual_ip);
+    let virtual_ip = settings.cluster.virtual_ip.map(IpAddr::V4);
+    if let Some(ip) = virtual_ip
+        && (ip == settings.node.ip
+            || ip.is_loopback()
+            || ip.is_unspecified()
+            || ip.is_multicast()
+            || !listen.ip().is_unspecified())
+    {
+        bail!(
+            "the virtual address {ip} must be a free one of the masters' link, and --listen must be on all addresses"
+        );
+    }
     // First what only one process may hold: whoever comes second is told so before anything is done.
     let machine = Machine::open(&settings.node, &settings.cluster, settings.pods, tasks).await?;
     let dns = ClusterDns::new(&settings.node.args.dns, &settings.cluster);
     let names = Names {
         cluster_domain: dns.domain.clone(),
         node_name: settings.node.name.clone(),
-        addresses: vec![settings.node.ip],
+        addresses: [settings.node.ip].into_iter().chain(virtual_ip).collect(),
         service_ip: settings.cluster.services()?.first(),
     };
     let pki = Pki::load_or_create(&layout.pki(), &names)?;
@@ -205,11 +220,12 @@ async fn start(
     };
     tasks.tracker.spawn(removed(store.clone(), tasks.clone()));
 
-    let url = format!("https://{}", SocketAddr::new(reached_at, listen.port()));
+    let url = format!("https://{}", SocketAddr::new(virtual_ip.unwrap_or(reached_at), listen.port()));
     let config = Config {
         advertise_address: reached_at,
         secure_port: listen.port(),
         service_network: settings.cluster.services()?,
+        service_network_ipv6: settings.cluster.ipv6()?.map(|(_, range)| range),
         cluster_dns: dns.own.map(SocketAddr::V4),
         policy_file: settings.policy("authorization.yaml").filter(|f| f.is_file()),
         request_header: settings.args.request_header.read()?,
@@ -226,6 +242,7 @@ async fn start(
         .into_iter()
         .map(|(key, value)| (key.to_owned(), value.clone()))
         .chain(dns.published())
+        .chain(virtual_ip.map(|ip| ("virtual-ip".to_owned(), ip.to_string())))
         .collect(),
         ..Config::default()
     };
@@ -241,6 +258,7 @@ async fn start(
         cancel: tasks.cancel.clone(),
     };
     let api = Arc::new(ApiServer::start(config, parts).await?);
+    let member = store.status();
     api.set_host_paths(Arc::new(MastersApi {
         store,
         client: api.loopback(UserInfo::master("system:masters-api")),
@@ -258,9 +276,19 @@ async fn start(
     pki.write_kubeconfig(&layout.kubeconfig(), &url)?;
     tracing::info!(%url, "serving the API");
     plugins.run();
+    if let Some(ip) = virtual_ip {
+        traffic::hold(ip, settings.node.ip, member.clone(), tasks);
+    }
+    let leads = Box::new(move || member.borrow().role == Role::Leader);
+    let ingress = orlop_ingress::Ingress::new(
+        api.loopback(UserInfo::master("system:ingress")),
+        &settings.node.name,
+        Some(leads),
+    );
 
     let node_user = UserInfo::new(format!("system:node:{}", settings.node.name), ["system:nodes"]);
     let access = Access {
+        ingress,
         node: api.loopback(node_user),
         proxy: api.loopback(UserInfo::new("system:kube-proxy", ["system:node-proxier"])),
         tls: pki.node_server_config()?,
@@ -368,9 +396,15 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
         scheduler_file: settings.policy("scheduler.yaml"),
         ca_certificate: pki.ca.certificate.clone(),
         cluster_cidr: settings.cluster.cluster_cidr.clone(),
+        reserved: [
+            settings.cluster.cluster_cidr.clone(),
+            settings.cluster.service_cidr.clone(),
+            settings.cluster.virtual_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+        ]
+        .join(","),
         election: settings.election(),
-        schedules: !settings.args.disable.contains(&Part::Scheduler),
-        controls: !settings.args.disable.contains(&Part::ControllerManager),
+        schedules: settings.args.node.runs(Part::Scheduler),
+        controls: settings.args.node.runs(Part::ControllerManager),
         clients: Arc::new(move |user: &str| -> Arc<dyn ApiClient> { loopback.loopback(user_info(user)) }),
         tasks: tasks.tracker.clone(),
         cancel: tasks.cancel.clone(),

@@ -1,21 +1,23 @@
 //! The parts of every node: containers, pod network, node agent, proxy, DNS.
 
-use super::Tasks;
 use super::dns::{ClusterDns, Told};
 use super::pod_network::PodBridge;
 use super::runtime::Chosen;
-use super::settings::{ClusterSettings, NodeSettings};
+use super::settings::{ClusterSettings, NodeSettings, families};
+use super::{Tasks, traffic};
+use crate::cli::Part;
 use crate::image_service;
 use anyhow::{Context, Result};
 use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_client::ApiClient;
 use orlop_container::Runtime;
 use orlop_dns::Dns;
-use orlop_network::{Cidr, Mode, Network, RouteController};
+use orlop_ingress::Ingress;
+use orlop_network::{Cidr, Mode, Network, RouteController, Spelling};
 use orlop_network_policy::{Isolation, PolicyController};
 use orlop_node::{Node, NodeServer};
 use orlop_pki::Clients;
-use orlop_proxy::Proxy;
+
 use rustls::pki_types::UnixTime;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use std::sync::Arc;
 pub(super) struct Machine {
     runtime: Arc<dyn Runtime>,
     network: Network,
-    isolation: Isolation,
+    isolation: Vec<Isolation>,
     /// CNI plugins connect the pods, to other nodes too, and enforce policies.
     foreign_pods: bool,
     /// The node's podCIDR where it was said; else the cluster gives it one.
@@ -41,6 +43,7 @@ pub(super) struct Access {
     pub(super) node: Arc<dyn ApiClient>,
     /// The API as the proxy.
     pub(super) proxy: Arc<dyn ApiClient>,
+    pub(super) ingress: Ingress,
     /// Of the node's own port.
     pub(super) tls: Arc<rustls::ServerConfig>,
     /// Knows who calls there.
@@ -63,7 +66,11 @@ impl Machine {
         let foreign_pods = chosen.has_network;
         let mut network = layout.network(pod_cidr);
         network.direct = vec![cluster.pods()?];
-        network.service_cidr = cluster.service_cidr.parse().ok();
+        let (services, services_ipv6) = families(&cluster.service_cidr);
+        network.service_cidr = services.parse().ok();
+        network.service_cidr_ipv6 = services_ipv6.and_then(|range| range.parse().ok());
+        let ipv6 = cluster.ipv6()?.map(|(prefix, _)| prefix);
+        network.ipv6 = ipv6.filter(|_| !foreign_pods);
         network.mode = cluster.mode()?;
         network.node_address = Some(settings.ip);
         let dns = ClusterDns::new(&settings.args.dns, cluster);
@@ -74,7 +81,13 @@ impl Machine {
                 ("169.254.250.0/29".parse().ok(), Mode::None, true);
         }
         let network = Network::open(network).await.context("cannot make the pod network")?;
-        let isolation = Isolation::default();
+        let isolation: Vec<_> = Spelling::all(ipv6)
+            .filter(|_| settings.args.runs(Part::NetworkPolicy))
+            .map(Isolation::new)
+            .collect();
+        if isolation.is_empty() {
+            PolicyController::cleanup().await.context("cannot remove the rules of network policies")?;
+        }
         let runtime =
             chosen.start(settings, PodBridge::new(network.clone(), isolation.clone()), tasks).await?;
         image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
@@ -95,13 +108,18 @@ impl Machine {
         tasks: &Tasks,
     ) -> Result<()> {
         let mut config = settings.config.clone();
-        config.pod_cidr = self.pod_cidr.map(|cidr| cidr.to_string());
+        let spellings = Spelling::all(self.cluster.ipv6()?.map(|(prefix, _)| prefix));
+        config.pod_cidr = self.pod_cidr.map(|cidr| {
+            spellings.map(|it| it.network(cidr.base(), cidr.prefix())).collect::<Vec<_>>().join(",")
+        });
         config.cluster_dns = self.dns.servers;
         config.cluster_domain = self.dns.domain;
-        let Access { node, proxy, tls, clients } = access;
+        let Access { node, proxy, ingress, tls, clients } = access;
+        let counted = ingress.clone();
         config.server = Some(NodeServer {
             listen: SocketAddr::new(listen, settings.args.kubelet_port),
             tls,
+            metrics: Arc::new(move || counted.metrics()),
             certificates: Arc::new(move |shown| {
                 let now = UnixTime::now();
                 let shown = clients.identify(shown, now);
@@ -118,8 +136,11 @@ impl Machine {
         } else {
             let routes = RouteController::new(node.clone(), self.network, &settings.name);
             tasks.tracker.spawn(routes.run(tasks.cancel.clone()));
-            let policies = PolicyController::new(node.clone(), &settings.name, &self.isolation);
-            tasks.tracker.spawn(policies.run(tasks.cancel.clone()));
+            for isolation in &self.isolation {
+                tasks.tracker.spawn(
+                    PolicyController::new(node.clone(), &settings.name, isolation).run(tasks.cancel.clone()),
+                );
+            }
         }
 
         let api = node.clone();
@@ -132,8 +153,7 @@ impl Machine {
             }
         });
 
-        let config = orlop_proxy::Config::new(settings.name.clone(), Some(self.cluster.cluster_cidr));
-        let mut proxy = Proxy::new(proxy, config);
+        let mut proxy = traffic::proxy(settings, &self.cluster, proxy, ingress, tasks);
         if let Some(dns) = self.names {
             proxy = proxy.with_observer(Arc::new(Told(dns.clone())));
             tasks.tracker.spawn(dns.follow(api, tasks.cancel.clone()));

@@ -10,11 +10,12 @@ use std::path::Path;
 /// The bridge as the container runtime asks for it.
 pub(crate) struct PodBridge {
     network: Network,
-    isolation: Isolation,
+    /// One for each family.
+    isolation: Vec<Isolation>,
 }
 
 impl PodBridge {
-    pub(crate) const fn new(network: Network, isolation: Isolation) -> Self {
+    pub(crate) const fn new(network: Network, isolation: Vec<Isolation>) -> Self {
         Self { network, isolation }
     }
 }
@@ -65,14 +66,19 @@ impl PodNetwork for PodBridge {
             IpAddr::V6(_) => None,
         });
         if let Some(address) = own {
-            self.isolation.attached(&pod.namespace, &pod.name, &pod.sandbox_id, address).await;
+            futures::future::join_all(
+                self.isolation
+                    .iter()
+                    .map(|it| it.attached(&pod.namespace, &pod.name, &pod.sandbox_id, address)),
+            )
+            .await;
         }
         Ok(attachment.addresses)
     }
 
     async fn detach(&self, pod: &PodKey, _netns: &Path) -> Result<(), NetworkError> {
         self.network.detach(&name(pod)).await.map_err(refused)?;
-        self.isolation.detached(&pod.namespace, &pod.name, &pod.sandbox_id);
+        self.isolation.iter().for_each(|it| it.detached(&pod.namespace, &pod.name, &pod.sandbox_id));
         Ok(())
     }
 }

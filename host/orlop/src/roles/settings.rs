@@ -6,11 +6,11 @@ use crate::folders::Layout;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apiserver::ServiceNetwork;
 use orlop_client::https::ServerAddress;
-use orlop_network::{Cidr, Mode};
+use orlop_network::{Cidr, Embedding, Mode};
 use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
@@ -19,9 +19,9 @@ use std::path::Path;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ClusterSettings {
-    /// Addresses of Services.
+    /// Addresses of Services: of IPv4, and maybe of IPv6 after a comma.
     pub(super) service_cidr: String,
-    /// Addresses of all pods.
+    /// Addresses of all pods, in the same way.
     pub(super) cluster_cidr: String,
     /// `vxlan`, `host-gw` or `none`.
     pub(super) network: String,
@@ -31,6 +31,9 @@ pub(super) struct ClusterSettings {
     /// Domain of the cluster's names.
     #[serde(default)]
     pub(super) cluster_domain: Option<String>,
+    /// The address that one living master holds.
+    #[serde(default)]
+    pub(super) virtual_ip: Option<Ipv4Addr>,
     /// Masters that a node may ask, as `https://HOST:PORT`; empty on masters.
     #[serde(default)]
     pub(super) masters: Vec<String>,
@@ -65,12 +68,38 @@ impl ClusterSettings {
     }
 
     pub(super) fn services(&self) -> Result<ServiceNetwork> {
-        ServiceNetwork::parse(&self.service_cidr)
-            .ok_or_else(|| anyhow!("--service-cidr `{}` is not a range for Services", self.service_cidr))
+        ServiceNetwork::parse(families(&self.service_cidr).0)
+            .filter(|range| range.first().is_ipv4())
+            .ok_or_else(|| {
+                anyhow!(
+                    "--service-cidr `{}` is not a range for Services; one of IPv4 comes first",
+                    self.service_cidr
+                )
+            })
     }
 
     pub(super) fn pods(&self) -> Result<Cidr> {
-        self.cluster_cidr.parse().map_err(|e| anyhow!("--cluster-cidr `{}`: {e}", self.cluster_cidr))
+        families(&self.cluster_cidr)
+            .0
+            .parse()
+            .map_err(|e| anyhow!("--cluster-cidr `{}`: {e}", self.cluster_cidr))
+    }
+
+    /// The prefix of pods and the range of Services, where the cluster has IPv6.
+    pub(super) fn ipv6(&self) -> Result<Option<(Embedding, ServiceNetwork)>> {
+        let (pods, services) = match (families(&self.cluster_cidr).1, families(&self.service_cidr).1) {
+            (None, None) => return Ok(None),
+            (Some(pods), Some(services)) if self.mode()? != Mode::HostGw => (pods, services),
+            (Some(_), Some(_)) => bail!("--network host-gw does not route IPv6; choose vxlan"),
+            _ => bail!("for dual stack, both --cluster-cidr and --service-cidr need a range of IPv6"),
+        };
+        let prefix = Embedding::within(pods)
+            .with_context(|| format!("--cluster-cidr: `{pods}` must be of IPv6, and a /96 or larger"))?;
+        let range = ServiceNetwork::parse(services).filter(|range| range.first().is_ipv6());
+        Ok(Some((
+            prefix,
+            range.with_context(|| format!("--service-cidr: `{services}` is no range of IPv6"))?,
+        )))
     }
 
     pub(super) fn mode(&self) -> Result<Mode> {
@@ -80,6 +109,11 @@ impl ClusterSettings {
     pub(super) fn servers(&self) -> Vec<ServerAddress> {
         self.masters.iter().filter_map(|master| master.parse().ok()).collect()
     }
+}
+
+/// The range of IPv4, and that of IPv6.
+pub(super) fn families(ranges: &str) -> (&str, Option<&str>) {
+    ranges.split_once(',').map_or((ranges, None), |(v4, v6)| (v4, Some(v6)))
 }
 
 /// One node.

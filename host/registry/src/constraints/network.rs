@@ -95,16 +95,6 @@ fn cluster_addresses(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
             "first value must match `clusterIP`",
         ));
     }
-    // A Service without address and pods is only a name, which may stand for anything.
-    if spec["ipFamilyPolicy"] == "RequireDualStack"
-        && (spec["clusterIP"] != "None" || spec.get("selector").is_some())
-    {
-        faults.push(invalid(
-            &path.child("ipFamilyPolicy"),
-            "RequireDualStack",
-            "this cluster is not configured for dual-stack services",
-        ));
-    }
 }
 
 fn family_of_endpoints(slice: &Value, path: &Path, faults: &mut Vec<Cause>) {

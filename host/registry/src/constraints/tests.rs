@@ -82,8 +82,6 @@ fn faults_are_found_where_they_are() {
             json!({"type": "NodePort", "loadBalancerClass": "a", "healthCheckNodePort": 1}),
             "loadBalancerClass healthCheckNodePort",
         ),
-        ("ServiceSpec", json!({"ipFamilyPolicy": "RequireDualStack"}), "ipFamilyPolicy"),
-        ("ServiceSpec", json!({"ipFamilyPolicy": "RequireDualStack", "clusterIP": "None"}), ""),
         (
             "discovery.EndpointSlice",
             json!({"addressType": "IPv6", "endpoints": [{"addresses": ["192.0.2.1"]}]}),

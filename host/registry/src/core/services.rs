@@ -91,8 +91,6 @@ impl Strategy for Services {
         }
         if kind != "ExternalName" {
             set_default(spec, "internalTrafficPolicy", "Cluster");
-            set_default(spec, "ipFamilyPolicy", "SingleStack");
-            set_default(spec, "ipFamilies", json!(["IPv4"]));
         }
     }
 
@@ -226,7 +224,7 @@ fn keep_what_was_allocated(new: &mut Value, old: &Value) {
     let before = text(old, &["spec", "type"]);
     let Some(spec) = new.get_mut("spec").and_then(Value::as_object_mut) else { return };
     if kind != "ExternalName" && before != "ExternalName" {
-        for key in ["clusterIP", "clusterIPs"] {
+        for key in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
             let unset = spec.get(key).is_none_or(|v| v.is_null() || v == "" || *v == json!([]));
             if unset && let Some(value) = at(old, &["spec", key]) {
                 spec.insert(key.to_owned(), value.clone());

@@ -247,7 +247,10 @@ fn endpoint(service: &Service, pod: &Pod, node: Option<&Node>, family: &str) -> 
     let zone = node.and_then(|n| n.metadata.labels.get(ZONE)).cloned();
     let node_name = Some(pod.spec.node_name.clone()).filter(|n| !n.is_empty());
     let ready = service.spec.publish_not_ready_addresses || (serving && !terminating);
-    let hints = match (service.spec.traffic_distribution.as_str(), &zone, &node_name) {
+    let modes = ["service.kubernetes.io/topology-mode", "service.kubernetes.io/topology-aware-hints"];
+    let is_auto = modes.iter().any(|key| matches!(service.metadata.annotation(key), Some("Auto" | "auto")));
+    let distribution = if is_auto { "PreferSameZone" } else { &service.spec.traffic_distribution };
+    let hints = match (distribution, &zone, &node_name) {
         ("PreferClose" | "PreferSameZone", Some(zone), _) if ready => {
             Some(json!({"forZones": [{"name": zone}]}))
         }

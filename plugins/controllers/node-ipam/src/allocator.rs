@@ -82,12 +82,16 @@ pub(crate) fn allocate(plugin: &NodeIpam, item: &Item<'_>, now: i64) -> Result<P
     let mut without = Vec::new();
     for node in waiting {
         // Where one family has none left the node gets nothing: half a range would be final.
-        let ranges: Option<Vec<String>> =
-            free.iter_mut().map(|free| free.give().map(|range| range.to_string())).collect();
+        let ranges: Option<Vec<Cidr>> = free.iter_mut().map(Free::give).collect();
         let Some(ranges) = ranges else {
             without.push(node);
             continue;
         };
+        let twin = plugin
+            .embedded_in
+            .zip(ranges.first())
+            .map(|(all, own)| all.part(all.first() | own.first(), 96 + own.prefix()));
+        let ranges: Vec<String> = ranges.iter().chain(&twin).map(ToString::to_string).collect();
         if tries == RETRIES {
             plan.writes.push(Write::event(status(node, "CIDRAssignmentFailed", "")));
         }

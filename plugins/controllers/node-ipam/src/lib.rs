@@ -4,7 +4,8 @@
 //! wait. What is taken is read from the nodes themselves each time: nothing has to be remembered or repaired.
 //!
 //! Configuration: `clusterCIDR`, one range or one of each family with a comma between them; `nodeCIDRMaskSize` and
-//! `nodeCIDRMaskSizeIPv6`; `serviceCIDR`, from which no node gets anything.
+//! `nodeCIDRMaskSizeIPv6`; `serviceCIDR`, from which no node gets anything; `embeddedIn`, a range of IPv6 that
+//! gives each node a second range, whose last 32 bits are its first one.
 //!
 //! Source of the behaviour and the words: `k8s.io/kubernetes/pkg/controller/nodeipam`.
 
@@ -24,6 +25,7 @@ pub struct NodeIpam {
     pools: Vec<Pool>,
     /// Nobody gets anything of these.
     reserved: Vec<Cidr>,
+    embedded_in: Option<Cidr>,
 }
 
 #[derive(Deserialize)]
@@ -37,6 +39,7 @@ struct Config {
     node_cidr_mask_size_ipv6: u8,
     #[serde(rename = "serviceCIDR")]
     service_cidr: String,
+    embedded_in: String,
 }
 
 impl Default for Config {
@@ -46,6 +49,7 @@ impl Default for Config {
             node_cidr_mask_size: 24,
             node_cidr_mask_size_ipv6: 64,
             service_cidr: String::new(),
+            embedded_in: String::new(),
         }
     }
 }
@@ -65,12 +69,21 @@ impl Controller for NodeIpam {
             cidr::parse_list(&config.cluster_cidr).map_err(|e| format!("config: clusterCIDR: {e}"))?;
         let reserved =
             cidr::parse_list(&config.service_cidr).map_err(|e| format!("config: serviceCIDR: {e}"))?;
+        let embedded_in =
+            cidr::parse_list(&config.embedded_in).map_err(|e| format!("config: embeddedIn: {e}"))?.pop();
+        if embedded_in.is_some_and(|range| {
+            range.is_ipv4() || range.prefix() > 96 || !clusters.iter().all(|c| c.is_ipv4())
+        }) {
+            return Err(
+                "config: embeddedIn: must be of IPv6 and at least a /96, beside a clusterCIDR of IPv4".into(),
+            );
+        }
         match clusters.as_slice() {
             [_] => {}
             [one, other] if one.is_ipv4() != other.is_ipv4() => {}
             _ => return Err("config: clusterCIDR: must be one range, or one of IPv4 and one of IPv6".into()),
         }
-        Ok(Self { pools: clusters.into_iter().map(pool).collect::<Result<_, _>>()?, reserved })
+        Ok(Self { pools: clusters.into_iter().map(pool).collect::<Result<_, _>>()?, reserved, embedded_in })
     }
 
     fn reconcile(&self, item: &Item<'_>, now: i64) -> Plan {

@@ -1,0 +1,120 @@
+//! What a route changes of requests and answers, in the words of Gateway API.
+
+use crate::{items, port, text};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use serde_json::Value;
+
+#[derive(Default)]
+pub(crate) struct Filters {
+    pub(crate) request: Headers,
+    pub(crate) response: Headers,
+    pub(crate) host: Option<String>,
+    /// With whether it replaces only the prefix that matched.
+    path: Option<(String, bool)>,
+    pub(crate) redirect: Option<Redirect>,
+}
+
+pub(crate) struct Redirect {
+    pub(crate) status: StatusCode,
+    is_tls: Option<bool>,
+    port: Option<u16>,
+}
+
+/// Those to remove, then those to add.
+#[derive(Default)]
+pub(crate) struct Headers(Vec<HeaderName>, Vec<(HeaderName, HeaderValue)>);
+
+impl Headers {
+    fn of(modifier: &Value) -> Option<Self> {
+        // Where a message ends is hyper's to say.
+        let name = |name: &Value| {
+            text(name)
+                .parse::<HeaderName>()
+                .ok()
+                .filter(|name| name != "content-length" && name != "transfer-encoding")
+        };
+        let gone = items(&modifier["remove"]).chain(items(&modifier["set"]).map(|one| &one["name"]));
+        let new = items(&modifier["set"])
+            .chain(items(&modifier["add"]))
+            .map(|one| Some((name(&one["name"])?, text(&one["value"]).parse().ok()?)));
+        Some(Self(gone.map(name).collect::<Option<_>>()?, new.collect::<Option<_>>()?))
+    }
+
+    pub(crate) fn apply(&self, headers: &mut HeaderMap) {
+        self.0.iter().for_each(|name| _ = headers.remove(name));
+        self.1.iter().for_each(|(name, value)| _ = headers.append(name, value.clone()));
+    }
+}
+
+impl Filters {
+    /// The error says what is not supported.
+    pub(crate) fn of(list: &Value) -> Result<Self, String> {
+        let mut all = Self::default();
+        for filter in items(list) {
+            let headers = |field| Headers::of(&filter[field]).ok_or_else(|| format!("a header of {field}"));
+            match text(&filter["type"]) {
+                "RequestHeaderModifier" => all.request = headers("requestHeaderModifier")?,
+                "ResponseHeaderModifier" => all.response = headers("responseHeaderModifier")?,
+                "URLRewrite" => all.lead_to(&filter["urlRewrite"]),
+                "RequestRedirect" => {
+                    let to = &filter["requestRedirect"];
+                    all.lead_to(to);
+                    let status = port(&to["statusCode"])
+                        .and_then(|code| code.try_into().ok())
+                        .unwrap_or(StatusCode::FOUND);
+                    all.redirect = Some(Redirect {
+                        status,
+                        is_tls: to["scheme"].as_str().map(|scheme| scheme == "https"),
+                        port: port(&to["port"]),
+                    });
+                }
+                other => return Err(format!("the filter {other}")),
+            }
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn to_https() -> Self {
+        Self {
+            redirect: Some(Redirect {
+                status: StatusCode::PERMANENT_REDIRECT,
+                is_tls: Some(true),
+                port: None,
+            }),
+            ..Self::default()
+        }
+    }
+
+    fn lead_to(&mut self, to: &Value) {
+        self.host = to["hostname"].as_str().map(str::to_owned);
+        let said = |field: &str, is_prefix| Some((to["path"][field].as_str()?.to_owned(), is_prefix));
+        self.path = said("replaceFullPath", false).or_else(|| said("replacePrefixMatch", true));
+    }
+
+    /// Path and query, where `path` has matched `prefix`.
+    pub(crate) fn target(&self, path: &str, prefix: &str, query: Option<&str>) -> String {
+        let mut target = match &self.path {
+            None => path.to_owned(),
+            Some((whole, false)) => whole.clone(),
+            Some((new, true)) => {
+                [new.trim_end_matches('/'), path.strip_prefix(prefix).unwrap_or(path)].concat()
+            }
+        };
+        if !target.starts_with('/') {
+            target.insert(0, '/');
+        }
+        target.extend(query.into_iter().flat_map(|query| ["?", query]));
+        target
+    }
+}
+
+impl Redirect {
+    /// Where to, from a listener.
+    pub(crate) fn location(&self, is_tls: bool, port: u16, host: &str, target: &str) -> String {
+        let (scheme, usual) = if self.is_tls.unwrap_or(is_tls) { ("https", 443) } else { ("http", 80) };
+        match self.port.or(self.is_tls.is_none().then_some(port)).filter(|port| *port != usual) {
+            Some(port) => format!("{scheme}://{host}:{port}{target}"),
+            None => format!("{scheme}://{host}{target}"),
+        }
+    }
+}

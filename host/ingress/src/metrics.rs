@@ -1,0 +1,65 @@
+//! Answers and their times, by the object that routed them.
+
+use std::fmt::Write as _;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+const SECONDS: [f64; 9] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0, f64::INFINITY];
+
+#[derive(Default)]
+pub(crate) struct Counts {
+    /// `Kind namespace/name`; empty for requests without a route.
+    pub(crate) route: String,
+    /// 1xx to 5xx.
+    codes: [AtomicU64; 5],
+    buckets: [AtomicU64; SECONDS.len()],
+    micros: AtomicU64,
+}
+
+impl Counts {
+    pub(crate) fn new(route: String) -> Self {
+        Self { route, ..Self::default() }
+    }
+
+    pub(crate) fn add(&self, code: u16, took: Duration) {
+        let bucket = SECONDS.partition_point(|most| *most < took.as_secs_f64());
+        for counter in [self.codes.get(usize::from(code / 100).clamp(1, 5) - 1), self.buckets.get(bucket)]
+            .into_iter()
+            .flatten()
+        {
+            counter.fetch_add(1, Relaxed);
+        }
+        self.micros.fetch_add(took.as_micros().try_into().unwrap_or(0), Relaxed);
+    }
+}
+
+/// In Prometheus' text format.
+pub(crate) fn render<'a>(all: impl Iterator<Item = &'a Counts>) -> String {
+    const REQUESTS: &str = "orlop_ingress_requests_total";
+    const TIMES: &str = "orlop_ingress_header_duration_seconds";
+    let (mut requests, mut times) =
+        (format!("# TYPE {REQUESTS} counter\n"), format!("# TYPE {TIMES} histogram\n"));
+    for Counts { route, codes, buckets, micros } in all {
+        for (class, count) in (1..).zip(codes) {
+            let _ = writeln!(
+                requests,
+                "{REQUESTS}{{route={route:?},code=\"{class}xx\"}} {}",
+                count.load(Relaxed)
+            );
+        }
+        let mut count = 0;
+        for (most, bucket) in SECONDS.iter().zip(buckets) {
+            count += bucket.load(Relaxed);
+            let _ = writeln!(
+                times,
+                "{TIMES}_bucket{{route={route:?},le={:?}}} {count}",
+                most.to_string().replace("inf", "+Inf")
+            );
+        }
+        let sum = Duration::from_micros(micros.load(Relaxed)).as_secs_f64();
+        let _ =
+            writeln!(times, "{TIMES}_sum{{route={route:?}}} {sum}\n{TIMES}_count{{route={route:?}}} {count}");
+    }
+    requests + &times
+}

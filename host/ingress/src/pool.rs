@@ -1,0 +1,124 @@
+//! Connections to one endpoint, kept for further requests.
+
+use crate::forward::body::Upload;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::client::conn::{TrySendError, http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
+
+const CONNECT: Duration = Duration::from_secs(3);
+/// How long an endpoint that took no connection is asked last.
+const SHUNNED: Duration = Duration::from_secs(10);
+/// How long, and how many, connections wait for another request.
+const IDLE: Duration = Duration::from_secs(60);
+const MOST_IDLE: usize = 512;
+/// Requests on one connection of HTTP/2: what servers allow at least, as RFC 9113 recommends.
+const STREAMS: usize = 100;
+
+pub(crate) struct Endpoint {
+    pub(crate) address: SocketAddr,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    idle: Vec<(http1::SendRequest<Upload>, Instant)>,
+    /// Each request holds one reference.
+    shared: Vec<Arc<http2::SendRequest<Upload>>>,
+    failed: Option<Instant>,
+}
+
+enum Sender {
+    Http1(http1::SendRequest<Upload>),
+    Http2(Arc<http2::SendRequest<Upload>>),
+}
+
+/// A connection for one request. It is closed unless it is given back.
+pub(crate) struct Connection {
+    pub(crate) endpoint: Arc<Endpoint>,
+    sender: Sender,
+}
+
+impl Endpoint {
+    pub(crate) fn new(address: SocketAddr) -> Self {
+        Self { address, state: Mutex::default() }
+    }
+
+    pub(crate) fn is_shunned(&self) -> bool {
+        self.state.lock().failed.is_some_and(|at| at.elapsed() < SHUNNED)
+    }
+
+    pub(crate) fn reuse(self: &Arc<Self>, is_http2: bool) -> Option<Connection> {
+        let mut state = self.state.lock();
+        let sender = if is_http2 {
+            Sender::Http2(
+                state
+                    .shared
+                    .iter()
+                    .find(|one| !one.is_closed() && Arc::strong_count(one) <= STREAMS)?
+                    .clone(),
+            )
+        } else {
+            while state.idle.pop_if(|(one, _)| one.is_closed()).is_some() {}
+            let at = state.idle.iter().rposition(|(one, _)| one.is_ready())?;
+            Sender::Http1(state.idle.swap_remove(at).0)
+        };
+        Some(Connection { endpoint: self.clone(), sender })
+    }
+
+    pub(crate) async fn connect(self: &Arc<Self>, is_http2: bool) -> io::Result<Connection> {
+        let stream = tokio::time::timeout(CONNECT, TcpStream::connect(self.address))
+            .await
+            .unwrap_or_else(|late| Err(late.into()));
+        self.state.lock().failed = stream.is_err().then(Instant::now);
+        let stream = TokioIo::new(stream.inspect(orlop_serving::prepare)?);
+        // Either task ends with its sender and the last answer.
+        let sender = if is_http2 {
+            let (sender, connection) =
+                http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
+            tokio::spawn(connection);
+            let sender = Arc::new(sender);
+            self.state.lock().shared.push(sender.clone());
+            Sender::Http2(sender)
+        } else {
+            let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+            tokio::spawn(connection.with_upgrades());
+            Sender::Http1(sender)
+        };
+        Ok(Connection { endpoint: self.clone(), sender })
+    }
+
+    pub(crate) fn sweep(&self) {
+        let mut state = self.state.lock();
+        state.idle.retain(|(one, since)| !one.is_closed() && since.elapsed() < IDLE);
+        state.shared.retain(|one| Arc::strong_count(one) > 1);
+    }
+}
+
+impl Connection {
+    pub(crate) async fn send(
+        &mut self,
+        request: Request<Upload>,
+    ) -> Result<Response<Incoming>, TrySendError<Request<Upload>>> {
+        match &mut self.sender {
+            Sender::Http1(sender) => sender.try_send_request(request).await,
+            Sender::Http2(sender) => sender.as_ref().clone().try_send_request(request).await,
+        }
+    }
+
+    /// hyper says when it is ready for another request, which after half an answer it never is.
+    pub(crate) fn give_back(self) {
+        let mut state = self.endpoint.state.lock();
+        if let Sender::Http1(sender) = self.sender
+            && state.idle.len() < MOST_IDLE
+        {
+            state.idle.push((sender, Instant::now()));
+        }
+    }
+}

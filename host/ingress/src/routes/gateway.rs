@@ -1,0 +1,213 @@
+//! GatewayClasses, Gateways and their listeners. All Gateways share the ports of the nodes.
+
+use super::{Builder, by_age};
+use crate::settings::CONTROLLER;
+use crate::table::Port;
+use crate::watches::{GATEWAY_API, GATEWAY_CLASSES, GATEWAYS, GatewayApi};
+use crate::{Key, items, port, text};
+use orlop_apimachinery::Object;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// Reason and message of a condition that is false.
+pub(super) type Fault = (&'static str, String);
+
+pub(super) struct Gateway {
+    pub(super) object: Arc<Object>,
+    value: Value,
+    pub(super) listeners: Vec<Listener>,
+    refusal: Option<Fault>,
+}
+
+pub(super) struct Listener {
+    pub(super) spec: Value,
+    /// Where it is served.
+    pub(super) port: Option<u16>,
+    pub(super) takes_http_routes: bool,
+    pub(super) attached: usize,
+    refusal: Option<Fault>,
+    unresolved: Option<Fault>,
+}
+
+/// A condition, with the time that it has among `old` where its status is the same.
+pub(super) fn condition(of: &Object, old: &Value, kind: &str, fault: Option<&Fault>) -> Value {
+    let (status, reason, message) =
+        fault.map_or(("True", kind, ""), |(reason, message)| ("False", reason, message));
+    let since = items(&old["conditions"])
+        .find(|c| c["type"] == kind && c["status"] == status)
+        .map(|c| c["lastTransitionTime"].clone());
+    let since = since.unwrap_or_else(|| format!("{:.0}", jiff::Timestamp::now()).into());
+    json!({
+        "type": kind, "status": status, "reason": reason, "message": message,
+        "observedGeneration": of.meta().generation, "lastTransitionTime": since,
+    })
+}
+
+/// The object of the core `kind` that a reference names, where the referrer may use it. `wrong` is the reason for another kind.
+pub(super) fn follow(
+    grants: &[(Arc<Object>, Value)],
+    (by, from): (&str, &str),
+    to: &Value,
+    kind: &str,
+    wrong: &'static str,
+) -> Result<Key, Fault> {
+    if !text(&to["group"]).is_empty() || to["kind"].as_str().is_some_and(|said| said != kind) {
+        return Err((wrong, format!("only a {kind} is supported here")));
+    }
+    let (namespace, name) = (to["namespace"].as_str().unwrap_or(from), text(&to["name"]));
+    let allows = |spec: &Value| {
+        items(&spec["from"])
+            .any(|one| one["group"] == GATEWAY_API && one["kind"] == by && one["namespace"] == from)
+            && items(&spec["to"]).any(|one| {
+                text(&one["group"]).is_empty()
+                    && one["kind"] == kind
+                    && one["name"].as_str().is_none_or(|only| only == name)
+            })
+    };
+    if namespace != from
+        && !grants.iter().any(|(grant, value)| grant.namespace() == namespace && allows(&value["spec"]))
+    {
+        return Err((
+            "RefNotPermitted",
+            format!("no ReferenceGrant in {namespace} allows the {kind} {name}"),
+        ));
+    }
+    Ok((namespace.to_owned(), name.to_owned()))
+}
+
+fn parameters(reference: &Value) -> Option<Fault> {
+    reference.is_object().then(|| ("InvalidParameters", "parametersRef is not supported".to_owned()))
+}
+
+fn refusal(spec: &Value) -> Option<Fault> {
+    let addresses = items(&spec["addresses"]).any(|one| !text(&one["value"]).is_empty());
+    parameters(&spec["infrastructure"]["parametersRef"])
+        .or(addresses.then(|| {
+            ("UnsupportedAddress", "ask for an address in the Service kube-system/orlop-ingress".to_owned())
+        }))
+        .or(spec
+            .get("tls")
+            .map(|_| ("Invalid", "client certificates and TLS towards pods are not supported".to_owned())))
+}
+
+impl Builder<'_> {
+    pub(super) fn gateways(&mut self, api: &GatewayApi) {
+        let mut classes = by_age(&api.classes);
+        classes.retain(|(object, class)| class["spec"]["controllerName"] == CONTROLLER && {
+            let fault = parameters(&class["spec"]["parametersRef"]);
+            self.findings.status(&GATEWAY_CLASSES, object, class, json!({ "conditions": [condition(object, &class["status"], "Accepted", fault.as_ref())] }));
+            fault.is_none()
+        });
+        let (grants, mut gateways) = (by_age(&api.grants), Vec::new());
+        for (object, value) in by_age(&api.gateways) {
+            if classes.iter().any(|(class, _)| value["spec"]["gatewayClassName"] == class.name()) {
+                let refusal = refusal(&value["spec"]);
+                let listeners = items(&value["spec"]["listeners"])
+                    .filter(|_| refusal.is_none())
+                    .map(|spec| self.listener(&grants, object.namespace(), spec))
+                    .collect();
+                gateways.push(Gateway { object, value, listeners, refusal });
+            }
+        }
+        for (object, route) in by_age(&api.routes) {
+            self.http_route(api, &grants, &mut gateways, &object, &route);
+        }
+        for gateway in &gateways {
+            self.findings.status(&GATEWAYS, &gateway.object, &gateway.value, gateway.status(&self.addresses));
+        }
+    }
+
+    fn listener(&mut self, grants: &[(Arc<Object>, Value)], namespace: &str, spec: &Value) -> Listener {
+        let mut this = Listener {
+            spec: spec.clone(),
+            port: None,
+            takes_http_routes: false,
+            attached: 0,
+            refusal: None,
+            unresolved: None,
+        };
+        let (Some(number), protocol @ ("HTTP" | "HTTPS")) = (port(&spec["port"]), text(&spec["protocol"]))
+        else {
+            return Listener {
+                refusal: Some(("UnsupportedProtocol", "only HTTP and HTTPS are supported".to_owned())),
+                ..this
+            };
+        };
+        let kinds: Vec<bool> = items(&spec["allowedRoutes"]["kinds"])
+            .map(|one| {
+                one["kind"] == "HTTPRoute" && one["group"].as_str().is_none_or(|group| group == GATEWAY_API)
+            })
+            .collect();
+        this.takes_http_routes = kinds.is_empty() || kinds.contains(&true);
+        this.unresolved =
+            kinds.contains(&false).then(|| ("InvalidRouteKinds", "only HTTPRoutes are supported".to_owned()));
+        let (is_tls, mut certificates) = (protocol == "HTTPS", Vec::new());
+        for reference in items(&spec["tls"]["certificateRefs"]) {
+            let fault = follow(grants, ("Gateway", namespace), reference, "Secret", "InvalidCertificateRef")
+                .map_or_else(Some, |key| {
+                    let (certificate, fault) = self.certificates.get(self.watcher, &key);
+                    if certificate.key.load().is_some() {
+                        certificates.push(certificate);
+                    }
+                    fault.map(|why| ("InvalidCertificateRef", why))
+                });
+            this.unresolved = this.unresolved.or(fault);
+        }
+        if is_tls && certificates.is_empty() {
+            return this;
+        }
+        let port = self.table.ports.entry(number).or_insert_with(|| Port { is_tls, ..Port::default() });
+        if port.is_tls != is_tls {
+            return Listener {
+                refusal: Some(("PortUnavailable", format!("port {number} serves another protocol already"))),
+                ..this
+            };
+        }
+        port.certificates.at(text(&spec["hostname"])).extend(certificates);
+        Listener { port: Some(number), ..this }
+    }
+}
+
+impl Gateway {
+    fn status(&self, addresses: &[Value]) -> Value {
+        let (of, old, idle) =
+            (&self.object, &self.value["status"], ("Invalid", "nothing of it is served".to_owned()));
+        let listener = |it: &Listener| {
+            let old =
+                items(&old["listeners"]).find(|old| old["name"] == it.spec["name"]).unwrap_or(&Value::Null);
+            let faults = [
+                ("Accepted", it.refusal.as_ref()),
+                ("ResolvedRefs", it.unresolved.as_ref()),
+                ("Programmed", it.port.is_none().then_some(&idle)),
+            ];
+            let conditions = faults.map(|(kind, fault)| condition(of, old, kind, fault));
+            let kinds = Vec::from_iter(
+                it.takes_http_routes.then(|| json!({ "group": GATEWAY_API, "kind": "HTTPRoute" })),
+            );
+            json!({ "name": it.spec["name"], "attachedRoutes": it.attached, "supportedKinds": kinds, "conditions": conditions })
+        };
+        let refused = self.listeners.iter().filter(|it| it.refusal.is_some()).count();
+        let refusal = self.refusal.clone().or((refused == self.listeners.len())
+            .then(|| ("ListenersNotValid", "no listener is accepted".to_owned())));
+        let mut accepted = condition(of, old, "Accepted", refusal.as_ref());
+        if refused > 0 {
+            accepted["reason"] = "ListenersNotValid".into();
+        }
+        let nowhere = addresses
+            .is_empty()
+            .then(|| ("AddressNotAssigned", "no node that is Ready serves the ingress".to_owned()));
+        let programmed = condition(
+            of,
+            old,
+            "Programmed",
+            self.listeners.iter().all(|it| it.port.is_none()).then_some(&idle).or(nowhere.as_ref()),
+        );
+        let address = |one: &Value| match one.get("ip") {
+            Some(ip) => json!({ "type": "IPAddress", "value": ip }),
+            None => json!({ "type": "Hostname", "value": one["hostname"] }),
+        };
+        let (addresses, listeners): (Value, Value) =
+            (addresses.iter().map(address).collect(), self.listeners.iter().map(listener).collect());
+        json!({ "addresses": addresses, "conditions": [accepted, programmed], "listeners": listeners })
+    }
+}

@@ -1,0 +1,154 @@
+//! The open ports, and their connections.
+
+use crate::metrics::Counts;
+use crate::table::Table;
+use crate::{forward, proxy_protocol};
+use arc_swap::ArcSwap;
+use http::HeaderValue;
+use hyper::service::service_fn;
+use nix::sys::resource::{Resource, getrlimit};
+use orlop_serving::{Limits, Peer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+
+/// For the PROXY header, and for TLS.
+const GREETING: Duration = Duration::from_secs(10);
+const LIMITS: Limits = Limits {
+    connections: 65_536,
+    patience: Some(Duration::from_secs(60)),
+    drain: Duration::from_secs(5),
+    idle: Duration::from_secs(75),
+};
+
+/// What all ports share.
+pub(crate) struct Served {
+    pub(crate) table: ArcSwap<Table>,
+    pub(crate) unrouted: Arc<Counts>,
+    seats: Arc<Semaphore>,
+}
+
+impl Default for Served {
+    fn default() -> Self {
+        // Each client takes a second file for its backend, and the rest of the node needs some.
+        let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
+        let seats = usize::try_from(files / 4).unwrap_or(usize::MAX).min(LIMITS.connections);
+        Self { table: ArcSwap::default(), unrouted: Arc::default(), seats: Arc::new(Semaphore::new(seats)) }
+    }
+}
+
+/// One connection.
+pub(crate) struct Client {
+    pub(crate) served: Arc<Served>,
+    pub(crate) address: HeaderValue,
+    pub(crate) port: u16,
+    pub(crate) is_tls: bool,
+    peer: Peer,
+    _seat: OwnedSemaphorePermit,
+}
+
+struct Listener {
+    served: Arc<Served>,
+    port: u16,
+    tasks: TaskTracker,
+    cancel: CancellationToken,
+}
+
+impl std::fmt::Debug for Listener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "port {}", self.port)
+    }
+}
+
+impl ResolvesServerCert for Listener {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let table = self.served.table.load();
+        let mut keys = table
+            .ports
+            .get(&self.port)?
+            .certificates
+            .of(hello.server_name().unwrap_or_default())
+            .filter_map(|(_, it)| it.key.load_full());
+        keys.find(|it| it.key.choose_scheme(hello.signature_schemes()).is_some())
+    }
+}
+
+/// Serves a port for as long as the guard lives.
+pub(crate) fn open(
+    served: Arc<Served>,
+    port: u16,
+    tasks: &TaskTracker,
+    cancel: &CancellationToken,
+) -> std::io::Result<DropGuard> {
+    let (socket, cancel) = (orlop_serving::bind_everywhere(port)?, cancel.child_token());
+    let listener = Arc::new(Listener { served, port, tasks: tasks.clone(), cancel: cancel.clone() });
+    let mut tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(listener.clone());
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(listener.accept(socket, Arc::new(tls).into())));
+    Ok(cancel.drop_guard())
+}
+
+impl Listener {
+    async fn accept(self: Arc<Self>, socket: TcpListener, tls: TlsAcceptor) {
+        while let Ok(seat) = self.served.seats.clone().acquire_owned().await {
+            match socket.accept().await {
+                Ok((stream, from)) => {
+                    _ = self.tasks.spawn(self.clone().serve(
+                        stream,
+                        from.ip().to_canonical(),
+                        seat,
+                        tls.clone(),
+                    ))
+                }
+                // Out of files, mostly.
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
+            }
+        }
+    }
+
+    async fn serve(
+        self: Arc<Self>,
+        mut stream: TcpStream,
+        mut from: IpAddr,
+        seat: OwnedSemaphorePermit,
+        tls: TlsAcceptor,
+    ) -> Option<()> {
+        orlop_serving::prepare(&stream);
+        if self.served.table.load().settings.proxies.iter().any(|range| range.contains(&from)) {
+            from = timeout(GREETING, proxy_protocol::read(&mut stream, from)).await.ok()??;
+        }
+        let (port, is_tls) = (self.port, self.served.table.load().ports.get(&self.port)?.is_tls);
+        let client = Arc::new(Client {
+            served: self.served.clone(),
+            address: from.to_string().try_into().ok()?,
+            port,
+            is_tls,
+            peer: Peer::default(),
+            _seat: seat,
+        });
+        let asking = client.clone();
+        let service = service_fn(move |request| {
+            let client = asking.clone();
+            client.peer.welcome();
+            async move { Ok::<_, Infallible>(forward::answer(client, request).await) }
+        });
+        // A token of its own, or all connections would take one lock whenever they wake.
+        let (tasks, cancel) = (self.tasks.clone(), self.cancel.child_token());
+        if is_tls {
+            let stream = timeout(GREETING, Box::pin(tls.accept(stream))).await.ok()?.ok()?;
+            Box::pin(orlop_serving::connection(stream, &client.peer, service, LIMITS, tasks, cancel)).await;
+        } else {
+            orlop_serving::connection(stream, &client.peer, service, LIMITS, tasks, cancel).await;
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,216 @@
+//! Which request goes where.
+
+use crate::backends::Backend;
+use crate::certificates::Certificate;
+use crate::filters::Filters;
+use crate::metrics::Counts;
+use crate::settings::Settings;
+use http::request::Parts;
+use percent_encoding::percent_decode_str;
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Default)]
+pub(crate) struct Table {
+    pub(crate) ports: BTreeMap<u16, Port>,
+    pub(crate) settings: Settings,
+}
+
+#[derive(Default)]
+pub(crate) struct Port {
+    pub(crate) is_tls: bool,
+    pub(crate) certificates: Hosts<Arc<Certificate>>,
+    pub(crate) routes: Hosts<Route>,
+}
+
+/// Things by a name, by `*.name`, or for all hosts. A wildcard is kept without its star.
+pub(crate) struct Hosts<T>(HashMap<String, Vec<T>>);
+
+impl<T> Default for Hosts<T> {
+    fn default() -> Self {
+        Self(HashMap::new())
+    }
+}
+
+impl<T> Hosts<T> {
+    pub(crate) fn at(&mut self, host: &str) -> &mut Vec<T> {
+        self.0.entry(host.trim_start_matches('*').to_owned()).or_default()
+    }
+
+    /// What is there for a host, the most specific first; each with how many labels its star stands for.
+    pub(crate) fn of(&self, host: &str) -> impl Iterator<Item = (usize, &T)> {
+        let wildcards = host.match_indices('.').filter_map(|(at, _)| host.get(at..));
+        let keys = std::iter::once(host).chain(wildcards).enumerate().chain([(0, "")]);
+        keys.flat_map(|(labels, key)| self.0.get(key).into_iter().flatten().map(move |found| (labels, found)))
+    }
+}
+
+/// What a request must have.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Match {
+    /// As [`normal`] makes it. A prefix has no `/` at its end.
+    pub(crate) path: String,
+    pub(crate) is_exact: bool,
+    pub(crate) method: Option<String>,
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) query: Vec<(String, String)>,
+    /// The star of an Ingress stands for one label, that of an HTTPRoute for several.
+    pub(crate) one_label: bool,
+    /// Only where nothing else matches.
+    pub(crate) is_default: bool,
+}
+
+impl Match {
+    pub(crate) fn path(path: &str, is_exact: bool) -> Self {
+        let path = if is_exact { path } else { path.trim_end_matches('/') };
+        Self { path: normal(path).unwrap_or(path.into()).into_owned(), is_exact, ..Self::default() }
+    }
+
+    fn takes(&self, path: &str, request: &Parts) -> bool {
+        let parameter = |name: &str| {
+            let pairs =
+                request.uri.query()?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+            let mut pairs = pairs
+                .map(|(name, value)| [name, value].map(|text| percent_decode_str(text).decode_utf8_lossy()));
+            pairs.find(|[found, _]| found == name).map(|[_, value]| value)
+        };
+        path.strip_prefix(&self.path)
+            .is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
+            && self.method.as_ref().is_none_or(|method| request.method == **method)
+            && self
+                .headers
+                .iter()
+                .all(|(name, value)| request.headers.get(name).is_some_and(|found| found == value))
+            && self.query.iter().all(|(name, value)| parameter(name).is_some_and(|found| found == *value))
+    }
+
+    /// Gateway API's precedence, which includes that of Ingresses; the least wins.
+    fn rank(&self) -> impl Ord + use<> {
+        (
+            self.is_default,
+            Reverse((
+                self.is_exact,
+                self.path.len(),
+                self.method.is_some(),
+                self.headers.len(),
+                self.query.len(),
+            )),
+        )
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Route {
+    pub(crate) when: Match,
+    pub(crate) action: Arc<Action>,
+}
+
+/// What is done with a request.
+#[derive(Default)]
+pub(crate) struct Action {
+    /// With their weights; `None` for a reference that leads nowhere.
+    pub(crate) backends: Vec<(u64, Option<Arc<Backend>>)>,
+    pub(crate) filters: Filters,
+    /// How long a backend may neither read nor begin its answer.
+    pub(crate) silence: Option<Duration>,
+    /// How long all of it may take.
+    pub(crate) deadline: Option<Duration>,
+    pub(crate) counts: Arc<Counts>,
+}
+
+impl Port {
+    /// Adds a route, unless there is one for the same requests; then returns whose that is.
+    pub(crate) fn add(&mut self, host: &str, route: Route) -> Option<Arc<Counts>> {
+        let routes = self.routes.at(host);
+        if let Some(earlier) = routes.iter().find(|other| other.when == route.when) {
+            return Some(earlier.action.counts.clone());
+        }
+        routes.insert(routes.partition_point(|other| other.when.rank() <= route.when.rank()), route);
+        None
+    }
+
+    pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Option<&Route> {
+        let fitting = |is_default| {
+            self.routes.of(host).find(|(labels, Route { when, .. })| {
+                when.is_default == is_default
+                    && (*labels <= 1 || !when.one_label)
+                    && when.takes(path, request)
+            })
+        };
+        fitting(false).or_else(|| fitting(true)).map(|(_, route)| route)
+    }
+}
+
+/// One spelling of a path (RFC 3986, 6.2.2), so that a backend reads no other than the one that was matched. `None` for one
+/// with `.` or `..` as a segment.
+pub(crate) fn normal(path: &str) -> Option<Cow<'_, str>> {
+    let decoded: Cow<[u8]> = percent_decode_str(path).into();
+    if decoded
+        .split(|byte| b"/\\".contains(byte))
+        .any(|segment| matches!(segment, b"." | b".." | [b'.', b'.', b';', ..]))
+    {
+        return None;
+    }
+    let Some((head, rest)) = path.split_once('%') else { return Some(path.into()) };
+    let mut out = head.to_owned();
+    for piece in rest.split('%') {
+        let (digits, tail) = piece
+            .split_at_checked(2)
+            .filter(|(digits, _)| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
+        match u8::from_str_radix(digits, 16).ok()? {
+            plain if plain.is_ascii_alphanumeric() || b"-._~".contains(&plain) => out.push(plain.into()),
+            other => out.push_str(&format!("%{other:02X}")),
+        }
+        out.push_str(tail);
+    }
+    Some(out.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_most_specific_route_wins() {
+        let mut port = Port::default();
+        let rules = [
+            ("", "/", false),
+            ("a.test", "/aaa/", false),
+            ("a.test", "/aaa/bbb", false),
+            ("a.test", "/aaa", true),
+            ("*.test", "/", false),
+        ];
+        for (weight, (host, path, is_exact)) in (0..).zip(rules) {
+            let action = Arc::new(Action { backends: vec![(weight, None)], ..Action::default() });
+            let route = Route { when: Match { one_label: true, ..Match::path(path, is_exact) }, action };
+            assert!(port.add(host, route.clone()).is_none() && port.add(host, route).is_some());
+        }
+        let request = http::Request::new(()).into_parts().0;
+        let found = |host, path| port.find(host, path, &request).unwrap().action.backends[0].0;
+        assert_eq!(
+            ["/aaa", "/aaa/", "/aaa/bbb/c", "/aaa/bbbx", "/aaax"].map(|path| found("a.test", path)),
+            [3, 1, 2, 1, 4]
+        );
+        assert_eq!(["b.test", "c.b.test", "test"].map(|host| found(host, "/")), [4, 0, 0]);
+    }
+
+    #[test]
+    fn no_path_leaves_its_prefix() {
+        assert_eq!(normal("/%61dmin/a%2fb..c").unwrap(), "/admin/a%2Fb..c");
+        for path in ["/a/../b", "/a/%2e%2E/b", "/a/..%2fb", "/a/..;/b", "/a/%%32e", "/%"] {
+            assert_eq!(normal(path), None, "{path}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_normal_path_stays_so(path in "[/.%2e5fé]{0,12}") {
+            if let Some(once) = normal(&path) {
+                assert_eq!(normal(&once).as_ref(), Some(&once));
+            }
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! The objects that routes are made of. Gateway API is watched once its definitions are installed.
+
+use crate::items;
+use orlop_apimachinery::{Gvr, Object};
+use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
+use std::net::IpAddr;
+use std::sync::Arc;
+use tokio::sync::Notify;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
+
+pub(crate) const GATEWAY_API: &str = "gateway.networking.k8s.io";
+pub(crate) static CLASSES: Gvr = Gvr::new("networking.k8s.io", "v1", "ingressclasses");
+pub(crate) static INGRESSES: Gvr = Gvr::new("networking.k8s.io", "v1", "ingresses");
+pub(crate) static GATEWAY_CLASSES: Gvr = Gvr::new(GATEWAY_API, "v1", "gatewayclasses");
+pub(crate) static GATEWAYS: Gvr = Gvr::new(GATEWAY_API, "v1", "gateways");
+pub(crate) static HTTP_ROUTES: Gvr = Gvr::new(GATEWAY_API, "v1", "httproutes");
+pub(crate) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
+
+/// Starts informers, which all wake the same task.
+#[derive(Clone)]
+pub(crate) struct Watcher {
+    pub(crate) client: Arc<dyn ApiClient>,
+    pub(crate) changed: Arc<Notify>,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) cancel: CancellationToken,
+}
+
+impl Watcher {
+    /// One whose informers end with the guard.
+    pub(crate) fn part(&self) -> (Self, DropGuard) {
+        let cancel = self.cancel.child_token();
+        (Self { cancel: cancel.clone(), ..self.clone() }, cancel.drop_guard())
+    }
+
+    fn watch(&self, gvr: &Gvr) -> Cache {
+        self.watch_with(gvr, "", "", |_| true)
+    }
+
+    /// Watches the object of a name, or all; wakes once they are known, and for each change that `matters`.
+    pub(crate) fn watch_with(
+        &self,
+        gvr: &Gvr,
+        namespace: &str,
+        name: &str,
+        matters: impl Fn(&Delta) -> bool + Send + Sync + 'static,
+    ) -> Cache {
+        let field_selector = if name.is_empty() { String::new() } else { format!("metadata.name={name}") };
+        let options =
+            ListOptions { namespace: namespace.to_owned(), field_selector, ..ListOptions::default() };
+        let changed = self.changed.clone();
+        let handler = Box::new(move |delta: &Delta| {
+            if matters(delta) {
+                changed.notify_one();
+            }
+        });
+        let (cache, following) = Informer::new(self.client.clone(), gvr.clone(), options)
+            .with_handler(handler)
+            .start(self.cancel.clone());
+        let (known, changed) = (cache.clone(), self.changed.clone());
+        self.tasks.spawn(following);
+        self.tasks.spawn(async move { known.synced().await.then(|| changed.notify_one()) });
+        cache
+    }
+}
+
+pub(crate) struct GatewayApi {
+    pub(crate) classes: Cache,
+    pub(crate) gateways: Cache,
+    pub(crate) routes: Cache,
+    pub(crate) grants: Cache,
+    pub(crate) namespaces: Cache,
+    _ends: DropGuard,
+}
+
+pub(crate) struct Watches {
+    pub(crate) classes: Cache,
+    pub(crate) ingresses: Cache,
+    pub(crate) gateway_api: Option<GatewayApi>,
+    /// From the first route on.
+    pub(crate) nodes: Option<Cache>,
+    definition: Cache,
+}
+
+/// The address of a node that is Ready.
+pub(crate) fn ready_at(node: &Object) -> Option<IpAddr> {
+    let status: serde_json::Value = serde_json::from_slice(node.part("status")?).ok()?;
+    items(&status["conditions"]).find(|c| c["type"] == "Ready" && c["status"] == "True")?;
+    items(&status["addresses"]).find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
+}
+
+impl Watches {
+    pub(crate) fn new(watcher: &Watcher) -> Self {
+        let definitions = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
+        let definition =
+            watcher.watch_with(&definitions, "", &format!("gatewayclasses.{GATEWAY_API}"), |_| true);
+        Self {
+            classes: watcher.watch(&CLASSES),
+            ingresses: watcher.watch(&INGRESSES),
+            gateway_api: None,
+            nodes: None,
+            definition,
+        }
+    }
+
+    /// Begins and ends what depends on other objects; `node` is empty for all nodes. Returns whether enough is known.
+    pub(crate) fn settle(&mut self, watcher: &Watcher, node: &str) -> bool {
+        let start = || {
+            let (watcher, ends) = watcher.part();
+            GatewayApi {
+                classes: watcher.watch(&GATEWAY_CLASSES),
+                gateways: watcher.watch(&GATEWAYS),
+                routes: watcher.watch(&HTTP_ROUTES),
+                grants: watcher.watch(&Gvr::new(GATEWAY_API, "v1beta1", "referencegrants")),
+                namespaces: watcher.watch(&Gvr::new("", "v1", "namespaces")),
+                _ends: ends,
+            }
+        };
+        self.gateway_api =
+            (!self.definition.is_empty()).then(|| self.gateway_api.take().unwrap_or_else(start));
+        if self.nodes.is_none() && (self.gateway_api.is_some() || !self.ingresses.is_empty()) {
+            let facts = |node: &Option<Arc<Object>>| {
+                node.as_ref().map(|node| (node.meta().labels.clone(), ready_at(node)))
+            };
+            self.nodes = Some(watcher.watch_with(&Gvr::new("", "v1", "nodes"), "", node, move |delta| {
+                facts(&delta.old) != facts(&delta.new)
+            }));
+        }
+        [&self.classes, &self.ingresses, &self.definition]
+            .into_iter()
+            .chain(&self.nodes)
+            .all(|cache| cache.resource_version() > 0)
+    }
+}
+
+impl GatewayApi {
+    pub(crate) fn is_known(&self) -> bool {
+        [&self.classes, &self.gateways, &self.routes, &self.grants, &self.namespaces]
+            .iter()
+            .all(|cache| cache.resource_version() > 0)
+    }
+}

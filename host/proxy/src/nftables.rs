@@ -1,0 +1,184 @@
+//! The backend for nftables: one table for each family, changed in one transaction.
+
+use crate::model::{Family, Protocol};
+use crate::rule::{Chains, Match, Rule, Table, Target};
+use orlop_netfilter::{NetfilterError, rules_generation, run};
+use std::collections::BTreeSet;
+use std::fmt::{self, Write as _};
+
+const TABLE: &str = "orlop-proxy";
+
+/// The chains that no Service changes, with their hooks. They come before those of iptables.
+const FIXED: [(&str, &str, &[&str]); 7] = [
+    ("KUBE-MARK-MASQ", "", &["meta mark set meta mark | 0x4000"]),
+    ("nat-prerouting", "nat hook prerouting priority -110", &["jump KUBE-SERVICES"]),
+    ("nat-output", "nat hook output priority -110", &["jump KUBE-SERVICES"]),
+    (
+        "nat-postrouting",
+        "nat hook postrouting priority 90",
+        &["meta mark & 0x4000 != 0 meta mark set meta mark ^ 0x4000 masquerade fully-random"],
+    ),
+    ("filter-input", "filter hook input priority -10", &[FIREWALL, EXTERNAL]),
+    (
+        "filter-forward",
+        "filter hook forward priority -10",
+        &["ct state established accept", "ct state invalid drop", FIREWALL, REFUSED, EXTERNAL],
+    ),
+    ("filter-output", "filter hook output priority -10", &[FIREWALL, REFUSED]),
+];
+const FIREWALL: &str = "ct state new jump filter-KUBE-PROXY-FIREWALL";
+const EXTERNAL: &str = "ct state new jump filter-KUBE-EXTERNAL-SERVICES";
+const REFUSED: &str = "ct state new jump filter-KUBE-SERVICES";
+/// route_localnet would let others reach what listens on 127.0.0.1.
+const LOCALNET: &str =
+    "ip daddr 127.0.0.0/8 ip saddr != 127.0.0.0/8 ct state new,invalid,untracked ct status & dnat == 0 drop";
+
+/// See the module.
+pub(crate) struct Nftables {
+    family: Family,
+    /// Chains that remember clients, in a set of their name.
+    sets: BTreeSet<String>,
+    /// Counts what was written. A chain holds it, so that an older copy of the table is noticed.
+    writes: u64,
+    /// The kernel's count of changes when all was last found intact.
+    seen: Option<u32>,
+}
+
+async fn nft(text: &str) -> Result<String, NetfilterError> {
+    run("nft", &["-f", "-"], Some(text)).await
+}
+
+impl Nftables {
+    pub(crate) const fn new(family: Family) -> Self {
+        Self { family, sets: BTreeSet::new(), writes: 0, seen: None }
+    }
+
+    const fn ip(&self) -> &'static str {
+        match self.family {
+            Family::V4 => "ip",
+            Family::V6 => "ip6",
+        }
+    }
+
+    /// Removes the table, which need not be there.
+    pub(crate) async fn clean_up(&self) -> Result<(), NetfilterError> {
+        nft(&self.removal()).await.map(drop)
+    }
+
+    fn removal(&self) -> String {
+        format!("add table {0} {TABLE}\ndelete table {0} {TABLE}\n", self.ip())
+    }
+
+    /// Writes these chains; with `whole`, in place of all that is there.
+    pub(crate) async fn write(&mut self, chains: &Chains, whole: bool) -> Result<(), NetfilterError> {
+        let mut text = if whole { self.removal() } else { String::new() };
+        let _ = self.spell(&mut text, chains, whole);
+        nft(&text).await.map(drop)
+    }
+
+    pub(crate) async fn intact(&mut self) -> Result<bool, NetfilterError> {
+        let generation =
+            tokio::task::spawn_blocking(rules_generation).await.ok().and_then(Result::ok).flatten();
+        if generation.is_some() && generation == self.seen {
+            return Ok(true);
+        }
+        self.seen = generation;
+        match run("nft", &["list", "chain", self.ip(), TABLE, "canary"], None).await {
+            Err(NetfilterError::Failed { .. }) => Ok(false),
+            listed => Ok(listed?.contains(&format!("\"{}\"", self.writes))),
+        }
+    }
+
+    fn spell(&mut self, out: &mut String, chains: &Chains, whole: bool) -> fmt::Result {
+        let (table, mut lines, mut removed) =
+            (format!("{} {TABLE}", self.ip()), String::new(), String::new());
+        if whole {
+            self.sets.clear();
+            writeln!(out, "add table {table}\nadd chain {table} canary")?;
+            for (name, hook, rules) in FIXED {
+                let hook = if hook.is_empty() { String::new() } else { format!("{{ type {hook}; }}") };
+                writeln!(out, "add chain {table} {name} {hook}")?;
+                rules.iter().try_for_each(|rule| writeln!(lines, "add rule {table} {name} {rule}"))?;
+            }
+            if self.family == Family::V4 {
+                writeln!(lines, "add rule {table} filter-input {LOCALNET}")?;
+            }
+        }
+        self.writes += 1;
+        writeln!(
+            out,
+            "flush chain {table} canary\nadd rule {table} canary return comment \"{}\"",
+            self.writes
+        )?;
+        for ((of, name), rules) in chains {
+            let prefix = if *of == Table::Filter { "filter-" } else { "" };
+            let chain = format!("{table} {prefix}{name}");
+            writeln!(out, "add chain {chain}")?;
+            if !whole {
+                writeln!(out, "flush chain {chain}")?;
+            }
+            let remembers = rules
+                .iter()
+                .flatten()
+                .flat_map(|rule| &rule.matches)
+                .any(|m| matches!(m, Match::Remember(_)));
+            if remembers && self.sets.insert(name.clone()) {
+                writeln!(out, "add set {chain} {{ typeof {} saddr; flags dynamic,timeout; }}", self.ip())?;
+            } else if !remembers && self.sets.remove(name) {
+                writeln!(removed, "delete set {chain}")?;
+            }
+            for rule in rules.iter().flatten() {
+                write!(lines, "add rule {chain}")?;
+                self.line(&mut lines, prefix, name, rule)?;
+            }
+            if rules.is_none() {
+                writeln!(removed, "delete chain {chain}")?;
+            }
+        }
+        write!(out, "{lines}{removed}")
+    }
+
+    fn line(&self, out: &mut String, prefix: &str, chain: &str, rule: &Rule) -> fmt::Result {
+        let (ip, family) = (self.ip(), self.family);
+        for one in &rule.matches {
+            match one {
+                Match::To(address) => write!(out, " {ip} daddr {address}"),
+                Match::Within(range) => write!(out, " {ip} daddr {range} fib daddr type != local"),
+                Match::ToEnding(value, mask) => {
+                    write!(out, " {ip} daddr & {} == {}", family.ending(*mask), family.ending(*value))
+                }
+                Match::ToLocal => write!(out, " fib daddr type local"),
+                Match::Protocol(protocol) => write!(out, " meta l4proto {}", protocol.number()),
+                Match::Ports(protocol, first, last) if first == last => {
+                    write!(out, " {} dport {first}", protocol.lower())
+                }
+                Match::Ports(protocol, first, last) => {
+                    write!(out, " {} dport {first}-{last}", protocol.lower())
+                }
+                Match::From(range) => write!(out, " {ip} saddr {range}"),
+                Match::NotFrom(range) => write!(out, " {ip} saddr != {range}"),
+                Match::FromLocal => write!(out, " fib saddr type local"),
+                Match::OneIn(n) => write!(out, " numgen random mod {n} == 0"),
+                Match::Remembered(by, _) => write!(out, " {ip} saddr @{by}"),
+                // A rule of its own: a set that is full would end the one that sends the packet on.
+                Match::Remember(seconds) => write!(
+                    out,
+                    " update @{chain} {{ {ip} saddr timeout {seconds}s }}\nadd rule {ip} {TABLE} {chain}"
+                ),
+            }?;
+        }
+        match &rule.target {
+            Target::Jump(chain) => write!(out, " jump {prefix}{chain}"),
+            Target::Dnat(to) => write!(out, " dnat to {to}"),
+            Target::Accept => write!(out, " accept"),
+            Target::Drop => write!(out, " drop"),
+            Target::Reject(Protocol::Tcp) => write!(out, " reject with tcp reset"),
+            Target::Reject(_) => write!(out, " reject"),
+        }?;
+        if rule.comment.is_empty() {
+            writeln!(out)
+        } else {
+            writeln!(out, " comment \"{:.127}\"", rule.comment)
+        }
+    }
+}

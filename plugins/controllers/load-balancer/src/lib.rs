@@ -1,0 +1,151 @@
+//! Gives Services of the type LoadBalancer addresses from AddressPools. The nodes elect who answers for each.
+//!
+//! One key serves all, and what is taken is read from the Services each time. Configuration: `reserved`, ranges with commas
+//! between them that nobody gets.
+
+mod pools;
+
+use orlop_address_ranges::{Range, parse};
+use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write, now_text};
+use pools::{Pools, items};
+use serde_json::{Map, Value, json};
+use std::net::IpAddr;
+
+/// The condition of the Services whose addresses are ours.
+const ASSIGNED: &str = "orlop.dev/AddressAssigned";
+const CLASS: &str = "orlop.dev/load-balancer";
+
+/// The plugin.
+pub struct LoadBalancer {
+    reserved: Vec<Range>,
+}
+
+impl Controller for LoadBalancer {
+    fn new(config: &[u8]) -> Result<Self, String> {
+        let config: Value = orlop_sdk::parse_config(config)?;
+        let ranges =
+            config["reserved"].as_str().unwrap_or_default().split(',').filter(|text| !text.is_empty());
+        Ok(Self {
+            reserved: ranges
+                .map(|text| parse(text).ok_or_else(|| format!("config: reserved: {text} is no range")))
+                .collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn reconcile(&self, item: &Item<'_>, now: i64) -> Plan {
+        self.plan(item, now).unwrap_or_else(Plan::error)
+    }
+}
+
+fn held(service: &Value) -> Vec<IpAddr> {
+    items(&service["status"]["loadBalancer"]["ingress"])
+        .filter_map(|one| one["ip"].as_str()?.parse().ok())
+        .collect()
+}
+
+fn is_marked(service: &Value) -> bool {
+    items(&service["status"]["conditions"]).any(|c| c["type"] == ASSIGNED)
+}
+
+/// Not of another class, and not served by another controller.
+fn is_ours(service: &Value) -> bool {
+    service["spec"]["loadBalancerClass"].as_str().is_none_or(|class| class == CLASS)
+        && (is_marked(service) || service["status"]["loadBalancer"]["ingress"][0].is_null())
+}
+
+impl LoadBalancer {
+    fn plan(&self, item: &Item<'_>, now: i64) -> Result<Plan, String> {
+        let (mut pools, mut plan) = (Pools::read(item, &self.reserved)?, Plan::default());
+        // Nodes are read only in a cluster with pools.
+        let want = (!pools.is_empty()).then_some(["nodes"]);
+        if want.is_some() && item.memo["want"].is_null() {
+            plan.memo = json!({ "want": want });
+            plan.look_again(1);
+            return Ok(plan);
+        }
+        let mut services: Vec<(Meta, Value)> =
+            item.metas("services").into_iter().zip(item.input("services")?).collect();
+        // Who asks for an address comes before those who take any.
+        services.sort_by_key(|(meta, service)| {
+            (pools::asked(meta, service).is_empty(), meta.created(), meta.uid.clone())
+        });
+        for (meta, service) in &services {
+            pools.note(&held(service), meta);
+        }
+        let mut told = Map::new();
+        for (meta, service) in services.iter().filter(|(_, service)| is_ours(service)) {
+            let before = held(service);
+            let (addresses, lack) = pools.assign(meta, service, &before);
+            if addresses != before || addresses.is_empty() && is_marked(service) {
+                plan.writes.push(status(meta, service, &addresses, now));
+            }
+            // A memo is small; the others are told when these are served.
+            if let Some(why) = lack.filter(|_| told.len() < 200) {
+                if item.memo["told"][&meta.uid] != why {
+                    plan.writes.push(Write::event(
+                        Event::warning("AllocationFailed", &why).about("v1", "Service", meta),
+                    ));
+                }
+                told.insert(meta.uid.clone(), why.into());
+            }
+        }
+        plan.writes.extend(pools.statuses());
+        plan.memo = json!({ "want": want, "told": told });
+        Ok(plan)
+    }
+}
+
+fn status(meta: &Meta, service: &Value, addresses: &[IpAddr], now: i64) -> Write {
+    let mut conditions: Vec<Value> =
+        items(&service["status"]["conditions"]).filter(|c| c["type"] != ASSIGNED).cloned().collect();
+    let mut event = Event::warning("AddressRemoved", "It has no address any more");
+    if !addresses.is_empty() {
+        let message = format!(
+            "Assigned {}",
+            addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")
+        );
+        conditions.push(json!({
+            "type": ASSIGNED, "status": "True", "reason": "Assigned", "message": message,
+            "lastTransitionTime": now_text(now),
+        }));
+        event = Event::normal("AddressAssigned", message);
+    }
+    let ingress: Vec<Value> = addresses.iter().map(|ip| json!({ "ip": ip, "ipMode": "VIP" })).collect();
+    let patch = json!({ "status": { "loadBalancer": { "ingress": ingress }, "conditions": conditions } });
+    let write = Write::patch("v1", "services", meta, patch).subresource("status").at_revision(meta);
+    write.ignoring("NotFound").then(event.about("v1", "Service", meta))
+}
+
+orlop_sdk::export_controller!(LoadBalancer);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn holders_keep_theirs_and_wishes_come_before_the_rest() {
+        let service = |name: &str, wish: &str, has: Option<&str>| {
+            let status = has.map(
+                |ip| json!({"loadBalancer": {"ingress": [{"ip": ip}]}, "conditions": [{"type": ASSIGNED}]}),
+            );
+            json!({"metadata": {"name": name, "uid": name}, "spec": {"ipFamilies": ["IPv4"], "loadBalancerIP": wish}, "status": status})
+        };
+        let services = [
+            service("any", "", None),
+            service("holder", "", Some("192.0.2.4")),
+            service("late", "192.0.2.4", None),
+            service("outside", "", Some("198.51.100.1")),
+            service("wish", "192.0.2.3", None),
+        ];
+        let nodes = json!([{"metadata": {"name": "n"}, "status": {"addresses": [{"address": "192.0.2.1"}]}}]);
+        let pools = json!([{"metadata": {"name": "p"}, "spec": {"addresses": ["192.0.2.1-192.0.2.5"]}}]);
+        let inputs = json!({"services": services, "nodes": nodes, "pools": pools});
+        let item = json!({"key": {}, "memo": {"want": ["nodes"]}, "inputs": inputs}).to_string();
+        let plugin = LoadBalancer::new(br#"{"reserved": "192.0.2.2"}"#).unwrap();
+        let plan = json!(plugin.reconcile(&serde_json::from_str(&item).unwrap(), 0));
+        let written = items(&plan["writes"]).filter(|write| write["resource"] == "services");
+        let written: Vec<Value> = written.map(|write| json!([write["name"], held(&write["body"])])).collect();
+        assert_eq!(json!(written), json!([["wish", ["192.0.2.3"]], ["any", ["192.0.2.5"]], ["outside", []]]));
+        assert!(plan["memo"]["told"]["late"].to_string().contains("holder"), "{plan}");
+    }
+}

@@ -1,0 +1,197 @@
+//! Which addresses there are, and who has them.
+
+use orlop_address_ranges::{Range, hosts, parse};
+use orlop_sdk::controller::{Event, Item, Meta, Write};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+/// So many addresses of a range are looked at for a free one.
+const SEARCH: usize = 1 << 17;
+
+pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The addresses that a Service asks for.
+pub(crate) fn asked<'a>(meta: &'a Meta, service: &'a Value) -> Vec<&'a str> {
+    let all = meta.annotation("orlop.dev/load-balancer-ips").or(service["spec"]["loadBalancerIP"].as_str());
+    all.unwrap_or_default().split(',').map(str::trim).filter(|text| !text.is_empty()).collect()
+}
+
+struct Pool {
+    meta: Meta,
+    object: Value,
+    ranges: Vec<Range>,
+}
+
+impl Pool {
+    fn has(&self, ip: &IpAddr) -> bool {
+        self.ranges.iter().any(|range| range.contains(ip))
+    }
+}
+
+pub(crate) struct Pools<'a> {
+    pools: Vec<Pool>,
+    reserved: &'a [Range],
+    /// The name of the node, and `namespace/name` of the Service, that has an address.
+    nodes: BTreeMap<IpAddr, String>,
+    taken: BTreeMap<IpAddr, String>,
+}
+
+fn key(meta: &Meta) -> String {
+    format!("{}/{}", meta.namespace, meta.name)
+}
+
+impl<'a> Pools<'a> {
+    pub(crate) fn read(item: &Item<'_>, reserved: &'a [Range]) -> Result<Self, String> {
+        let pool = |(meta, object): (Meta, Value)| Pool {
+            ranges: items(&object["spec"]["addresses"]).filter_map(|text| parse(text.as_str()?)).collect(),
+            meta,
+            object,
+        };
+        let mut pools: Vec<Pool> =
+            item.metas("pools").into_iter().zip(item.input("pools")?).map(pool).collect();
+        pools.sort_by(|a, b| a.meta.name.cmp(&b.meta.name));
+        let mut nodes = BTreeMap::new();
+        for node in item.input::<Value>("nodes")? {
+            let name = node["metadata"]["name"].as_str().unwrap_or_default();
+            nodes.extend(
+                items(&node["status"]["addresses"]).filter_map(|one| {
+                    Some((one["address"].as_str()?.parse::<IpAddr>().ok()?, name.to_owned()))
+                }),
+            );
+        }
+        Ok(Self { pools, reserved, nodes, taken: BTreeMap::new() })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pools.is_empty()
+    }
+
+    /// Where two have the same, the first keeps it.
+    pub(crate) fn note(&mut self, addresses: &[IpAddr], of: &Meta) {
+        for ip in addresses {
+            self.taken.entry(*ip).or_insert_with(|| key(of));
+        }
+    }
+
+    fn is_clusters(&self, ip: &IpAddr) -> bool {
+        self.nodes.contains_key(ip) || self.reserved.iter().any(|range| range.contains(ip))
+    }
+
+    /// An address for each family of a Service, and why one is lacking.
+    pub(crate) fn assign(
+        &mut self,
+        meta: &Meta,
+        service: &Value,
+        held: &[IpAddr],
+    ) -> (Vec<IpAddr>, Option<String>) {
+        let families: Vec<bool> =
+            items(&service["spec"]["ipFamilies"]).map(|family| family == "IPv6").collect();
+        let wishes = asked(meta, service)
+            .into_iter()
+            .map(|text| text.parse().ok().filter(|ip: &IpAddr| families.contains(&ip.is_ipv6())));
+        let Some(wishes) = wishes.collect::<Option<Vec<_>>>() else {
+            return (
+                held.to_vec(),
+                Some("what it asks for is no address of its ipFamilies; correct it".to_owned()),
+            );
+        };
+        let (mut addresses, mut lack) = (Vec::new(), None);
+        for is_ipv6 in families {
+            let [wish, held] =
+                [&wishes, held].map(|all| all.iter().copied().find(|ip| ip.is_ipv6() == is_ipv6));
+            match self.choose(meta, is_ipv6, wish, held) {
+                Ok(ip) => addresses.push(ip),
+                Err(why) => {
+                    // A wish that cannot be met takes nothing away.
+                    addresses.extend(held.filter(|ip| {
+                        self.pools.iter().any(|pool| pool.has(ip)) && self.is_free(ip, &key(meta))
+                    }));
+                    lack = Some(why);
+                }
+            }
+        }
+        self.note(&addresses, meta);
+        (addresses, lack)
+    }
+
+    fn is_free(&self, ip: &IpAddr, own: &str) -> bool {
+        !self.is_clusters(ip) && self.taken.get(ip).is_none_or(|holder| holder == own)
+    }
+
+    fn choose(
+        &self,
+        meta: &Meta,
+        is_ipv6: bool,
+        wish: Option<IpAddr>,
+        held: Option<IpAddr>,
+    ) -> Result<IpAddr, String> {
+        let (named, own) = (meta.annotation("orlop.dev/address-pool"), key(meta));
+        let pools = || self.pools.iter().filter(|pool| named.is_none_or(|name| name == pool.meta.name));
+        let which =
+            named.map_or_else(|| "AddressPool".to_owned(), |name| format!("AddressPool named {name:.63}"));
+        let is_good = |ip: &IpAddr| pools().any(|pool| pool.has(ip)) && self.is_free(ip, &own);
+        match wish {
+            Some(ip) if is_good(&ip) => Ok(ip),
+            Some(ip) => Err(match self.taken.get(&ip).filter(|holder| **holder != own) {
+                Some(holder) => format!("{ip} belongs to the Service {holder}; ask for another"),
+                None if self.is_clusters(&ip) => {
+                    format!("{ip} is one of the cluster's own addresses; ask for another")
+                }
+                None => format!("{ip} is in no {which}; add it to one"),
+            }),
+            None => {
+                let open =
+                    pools().filter(|pool| named.is_some() || pool.object["spec"]["autoAssign"] != false);
+                let ranges =
+                    open.flat_map(|pool| &pool.ranges).filter(|range| range.start().is_ipv6() == is_ipv6);
+                let found =
+                    held.into_iter().chain(ranges.flat_map(|range| hosts(range).take(SEARCH))).find(is_good);
+                found.ok_or_else(|| {
+                    format!(
+                        "no {which} has a free IPv{} address; create or extend one",
+                        if is_ipv6 { 6 } else { 4 }
+                    )
+                })
+            }
+        }
+    }
+
+    pub(crate) fn statuses(&self) -> impl Iterator<Item = Write> {
+        self.pools.iter().filter_map(|pool| {
+            let nodes = self
+                .nodes
+                .iter()
+                .filter(|(ip, _)| pool.has(ip))
+                .map(|(ip, node)| format!("{ip} (node {node})"));
+            let overlaps = |own: &&Range| {
+                pool.ranges.iter().any(|range| range.start() <= own.end() && own.start() <= range.end())
+            };
+            let own: Vec<String> = nodes
+                .take(5)
+                .chain(
+                    self.reserved.iter().filter(overlaps).map(|own| format!("{}-{}", own.start(), own.end())),
+                )
+                .collect();
+            let message = (!own.is_empty())
+                .then(|| format!("the cluster's own addresses are left out, such as {}", own.join(", ")));
+            let (assigned, old) =
+                (self.taken.keys().filter(|ip| pool.has(ip)).count() as u64, &pool.object["status"]);
+            let is_told = old["message"].as_str() == message.as_deref();
+            let patch = json!({ "status": { "assigned": assigned, "message": message } });
+            let mut write = Write::patch("orlop.dev/v1", "addresspools", &pool.meta, patch)
+                .subresource("status")
+                .ignoring("NotFound");
+            if let Some(message) = message.filter(|_| !is_told) {
+                write = write.then(Event::warning("Overlap", message).about(
+                    "orlop.dev/v1",
+                    "AddressPool",
+                    &pool.meta,
+                ));
+            }
+            (!is_told || old["assigned"].as_u64().unwrap_or(0) != assigned).then_some(write)
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Traffic from outside, by curl: Ingresses, Gateways, load balancers, the masters' address, both families.
+
+mod gateway;
+mod ingress;
+mod machines;
+
+use anyhow::{Context, Result};
+use orlop_tests::{Cluster, Options, Running, capture, eventually};
+use serde_json::{Value, json};
+use std::process::Command;
+
+/// Runs a command until it says `wanted`, and returns all that it said.
+fn says(command: &mut Command, wanted: &str) -> Result<String> {
+    let mut said = String::new();
+    let found = eventually(&format!("{command:?} to say `{wanted}`"), || {
+        let out = capture(command)?;
+        said = out.stdout + &out.stderr;
+        Ok(said.contains(wanted).then_some(()))
+    });
+    found.with_context(|| format!("it says: {said}")).map(|()| said)
+}
+
+/// A script that makes `FILE.crt` and `FILE.key`.
+fn certificate(file: &str, host: &str) -> String {
+    format!(
+        "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={file} \
+         -addext subjectAltName=DNS:{host} -keyout {file}.key -out {file}.crt && echo made"
+    )
+}
+
+/// One node, and the Services `one`, `two` and `grpc`, which lead to `backend.js`.
+struct Site {
+    _backend: Running,
+    c: Cluster,
+}
+
+impl Site {
+    fn start() -> Result<Self> {
+        let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+        let this = Self {
+            _backend: Running(c.command("node").args(["-e", include_str!("backend.js")]).spawn()?),
+            c,
+        };
+        for (name, port) in [("one", 9001), ("two", 9002), ("grpc", 9003)] {
+            this.apply(
+                "v1 Service",
+                &json!({ "name": name }),
+                &json!({"ports": [{"name": "web", "port": 80}]}),
+            )?;
+            this.endpoint(name, port)?;
+        }
+        Ok(this)
+    }
+
+    fn endpoint(&self, service: &str, port: u16) -> Result<String> {
+        let slice = json!({
+            "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
+            "metadata": {"name": format!("p{port}"), "labels": {"kubernetes.io/service-name": service}},
+            "ports": [{"name": "web", "port": port}], "endpoints": [{"addresses": [self.c.netns().address()]}],
+        });
+        self.c.apply(&slice.to_string())
+    }
+
+    fn apply(&self, of: &str, metadata: &Value, spec: &Value) -> Result<String> {
+        let (version, kind) = of.split_once(' ').context("a version and a kind")?;
+        self.c.apply(
+            &json!({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}).to_string(),
+        )
+    }
+
+    fn shell(&self, script: &str, wanted: &str) -> Result<String> {
+        says(self.c.command("bash").args(["-c", script]).current_dir(self.c.dir()), wanted)
+            .with_context(|| self.c.log_tail())
+    }
+
+    /// All names lead to the node.
+    fn curl(&self, line: &str, wanted: &str) -> Result<String> {
+        self.shell(&format!("curl -isS --max-time 50 --connect-to ::127.0.0.1: {line}"), wanted)
+    }
+
+    fn secret(&self, name: &str, certificate: &str, key: &str) -> Result<String> {
+        let files = format!("--from-file=tls.crt={certificate}.crt --from-file=tls.key={key}.key");
+        self.shell(
+            &format!(
+                "kubectl create secret generic {name} {files} --dry-run=client -o json | kubectl apply -f -"
+            ),
+            "secret/",
+        )
+    }
+}
