@@ -282,7 +282,10 @@ mod tests {
                 let readme = fs::read_to_string(folder.join("README.md")).unwrap();
                 match kind {
                     Kind::Scheduler => {
-                        assert!(readme.contains(&format!("- name: {}", manifest.name)), "{readme}")
+                        assert!(
+                            readme.contains(&format!("orlop plugin enable {language}-{kind}")),
+                            "{readme}"
+                        )
                     }
                     Kind::Controller => assert!(readme.contains("kubectl apply -f rbac.yaml"), "{readme}"),
                     Kind::Admission => {}
@@ -359,17 +362,21 @@ mod tests {
             let error = new(name, "rust", Kind::Scheduler, parent.path()).make().unwrap_err();
             assert!(matches!(error, TemplateError::Name { .. }), "{name}");
         }
-        let mut homeless = new("a", "rust", Kind::Scheduler, parent.path());
-        homeless.sdk = None;
+        fs::create_dir(parent.path().join("taken")).unwrap();
+        let error = new("taken", "rust", Kind::Scheduler, parent.path()).make().unwrap_err();
+        assert!(matches!(error, TemplateError::Exists { .. }));
+        assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1, "nothing was written");
+    }
+
+    #[test]
+    fn without_a_clone_the_sdk_comes_along() {
+        let parent = tempfile::tempdir().unwrap();
+        let homeless = New { sdk: None, ..new("a", "rust", Kind::Scheduler, parent.path()) };
         let manifest = fs::read_to_string(homeless.make().unwrap().0.join("sdk/Cargo.toml")).unwrap();
         assert!(
             manifest.contains(r#"path = "apimachinery""#) && !manifest.contains("workspace"),
             "{manifest}"
         );
-        fs::create_dir(parent.path().join("taken")).unwrap();
-        let error = new("taken", "rust", Kind::Scheduler, parent.path()).make().unwrap_err();
-        assert!(matches!(error, TemplateError::Exists { .. }));
-        assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1, "nothing was written");
     }
 
     #[test]

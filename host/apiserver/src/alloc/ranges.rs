@@ -115,7 +115,7 @@ mod tests {
     fn a_range_gives_addresses_as_long_as_it_is_ready() {
         let ready = |status: &str| json!({"conditions": [{"type": "Ready", "status": status}]});
         let range = |meta: Value, status: Value| json!({"metadata": meta, "spec": {"cidrs": ["10.1.0.0/24", "fd00::/108"]}, "status": status});
-        let expected = [ServiceNetwork::parse("10.1.0.0/24").unwrap()];
+        let expected = ["10.1.0.0/24", "fd00::/108"].map(|text| ServiceNetwork::parse(text).unwrap());
         assert_eq!(offered(&range(json!({}), json!({}))), expected);
         assert_eq!(offered(&range(json!({}), ready("True"))), expected);
         assert_eq!(offered(&range(json!({}), ready("False"))), []);

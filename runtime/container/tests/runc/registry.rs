@@ -243,6 +243,8 @@ async fn a_mirror_has_its_own_password_may_fail_half_way_and_sends_a_layer_once(
         .replace(&digest(&foreign.config), &digest(&config))
         .into_bytes();
     origin.push("foreign", "v1", &Parts { config, ..foreign }, false).await;
-    let error = puller.pull(&format!("{}/foreign:v1", origin.address), None).await.unwrap_err().to_string();
-    assert!(error.contains("the image is for plan9/"), "{error}");
+    let name = format!("{}/foreign:v1", origin.address);
+    puller.pull(&name, None).await.unwrap();
+    let platform = store.find(&name).unwrap().unwrap().foreign_platform;
+    assert!(platform.is_some_and(|platform| platform.starts_with("plan9/")), "labels are often wrong");
 }
