@@ -10,6 +10,11 @@ use tokio::sync::{Notify, watch};
 /// How long a pod waits for its policies. One that the API does not know, such as a static pod, waits for nothing else.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// A pod must not start yet. Retryable.
+#[derive(Debug, thiserror::Error)]
+#[error("the rules of the pod's NetworkPolicies are not written yet; if this lasts, the node's log says why")]
+pub struct NotIsolated;
+
 pub(crate) struct Shared {
     pub(crate) state: Mutex<State>,
     pub(crate) changed: Notify,
@@ -29,9 +34,17 @@ impl Isolation {
         Self(Arc::new(Shared { state: Mutex::new(State::new(spelling)), changed: Notify::new(), applied }))
     }
 
-    /// The sandbox of a pod got an address, and runs nothing yet. Returns as soon as its policies hold: at once where its namespace has none,
-    /// or where no policies are known, as before any master was reached.
-    pub async fn attached(&self, namespace: &str, name: &str, sandbox: &str, address: Ipv4Addr) {
+    /// The sandbox of a pod got an address, and runs nothing yet. Returns as soon as its policies hold: at once where its namespace has none.
+    ///
+    /// # Errors
+    /// Where the pod and its policies are known, and the packet filter lags.
+    pub async fn attached(
+        &self,
+        namespace: &str,
+        name: &str,
+        sandbox: &str,
+        address: Ipv4Addr,
+    ) -> Result<(), NotIsolated> {
         let key = (namespace.into(), name.into());
         let mut applied = self.0.applied.subscribe();
         self.0.state.lock().give_address((namespace.into(), name.into()), sandbox, address);
@@ -39,14 +52,26 @@ impl Isolation {
         let isolated = async {
             loop {
                 let revision = *applied.borrow_and_update();
-                if self.0.state.lock().holds(&key, revision) || applied.changed().await.is_err() {
+                if self.0.state.lock().holds(&key, revision) == Some(true) || applied.changed().await.is_err()
+                {
                     return;
                 }
             }
         };
         if tokio::time::timeout(PATIENCE, isolated).await.is_err() {
-            tracing::warn!(namespace, name, "a pod starts before its network policies hold");
+            let revision = *applied.borrow();
+            let holds = self.0.state.lock().holds(&key, revision);
+            match holds {
+                Some(true) => {}
+                Some(false) => return Err(NotIsolated),
+                None => tracing::warn!(
+                    namespace,
+                    name,
+                    "a pod starts before a master has told of its network policies"
+                ),
+            }
         }
+        Ok(())
     }
 
     /// A sandbox lost its address.

@@ -4,16 +4,13 @@
 //! and on the node of the receiver for what comes. [`PolicyController`] watches the API and keeps the rules;
 //! [`Isolation`] lets whoever starts a pod wait until the policies hold for it.
 //!
-//! - Packets of a flow are judged anew for as long as it lasts, by the direction in which it began: a flow that is no longer
-//!   allowed ends, the others go on.
+//! - A flow is judged when it begins: one that is established goes on.
 //! - What a node sends to its own pods, such as probes, and what they send to it, passes always; so does what a pod sends to
 //!   itself.
 //! - A packet passes a number of rules that grows with the logarithm of the cluster, and a change of a pod rewrites a few
 //!   chains: see `tree`.
 //!
 //! Where no pod of the node needs it nothing is watched but the policies, and nothing is in the packet filter.
-//!
-//! Not here: IPv6, which the pod network does not have.
 #![forbid(unsafe_code)]
 
 mod controller;
@@ -27,5 +24,5 @@ mod tree;
 mod watches;
 
 pub use controller::PolicyController;
-pub use isolation::Isolation;
+pub use isolation::{Isolation, NotIsolated};
 pub use orlop_netfilter::NetfilterError;

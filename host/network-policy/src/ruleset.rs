@@ -78,8 +78,7 @@ impl Ruleset {
             .map(|rule| format!("-A {ROOT} {rule}\n"))
             .collect();
         let root = format!(
-            "-A {ROOT} -m conntrack --ctstate RELATED -j RETURN\n\
-             -A {ROOT} -m conntrack --ctstate ESTABLISHED --ctdir REPLY -j RETURN\n\
+            "-A {ROOT} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN\n\
              {link}-A {ROOT} -j {FROM}\n-A {ROOT} -j {TO}\n"
         );
         let mut all = Self { spelling, chains: BTreeMap::new(), touched: BTreeSet::new() };

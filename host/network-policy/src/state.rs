@@ -229,13 +229,12 @@ impl State {
         }
     }
 
-    /// Whether the policies of a pod hold when the rules of `applied` do. Where its namespace has none, or too little is
-    /// known, there is nothing to wait for.
-    pub(crate) fn holds(&self, key: &Key, applied: u64) -> bool {
-        let local = self.local.get(key);
-        !self.is_complete
-            || !self.policies.contains_key(&key.0)
-            || local.is_some_and(|local| local.pod.is_some() && local.revision <= applied)
+    /// Whether the policies of a pod hold when the rules of `applied` do. `None` where too little is known.
+    pub(crate) fn holds(&self, key: &Key, applied: u64) -> Option<bool> {
+        if !self.policies.contains_key(&key.0) {
+            return self.is_complete.then_some(true);
+        }
+        self.local.get(key).filter(|local| local.pod.is_some()).map(|local| local.revision <= applied)
     }
 
     /// Which pods the rules need.

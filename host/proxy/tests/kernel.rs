@@ -32,17 +32,9 @@ impl World {
         let outside = Netns::new();
         host.netns.connect("uplink", "192.0.2.1/24", &outside, "192.0.2.9/24");
         host.netns.ip("route add default via 192.0.2.9");
-        host.netns.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap());
         let mut pods = BTreeMap::new();
         for (n, name) in ["a", "b", "c"].into_iter().enumerate() {
-            let pod = Netns::new();
-            host.netns.connect(
-                &format!("pod-{name}"),
-                &format!("10.88.{n}.1/24"),
-                &pod,
-                &format!("10.88.{n}.2/24"),
-            );
-            pod.ip(&format!("route add default via 10.88.{n}.1"));
+            let pod = host.netns.routed(&format!("pod-{name}"), &format!("10.88.{n}"));
             pod.serve(name, 8080);
             pods.insert(name, pod);
         }

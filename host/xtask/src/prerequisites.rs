@@ -29,8 +29,6 @@ const TO_TEST: &[Need] = &[
     Need { program: "/usr/lib/cni/bridge", package: "containernetworking-plugins" },
     Need { program: "debootstrap", package: "debootstrap" },
     Need { program: "nft", package: "nftables" },
-    Need { program: "nginx", package: "nginx" },
-    Need { program: "wrk", package: "wrk" },
     Need { program: "conntrack", package: "conntrack" },
     Need { program: "python3", package: "python3" },
     Need { program: "curl", package: "curl" },
@@ -43,6 +41,10 @@ const TO_TEST: &[Need] = &[
     Need { program: "npm", package: "npm" },
 ];
 
+/// What the benches need on top of that.
+const TO_BENCH: &[Need] =
+    &[Need { program: "nginx", package: "nginx" }, Need { program: "wrk", package: "wrk" }];
+
 /// Installs the packages that `up` needs; as a user without rights, says how.
 pub(crate) fn packages_to_run() -> Result<()> {
     install(&[TO_RUN])
@@ -51,6 +53,11 @@ pub(crate) fn packages_to_run() -> Result<()> {
 /// Installs the packages that `test` needs; as a user without rights, says how.
 pub(crate) fn packages_to_test() -> Result<()> {
     install(&[TO_RUN, TO_TEST])
+}
+
+/// Installs the packages that `bench` needs; as a user without rights, says how.
+pub(crate) fn packages_to_bench() -> Result<()> {
+    install(&[TO_RUN, TO_TEST, TO_BENCH])
 }
 
 fn install(lists: &[&[Need]]) -> Result<()> {

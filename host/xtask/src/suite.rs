@@ -97,13 +97,14 @@ pub(crate) fn fix() -> Result<()> {
 
 /// Runs the benches of `tests/bench` against a release build.
 pub(crate) fn bench(names: &[String]) -> Result<()> {
-    prerequisites::packages_to_test()?;
+    prerequisites::packages_to_bench()?;
     prerequisites::wasm_target()?;
     artifacts::release()?;
     let mut command = cargo();
     command.args(["bench", "--workspace"]);
     command.args(
-        ["cluster", "machines", "network", "services", "traffic"].map(|name| format!("--bench={name}")),
+        ["cluster", "machines", "network", "policies", "services", "traffic"]
+            .map(|name| format!("--bench={name}")),
     );
     command.arg("--").args(names);
     command.env("ORLOP_BIN", artifacts::binary(Profile::Release));

@@ -90,6 +90,16 @@ impl Netns {
         other.ip(&format!("link set {other_name} up"));
     }
 
+    /// A new namespace at `NETWORK.2`, whose way to everywhere leads through this one.
+    #[must_use]
+    pub fn routed(&self, name: &str, network: &str) -> Self {
+        let guest = Self::new();
+        self.run(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap());
+        self.connect(name, &format!("{network}.1/24"), &guest, &format!("{network}.2/24"));
+        guest.ip(&format!("route add default via {network}.1"));
+        guest
+    }
+
     /// A switch that joins other namespaces: each gets an interface `eth0` with its address.
     #[must_use]
     pub fn switch(ports: &[(&Self, &str)]) -> Self {
@@ -141,13 +151,7 @@ impl Netns {
     /// # Errors
     /// Where nobody answers.
     pub fn dial(&self, to: SocketAddr) -> Result<Connection, std::io::Error> {
-        let stream = loop {
-            match self.run(move || TcpStream::connect_timeout(&to, Duration::from_secs(3))) {
-                // A child of this process has ended.
-                Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
-                other => break other?,
-            }
-        };
+        let stream = self.open(to, Duration::from_secs(3))?;
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;
         let mut connection = Connection { stream, server: String::new(), seen: String::new() };
         let greeting = connection.read_line()?;
@@ -155,6 +159,22 @@ impl Netns {
         connection.server = server.to_owned();
         connection.seen = seen.to_owned();
         Ok(connection)
+    }
+
+    /// Whether a connection comes about within `patience`.
+    #[must_use]
+    pub fn reaches(&self, to: SocketAddr, patience: Duration) -> bool {
+        self.open(to, patience).is_ok()
+    }
+
+    fn open(&self, to: SocketAddr, patience: Duration) -> Result<TcpStream, std::io::Error> {
+        loop {
+            match self.run(move || TcpStream::connect_timeout(&to, patience)) {
+                // A child of this process has ended.
+                Err(e) if e.kind() == std::io::ErrorKind::Interrupted => {}
+                other => return other,
+            }
+        }
     }
 
     /// One request and answer over UDP, tried again until there is an answer or `tries` are over.

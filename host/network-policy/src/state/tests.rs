@@ -73,7 +73,7 @@ impl Filter {
                         value();
                         matches = false;
                     }
-                    "-m" | "--comment" | "--ctdir" => {
+                    "-m" | "--comment" => {
                         value();
                     }
                     "-j" | "-g" if !matches => break,
@@ -232,15 +232,15 @@ fn networks_have_holes() {
 fn a_pod_waits_for_its_policies() {
     let mut state = state();
     let web = key("x/web");
-    assert!(state.holds(&web, 0), "nothing is known yet");
+    assert_eq!(state.holds(&web, 0), None, "nothing is known yet");
     state.is_complete = true;
-    assert!(state.holds(&web, 0), "there is no policy");
+    assert_eq!(state.holds(&web, 0), Some(true), "there is no policy");
     apply(&mut state, "x/deny", json!({"podSelector": {}}));
     state.give_address(web.clone(), "new", "10.1.0.9".parse().unwrap());
-    assert!(!state.holds(&web, state.revision()), "the API has not told of it");
+    assert_eq!(state.holds(&web, state.revision()), None, "the API has not told of it");
     state.set_local(web.clone(), pod("x/web", ""));
     let revision = state.revision();
-    assert!(!state.holds(&web, revision - 1) && state.holds(&web, revision));
+    assert_eq!([revision - 1, revision].map(|applied| state.holds(&web, applied)), [Some(false), Some(true)]);
     let packet = Packet { from: "10.1.0.1", to: "10.1.0.9", protocol: "tcp", port: 80 };
     assert!(!Filter::of(&mut state).passes(packet), "its address is known before the API has it");
     state.take_address(web.clone(), "old");

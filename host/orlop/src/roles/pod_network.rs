@@ -25,7 +25,7 @@ fn name(pod: &PodKey) -> String {
     pod.sandbox_id.clone()
 }
 
-fn refused(error: orlop_network::NetworkError) -> NetworkError {
+fn refused(error: impl std::error::Error + Send + Sync + 'static) -> NetworkError {
     NetworkError { message: error.to_string(), source: Some(Box::new(error)) }
 }
 
@@ -66,12 +66,13 @@ impl PodNetwork for PodBridge {
             IpAddr::V6(_) => None,
         });
         if let Some(address) = own {
-            futures::future::join_all(
+            futures::future::try_join_all(
                 self.isolation
                     .iter()
                     .map(|it| it.attached(&pod.namespace, &pod.name, &pod.sandbox_id, address)),
             )
-            .await;
+            .await
+            .map_err(refused)?;
         }
         Ok(attachment.addresses)
     }
