@@ -156,7 +156,7 @@ async fn pull_and_run() {
     registry.push("team/app", "foreign", &Parts { config, manifest, layers: image.layers }, false).await;
     let foreign = ImageSpec::new(format!("{}/team/app:foreign", registry.address));
     f.runtime.pull_image(&foreign, None).await.unwrap();
-    let platform = f.runtime.image_status(&foreign).await.unwrap().unwrap().foreign_platform;
+    let platform = f.runtime.image_status(&foreign).await.unwrap().unwrap().foreign_platform.clone();
     assert_eq!((found.foreign_platform, platform.as_deref()), (None, Some("linux/s390x")));
 
     let missing = format!("{}/team/app:none", registry.address);
@@ -245,6 +245,6 @@ async fn a_mirror_has_its_own_password_may_fail_half_way_and_sends_a_layer_once(
     origin.push("foreign", "v1", &Parts { config, ..foreign }, false).await;
     let name = format!("{}/foreign:v1", origin.address);
     puller.pull(&name, None).await.unwrap();
-    let platform = store.find(&name).unwrap().unwrap().foreign_platform;
+    let platform = store.find(&name).unwrap().unwrap().foreign_platform.clone();
     assert!(platform.is_some_and(|platform| platform.starts_with("plan9/")), "labels are often wrong");
 }
