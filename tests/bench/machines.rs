@@ -9,7 +9,6 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, Client};
 use orlop_testkit::noise::noise;
 use orlop_tests::{Machines, eventually};
-use std::fs::File;
 use std::time::{Duration, Instant};
 
 const MASTERS: u8 = 3;
@@ -43,19 +42,10 @@ fn main() -> Result<()> {
 
 /// Runs `work` on a machine's network, with a client of that master.
 fn on<T: Send>(machines: &Machines, at: u8, work: impl AsyncFnOnce(Client) -> Result<T> + Send) -> Result<T> {
-    std::thread::scope(|scope| {
-        let thread = scope.spawn(|| {
-            nix::sched::setns(File::open(machines.lan().netns(at))?, nix::sched::CloneFlags::CLONE_NEWNET)?;
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(async {
-                let _ = rustls::crypto::ring::default_provider().install_default();
-                let kubeconfig =
-                    kube::config::Kubeconfig::read_from(machines.data(at).join("admin.kubeconfig"))?;
-                let config = kube::Config::from_custom_kubeconfig(kubeconfig, &Default::default()).await?;
-                work(Client::try_from(config)?).await
-            })
-        });
-        thread.join().ok().context("the thread panicked")?
+    let kubeconfig = kube::config::Kubeconfig::read_from(machines.data(at).join("admin.kubeconfig"))?;
+    machines.on(at, async || {
+        let config = kube::Config::from_custom_kubeconfig(kubeconfig, &Default::default()).await?;
+        work(Client::try_from(config)?).await
     })
 }
 

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Output, capture, plugin_cache};
 use crate::lan::Lan;
-use crate::{artifact, binary, repository, watched, within};
+use crate::{artifact, binary, repository, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::io::Write;
@@ -30,6 +30,8 @@ pub struct Machines {
     machines: Vec<Machine>,
     /// More arguments for the first master, at each of its starts.
     pub founding: Vec<String>,
+    /// More arguments for each master, at each of its starts.
+    pub serving: Vec<String>,
 }
 
 impl Machines {
@@ -50,7 +52,14 @@ impl Machines {
             fs::create_dir_all(folder.join("data"))?;
             machines.push(Machine { name, folder, process: None });
         }
-        Ok(Self { lan: Lan::new(masters + workers)?, dir, masters, machines, founding: Vec::new() })
+        Ok(Self {
+            lan: Lan::new(masters + workers)?,
+            dir,
+            masters,
+            machines,
+            founding: Vec::new(),
+            serving: Vec::new(),
+        })
     }
 
     /// A cluster whose nodes are all Ready.
@@ -215,6 +224,29 @@ impl Machines {
         )
     }
 
+    /// etcdctl on a master's machine, as `orlop store env` sets it up.
+    ///
+    /// # Errors
+    /// Where either fails.
+    pub fn etcdctl(&self, at: u8, args: &str) -> Result<String> {
+        let script = format!(r#"eval "$("$0" store env --data-dir "$1")" && etcdctl {args} 2>&1"#);
+        succeed(self.lan.command(at, "sh").args(["-c", &script]).arg(binary()?).arg(self.data(at)))
+    }
+
+    /// Runs `work` on a machine's network.
+    ///
+    /// # Errors
+    /// Those of `work`.
+    pub fn on<T: Send>(&self, at: u8, work: impl AsyncFnOnce() -> Result<T> + Send) -> Result<T> {
+        let netns = File::open(self.lan.netns(at))?;
+        let run = || {
+            nix::sched::setns(netns, nix::sched::CloneFlags::CLONE_NEWNET)?;
+            let _ = rustls::crypto::ring::default_provider().install_default();
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work())
+        };
+        std::thread::scope(|scope| scope.spawn(run).join()).ok().context("the thread panicked")?
+    }
+
     /// kubectl on a master's machine, speaking to that master.
     #[must_use]
     pub fn kubectl_command(&self, at: u8) -> Command {
@@ -345,6 +377,7 @@ impl Machines {
         let (address, data) = (self.lan.address(at), self.data(at));
         let mut command = self.lan.command(at, binary()?);
         let founding = if at == 0 { self.founding.clone() } else { Vec::new() };
+        let serving = if role == "server" { self.serving.clone() } else { Vec::new() };
         let machine = self.machine_mut(at)?;
         let log = File::options().create(true).append(true).open(machine.folder.join("log"))?;
         command.arg(role).arg("--data-dir").arg(data).args([
@@ -353,7 +386,7 @@ impl Machines {
             &machine.name,
             "--node-ip",
         ]);
-        command.arg(address.to_string()).args(args).args(founding);
+        command.arg(address.to_string()).args(args).args(founding).args(serving);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         machine.process = Some(command.spawn().context("cannot start orlop")?);
         Ok(())

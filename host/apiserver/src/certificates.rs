@@ -41,9 +41,10 @@ impl Core {
                 invalid(target, name, field::invalid(&path, text(new, &["spec", "request"]), &why))
             })?;
             if text(new, &["spec", "signerName"]) == CLIENT_SIGNER
-                && groups.iter().any(|g| g == GROUP_MASTERS)
+                && let Some(group) =
+                    groups.iter().find(|g| *g == GROUP_MASTERS || g.starts_with(orlop_pki::STORE_GROUP))
             {
-                let why = format!("use of {CLIENT_SIGNER} signer with {GROUP_MASTERS} group is not allowed");
+                let why = format!("use of {CLIENT_SIGNER} signer with {group} group is not allowed");
                 return Err(Status::forbidden(&target.row.gvr, name, &why));
             }
             return Ok(());

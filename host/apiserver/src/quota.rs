@@ -60,6 +60,13 @@ fn of_namespace(namespace: &str) -> Filter {
     Filter { scope, labels: Selector::everything(), fields: FieldFilter::default() }
 }
 
+/// A quota as it is to be stored, in place of the one of `revision`.
+struct Charge {
+    key: bytes::Bytes,
+    revision: u64,
+    value: bytes::Bytes,
+}
+
 impl Core {
     /// The quotas of a namespace, as the cache has them.
     fn quotas(&self, namespace: &str) -> Result<Vec<Arc<Entry>>, Status> {
@@ -118,7 +125,7 @@ impl Core {
     }
 
     /// Conditions and writes for the quotas that a write concerns.
-    fn charge(&self, target: &Target<'_>, consumption: &Consumption) -> Result<Vec<(Compare, Op)>, Status> {
+    fn charge(&self, target: &Target<'_>, consumption: &Consumption) -> Result<Vec<Charge>, Status> {
         let row = row()?;
         let prefix = row.storage().ok_or_else(status::no_such_path)?;
         let quotas = self.quotas(target.namespace)?;
@@ -143,7 +150,7 @@ impl Core {
             let key = storage::key(prefix, target.namespace, entry.object().name());
             let revision = entry.object().meta().resource_version;
             let value = storage::encode(&quota).map_err(|e| status::from_storage(&e))?;
-            writes.push((Compare::ModRevision { key: key.clone(), revision }, Op::Put { key, value }));
+            writes.push(Charge { key, revision, value });
         }
         Ok(writes)
     }
@@ -169,11 +176,10 @@ impl Core {
         for _ in 0..ATTEMPTS {
             let writes = self.charge(target, consumption)?;
             let mut charged = txn.clone();
-            for (compare, op) in writes.iter().cloned() {
-                let Compare::ModRevision { key, .. } = &compare;
+            for Charge { key, revision, value } in &writes {
+                charged.compares.push(Compare::ModRevision { key: key.clone(), revision: *revision });
+                charged.success.push(Op::Put { key: key.clone(), value: value.clone() });
                 charged.failure.push(Op::Get { key: key.clone() });
-                charged.compares.push(compare);
-                charged.success.push(op);
             }
             let mut result = self.run(charged, is_urgent).await?;
             if result.succeeded {
@@ -184,10 +190,7 @@ impl Core {
                 return Ok(result);
             }
             let quotas = result.results.split_off(txn.failure.len().min(result.results.len()));
-            let is_current = |(found, (compare, _)): (&OpResult, &(Compare, Op))| {
-                let Compare::ModRevision { revision, .. } = compare;
-                matches!(found, OpResult::Get(Some(kv)) if kv.mod_revision == *revision)
-            };
+            let is_current = |(found, Charge { revision, .. }): (&OpResult, &Charge)| matches!(found, OpResult::Get(Some(kv)) if kv.mod_revision == *revision);
             if quotas.iter().zip(&writes).all(is_current) {
                 return Ok(result);
             }

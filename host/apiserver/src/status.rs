@@ -18,7 +18,11 @@ pub(crate) fn from_store(error: &StoreError) -> Status {
         StoreError::NoSpace => {
             Status { code: 507, ..Status::failure(Reason::InternalError, error.to_string()) }
         }
-        StoreError::Poisoned { .. } => Status::internal(error.to_string()),
+        StoreError::Poisoned { .. }
+        | StoreError::Undecryptable { .. }
+        | StoreError::KeyNotFound
+        | StoreError::LeaseNotFound
+        | StoreError::LeaseExists => Status::internal(error.to_string()),
     }
 }
 

@@ -1,38 +1,54 @@
-//! Calls. They pass through the library as bytes, so that it is compiled once and not for each message.
+//! Calls.
 
-use crate::socket;
+use crate::codec::{Raw, decode};
+use crate::endpoint::Endpoint;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
-use futures::{FutureExt, StreamExt, TryStreamExt};
-use http::uri::{PathAndQuery, Uri};
-use hyper::client::conn::http2::{self, SendRequest};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
+use http::uri::PathAndQuery;
+use hyper::client::conn::http2::SendRequest;
 use prost::Message;
-use prost::bytes::{Buf, BufMut, Bytes};
+use prost::bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tonic::body::Body;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Status, Streaming};
 
-/// Largest answer in bytes: both outputs of a command in a container have 16 MiB each at most.
-const MOST: usize = 33 << 20;
+type Messages = Request<BoxStream<'static, Vec<u8>>>;
 
-/// A client of one socket. It connects when it is first used, and again after the server was away. Clones share the connection.
+/// A client of one server. It connects when it is first used, and again after the server was away. Clones share the connection.
 #[derive(Clone)]
-pub struct Client(Arc<(PathBuf, Mutex<Option<SendRequest<Body>>>)>);
+pub struct Client(Arc<(Endpoint, Mutex<Option<SendRequest<Body>>>)>);
+
+fn single(message: Vec<u8>) -> Messages {
+    Request::new(stream::iter([message]).boxed())
+}
 
 impl Client {
-    /// Touches nothing yet.
+    /// Of a unix socket. Touches nothing yet.
     pub fn new(socket: impl Into<PathBuf>) -> Self {
-        Self(Arc::new((socket.into(), Mutex::new(None))))
+        Self::of(Endpoint::unix(socket.into()))
     }
 
-    /// Where the server listens.
+    /// Touches nothing yet.
+    pub fn of(endpoint: Endpoint) -> Self {
+        Self(Arc::new((endpoint, Mutex::new(None))))
+    }
+
+    /// Where the server listens: its socket, or its URL.
     pub fn socket(&self) -> &Path {
-        &self.0.0
+        &self.0.0.name
+    }
+
+    /// Connects, unless it is connected: a call that fails here was certainly not sent.
+    ///
+    /// # Errors
+    /// `Unavailable`, with the reason.
+    pub async fn connect(&self) -> Result<(), Status> {
+        self.sender().await.map(drop)
     }
 
     /// Calls `method`, which is `/package.Service/Name`.
@@ -57,8 +73,25 @@ impl Client {
         method: &str,
         request: &impl Message,
     ) -> Result<BoxStream<'static, Result<A, Status>>, Status> {
-        let answers = self.begin(method, Request::new(request.encode_to_vec())).await?;
+        let answers = self.begin(method, single(request.encode_to_vec())).await?;
         Ok(answers.map(|bytes| decode(bytes?)).boxed())
+    }
+
+    /// Calls a method that is asked many times and answers many times, with `metadata`.
+    ///
+    /// # Errors
+    /// What the server says; `Unavailable` without one.
+    pub async fn converse<A: Message + Default + 'static>(
+        &self,
+        method: &str,
+        metadata: &[(&'static str, &'static str)],
+        requests: impl Stream<Item: Message> + Send + 'static,
+    ) -> Result<BoxStream<'static, Result<A, Status>>, Status> {
+        let mut request = Request::new(requests.map(|request| request.encode_to_vec()).boxed());
+        for (key, value) in metadata {
+            request.metadata_mut().insert(*key, MetadataValue::from_static(value));
+        }
+        Ok(self.begin(method, request).await?.map(|bytes| decode(bytes?)).boxed())
     }
 
     fn once<'a>(
@@ -67,7 +100,7 @@ impl Client {
         request: Vec<u8>,
         limit: Duration,
     ) -> BoxFuture<'a, Result<Bytes, Status>> {
-        let mut request = Request::new(request);
+        let mut request = single(request);
         request.set_timeout(limit);
         let answer = async move {
             let mut answers = self.begin(method, request).await?;
@@ -83,69 +116,27 @@ impl Client {
     fn begin<'a>(
         &'a self,
         method: &'a str,
-        request: Request<Vec<u8>>,
+        request: Messages,
     ) -> BoxFuture<'a, Result<Streaming<Bytes>, Status>> {
         Box::pin(async move {
             let path = PathAndQuery::try_from(method).map_err(|e| Status::internal(e.to_string()))?;
-            let away = |e| Status::unavailable(format!("cannot reach {}: {e}", self.socket().display()));
-            let mut sender = self.sender().await.map_err(away)?;
+            let (endpoint, mut sender) = (&self.0.0, self.sender().await?);
             let service = tower::service_fn(move |request| sender.send_request(request));
-            let grpc = tonic::client::Grpc::with_origin(service, Uri::from_static("http://localhost"));
-            Ok(grpc.max_decoding_message_size(MOST).server_streaming(request, path, Raw).await?.into_inner())
+            let grpc = tonic::client::Grpc::with_origin(service, endpoint.origin.clone());
+            Ok(grpc
+                .max_decoding_message_size(endpoint.most())
+                .streaming(request, path, Raw)
+                .await?
+                .into_inner())
         })
     }
 
-    async fn sender(&self) -> std::io::Result<SendRequest<Body>> {
+    async fn sender(&self) -> Result<SendRequest<Body>, Status> {
         let mut held = self.0.1.lock().await;
         if let Some(sender) = held.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
-        let stream = TokioIo::new(socket::connect(self.socket()).await?);
-        let (sender, connection) =
-            http2::handshake(TokioExecutor::new(), stream).await.map_err(std::io::Error::other)?;
-        // It ends with the last clone of the sender.
-        tokio::spawn(connection);
-        Ok(held.insert(sender).clone())
-    }
-}
-
-pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
-    M::decode(bytes).map_err(|e| Status::internal(e.to_string()))
-}
-
-/// Leaves messages as they are.
-pub(crate) struct Raw;
-
-impl Codec for Raw {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Raw {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, item: Vec<u8>, to: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        to.put_slice(&item);
-        Ok(())
-    }
-}
-
-impl Decoder for Raw {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(from.copy_to_bytes(from.remaining())))
+        let away = |e| Status::unavailable(format!("cannot reach {}: {e}", self.socket().display()));
+        Ok(held.insert(self.0.0.connect().await.map_err(away)?).clone())
     }
 }

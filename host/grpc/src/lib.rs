@@ -1,18 +1,22 @@
-//! gRPC over unix sockets: to container runtimes, storage drivers and device plugins.
+//! gRPC: with container runtimes, storage drivers and device plugins over unix sockets, and with etcd and its clients.
 //!
 //! Messages are declared by [`messages!`], with only the fields that somebody reads or writes: no compiler of protobuf is needed.
 #![forbid(unsafe_code)]
 
 mod client;
+mod codec;
+mod endpoint;
 mod messages;
 mod server;
 mod single;
 mod socket;
 
 pub use client::Client;
-pub use server::{Call, Reply, serve};
+pub use endpoint::Endpoint;
+pub use server::{Call, Reply, Requests, answer, serve};
 pub use single::serve_single;
 pub use socket::listen;
+pub use tonic::body::Body;
 pub use tonic::{Code, Status};
 
 /// `map<string, string>`

@@ -1,11 +1,14 @@
 //! A short way to declare messages of protobuf.
 
 /// Declares structs that are messages: `Name { field: Type = NUMBER, }`. An enumeration is an `i32`, a message in another one an
-/// `Option`. The crate that uses this depends on `prost`.
+/// `Option`, and so is each field of a `oneof`. `pub:` before all makes them public. The crate that uses this depends on `prost`.
 #[macro_export]
 macro_rules! messages {
+    (pub: $($(#[$doc:meta])* $name:ident { $($fields:tt)* })*) => {
+        $($crate::message!([$(#[$doc])* pub $name] [] $($fields)*);)*
+    };
     ($($(#[$doc:meta])* $name:ident { $($fields:tt)* })*) => {
-        $($crate::message!([$(#[$doc])* $name] [] $($fields)*);)*
+        $($crate::message!([$(#[$doc])* pub(crate) $name] [] $($fields)*);)*
     };
 }
 
@@ -13,11 +16,11 @@ macro_rules! messages {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! message {
-    ([$(#[$doc:meta])* $name:ident] [$(($f:ident, $type:ty, $n:tt, $($kind:tt)*))*]) => {
+    ([$(#[$doc:meta])* $vis:vis $name:ident] [$(($f:ident, $type:ty, $n:tt, $($kind:tt)*))*]) => {
         $(#[$doc])*
         #[derive(Clone, PartialEq, ::prost::Message)]
-        pub(crate) struct $name {
-            $(#[prost($($kind)*, tag = $n)] pub(crate) $f: $type,)*
+        $vis struct $name {
+            $(#[prost($($kind)*, tag = $n)] $vis $f: $type,)*
         }
     };
     ($head:tt [$($done:tt)*] $f:ident: String = $n:tt $(, $($rest:tt)*)?) => {
@@ -46,6 +49,24 @@ macro_rules! message {
     };
     ($head:tt [$($done:tt)*] $f:ident: Vec<i64> = $n:tt $(, $($rest:tt)*)?) => {
         $crate::message!($head [$($done)* ($f, Vec<i64>, $n, int64, repeated)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Bytes = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, ::prost::bytes::Bytes, $n, bytes = "bytes")] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Option<Bytes> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Option<::prost::bytes::Bytes>, $n, bytes = "bytes", optional)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Vec<Bytes> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Vec<::prost::bytes::Bytes>, $n, bytes = "bytes", repeated)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Option<i64> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Option<i64>, $n, int64, optional)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Vec<i32> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Vec<i32>, $n, int32, repeated)] $($($rest)*)?);
+    };
+    ($head:tt [$($done:tt)*] $f:ident: Option<Box<$m:ident>> = $n:tt $(, $($rest:tt)*)?) => {
+        $crate::message!($head [$($done)* ($f, Option<Box<$m>>, $n, message, optional, boxed)] $($($rest)*)?);
     };
     ($head:tt [$($done:tt)*] $f:ident: Map = $n:tt $(, $($rest:tt)*)?) => {
         $crate::message!($head [$($done)* ($f, $crate::Map, $n, btree_map = "string, string")] $($($rest)*)?);

@@ -1,6 +1,7 @@
 //! Answers calls.
 
-use crate::client::{Raw, decode};
+use crate::codec::{Raw, decode};
+use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
@@ -11,7 +12,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
-use tonic::{Request, Response, Status};
+use tonic::body::Body;
+use tonic::{Request, Response, Status, Streaming};
 
 /// What a client asks.
 pub struct Call {
@@ -41,8 +43,50 @@ impl Reply {
 
     /// Messages as they come.
     pub fn many(messages: impl Stream<Item: Message> + Send + 'static) -> Self {
-        Self(messages.map(|message| Ok(message.encode_to_vec())).boxed())
+        Self::until_failure(messages.map(Ok))
     }
+
+    /// Messages as they come, and maybe a failure that ends them.
+    pub fn until_failure<M: Message>(
+        messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
+    ) -> Self {
+        Self(messages.map(|message| Ok(message?.encode_to_vec())).boxed())
+    }
+}
+
+/// What a client asks, message by message.
+pub struct Requests(Streaming<Bytes>);
+
+impl Requests {
+    /// `None` after the last one. Cancel-safe.
+    ///
+    /// # Errors
+    /// Where it is too large or another one, or the client has gone.
+    pub async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
+        self.0.message().await?.map(decode).transpose()
+    }
+
+    /// The only one.
+    ///
+    /// # Errors
+    /// As [`Requests::next`], and where there is none.
+    pub async fn one<M: Message + Default>(mut self) -> Result<M, Status> {
+        self.next().await?.ok_or_else(|| Status::internal("the call has no message"))
+    }
+}
+
+/// Answers one call on a connection of the caller's. A message has at most `most` bytes.
+pub async fn answer(
+    request: http::Request<hyper::body::Incoming>,
+    most: usize,
+    handler: impl FnOnce(Requests) -> BoxFuture<'static, Result<Reply, Status>> + Send,
+) -> http::Response<Body> {
+    let mut handler = Some(handler);
+    let service = tower::service_fn(move |request: Request<Streaming<Bytes>>| {
+        let reply = handler.take().map(|handler| handler(Requests(request.into_inner())));
+        async move { Ok(Response::new(reply.ok_or_else(|| Status::internal("a call was made twice"))?.await?.0)) }
+    });
+    tonic::server::Grpc::new(Raw).max_decoding_message_size(most).streaming(service, request).await
 }
 
 pub(crate) type Handler = Arc<dyn Fn(Call) -> Result<Reply, Status> + Send + Sync>;

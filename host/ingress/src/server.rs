@@ -24,6 +24,7 @@ use tokio_util::task::TaskTracker;
 /// For the PROXY header, and for TLS.
 const GREETING: Duration = Duration::from_secs(10);
 const LIMITS: Limits = Limits {
+    streams: 250,
     connections: 65_536,
     patience: Some(Duration::from_secs(60)),
     drain: Duration::from_secs(5),

@@ -18,6 +18,8 @@ use tokio::time::Instant;
 pub const PATH: &str = "/orlop/v1/masters";
 /// Where another master is made to lead.
 pub const LEADER_PATH: &str = "/orlop/v1/leader";
+/// Where it is told how objects are encrypted, and where they are written again.
+pub const ENCRYPTION_PATH: &str = "/orlop/v1/encryption";
 /// How long the cluster may give no answer at all.
 const SILENCE: Duration = Duration::from_secs(60);
 /// Pause before a call that may help now is made again.
@@ -29,7 +31,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub struct Application {
     /// Name of the node.
     pub name: String,
-    /// Where the other masters reach its store: `ip:port`. Somebody listens there already.
+    /// Where the other masters reach its store: `ip:port`. Somebody listens there already. Empty where it
+    /// is to use an etcd.
     pub address: String,
     /// Its version of the program.
     pub version: String,

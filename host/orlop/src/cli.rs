@@ -13,6 +13,7 @@ pub(crate) mod request_header;
 pub(crate) mod reset;
 pub(crate) mod resources;
 pub(crate) mod runtime;
+pub(crate) mod store;
 pub(crate) mod token;
 
 use anyhow::{Context, Result};
@@ -46,6 +47,9 @@ pub(crate) enum Command {
     /// The masters of the cluster: list, remove, choose who leads
     #[command(subcommand)]
     Master(master::MasterCommand),
+    /// The store of the cluster's objects: snapshots, access by etcd's API, encryption, moving to or from etcd
+    #[command(subcommand)]
+    Store(store::StoreCommand),
     /// Images in this node's store
     #[command(subcommand)]
     Image(image::ImageCommand),
@@ -206,6 +210,8 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) kubelet_certificate_authority: Option<PathBuf>,
     #[command(flatten)]
+    pub(crate) store: store::StoreArgs,
+    #[command(flatten)]
     pub(crate) request_header: request_header::RequestHeaderArgs,
     #[command(flatten)]
     pub(crate) audit: audit::AuditArgs,
@@ -234,6 +240,8 @@ pub(crate) enum Part {
     NetworkPolicy,
     LoadBalancer,
     Ingress,
+    /// The port at which the store speaks etcd's API
+    EtcdApi,
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]

@@ -52,6 +52,11 @@ impl Layout {
         self.data.join("store")
     }
 
+    /// There where the cluster's objects are in somebody's etcd.
+    pub(crate) fn external_store(&self) -> PathBuf {
+        self.data.join("store-is-etcd")
+    }
+
     pub(crate) fn pki(&self) -> PathBuf {
         self.data.join("pki")
     }
@@ -109,6 +114,13 @@ impl Layout {
     /// Where a running server takes requests about images.
     pub(crate) fn image_socket(&self) -> PathBuf {
         self.run().join("images.sock")
+    }
+
+    /// Fails where a server or an agent has the folder.
+    pub(crate) fn ensure_stopped(&self) -> Result<()> {
+        let runs = std::os::unix::net::UnixStream::connect(self.image_socket()).is_ok();
+        anyhow::ensure!(!runs, "a server runs on {}; stop it first", self.data.display());
+        Ok(())
     }
 
     pub(crate) fn network_state(&self) -> PathBuf {

@@ -54,6 +54,7 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         cli::Command::Man { folder } => Ok(clap_mangen::generate_to(cli::Args::command(), folder)?),
         cli::Command::Token(command) => cli::token::run(command),
         cli::Command::Master(command) => cli::master::run(command),
+        cli::Command::Store(command) => cli::store::run(command),
         cli::Command::Image(command) => cli::image::run(command),
         // Its exit codes say more than that it failed.
         cli::Command::Plugin(command) => return Ok(cli::plugin::run(command)),

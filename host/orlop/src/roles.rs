@@ -4,18 +4,20 @@
 pub(crate) mod agent;
 mod certificates;
 mod dns;
+mod encryption;
 mod joining;
 mod log;
 pub(crate) mod master;
 mod masters;
 mod node;
 mod pod_network;
-
 mod runtime;
 mod settings;
+mod store;
 mod traffic;
 
 use anyhow::Result;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -29,9 +31,16 @@ const SHUTDOWN: Duration = Duration::from_secs(15);
 struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
+    failure: Arc<OnceLock<String>>,
 }
 
 impl Tasks {
+    /// Ends all, and the process with an error.
+    fn fail(&self, why: String) {
+        self.failure.get_or_init(|| why);
+        self.cancel.cancel();
+    }
+
     /// Waits for the end of all, not for ever.
     async fn end(&self, what: &str) {
         self.cancel.cancel();
@@ -79,7 +88,7 @@ async fn until_signalled(
     } else {
         tracing::info!(why, "shutting down; containers run on");
     }
-    Ok(())
+    tasks.failure.get().map_or(Ok(()), |why| Err(anyhow::anyhow!("{why}")))
 }
 
 /// Whether systemd stops everything, and not just us.

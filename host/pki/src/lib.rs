@@ -11,6 +11,7 @@ mod issue;
 mod masters;
 mod node;
 mod sign;
+mod store;
 mod tls;
 pub mod token;
 
@@ -19,7 +20,8 @@ pub use front_proxy::{FRONT_PROXY_CLIENT, FrontProxy};
 pub use masters::{MastersTls, shared_files, take_over};
 pub use node::{NodeCertificate, NodeKeys, NodeRequest};
 pub use sign::{Authority, SignError, Signer};
-pub use tls::{NodeTls, trust_anyone, trusting};
+pub use store::{STORE_GROUP, store_client};
+pub use tls::{NodeTls, mutual, trust_anyone, trusting};
 pub use token::TokenIssuer;
 
 use issue::{Leaf, authority, leaf};

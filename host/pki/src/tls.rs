@@ -157,6 +157,14 @@ pub fn trusting(ca: &str) -> Result<Arc<ClientConfig>, PkiError> {
     client(Some(ca), None)
 }
 
+/// The same for a client that shows a certificate.
+///
+/// # Errors
+/// [`PkiError`]
+pub fn mutual(ca: &str, own: &Pair) -> Result<Arc<ClientConfig>, PkiError> {
+    client(Some(ca), Some(Current::new(own)?))
+}
+
 /// Takes a server for what it says it is; that it has the key of its certificate is checked.
 #[derive(Debug)]
 struct Anybody(WebPkiSupportedAlgorithms);

@@ -33,6 +33,7 @@ const TOO_LONG: Duration = Duration::from_secs(60);
 const CONNECTIONS: usize = 32;
 /// Nobody needs longer for an answer that is there.
 const LIMITS: Limits = Limits {
+    streams: 250,
     connections: CONNECTIONS,
     patience: Some(Duration::from_secs(10)),
     drain: Duration::from_secs(1),

@@ -11,7 +11,6 @@ use openraft::ServerState;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// How long the answer of a living member may take.
 const ANSWER: Duration = Duration::from_millis(200);
@@ -55,12 +54,13 @@ impl Replica {
     pub(crate) async fn is_dead(&self, member: MemberId) -> bool {
         let membership = self.metrics.borrow().membership_config.clone();
         let Some(node) = membership.membership().get_node(&member) else { return false };
+        let Some(wires) = self.peers.wires() else { return false };
         let address = self.peers.get(member, node).place.address();
         for _ in 0..LOOKS {
             if self.callers.lock().get(&member).is_some_and(|count| *count > 0) {
                 return false;
             }
-            match tokio::time::timeout(ANSWER, TcpStream::connect(&address)).await {
+            match tokio::time::timeout(ANSWER, wires.knock(&address)).await {
                 Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
                 Ok(Ok(_)) => tokio::time::sleep(LOOK).await,
                 _ => return false,

@@ -5,6 +5,8 @@
 //! member   which member of which cluster this is; see `identity`
 //! lock     held (flock) by the process that uses the folder
 //! log/     fjall: Raft log and vote, synced before an entry is acknowledged
+//! log.mark how much of the log was synced
+//! damaged/ ends of journals that could not be read, for whoever wants to look at them
 //! state/   fjall: the state machine; may lag behind the log, from which it is brought up to date
 //! ```
 
@@ -16,6 +18,11 @@ use std::path::{Path, PathBuf};
 
 const FORMAT: &str = "orlop store format ";
 const VERSION: &str = "1";
+
+/// What to do about damaged data.
+pub(crate) const REMEDY: &str = "with other masters, remove this one (orlop master remove) and its data folder, and join \
+    again; alone, restore the folder from a backup (orlop store snapshot restore), or from what `orlop store snapshot \
+    save --offline` can still read";
 
 /// Why a store could not be opened. None is retryable before somebody has acted.
 #[derive(Debug, thiserror::Error)]
@@ -50,7 +57,7 @@ pub enum OpenError {
     },
     /// Its content cannot be read.
     #[error(
-        "the data in {} is corrupt; restore the folder from a backup, or remove it to start empty", path.display()
+        "the data in {} is corrupt; {REMEDY}", path.display()
     )]
     Corrupt {
         /// The folder.
@@ -125,6 +132,10 @@ pub(crate) fn io(path: &Path) -> impl FnOnce(std::io::Error) -> OpenError {
     }
 }
 
+pub(crate) fn corrupt(path: &Path, what: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> OpenError {
+    OpenError::Corrupt { path: path.to_owned(), source: what.into() }
+}
+
 /// Whether an engine's error means that the disk is full.
 pub(crate) fn is_full(error: &fjall::Error) -> bool {
     let kind = match error {
@@ -141,7 +152,18 @@ pub(crate) fn engine(path: &Path, error: fjall::Error) -> OpenError {
         return OpenError::NoSpace { path: path.to_owned() };
     }
     match error {
-        fjall::Error::Io(source) => io(path)(source),
+        // The other kinds are what a file causes that is cut, damaged or gone.
+        fjall::Error::Io(source)
+            if !matches!(
+                source.kind(),
+                ErrorKind::UnexpectedEof
+                    | ErrorKind::InvalidData
+                    | ErrorKind::InvalidInput
+                    | ErrorKind::NotFound
+            ) =>
+        {
+            io(path)(source)
+        }
         fjall::Error::Locked => {
             OpenError::Locked { path: path.to_owned(), holder: "another process".to_owned() }
         }
@@ -194,6 +216,11 @@ impl Folder {
             write_whole(path, "format", &format!("{FORMAT}{VERSION}\n")).map_err(io(&format))?;
         }
         Ok(Self { path: path.to_owned(), lock })
+    }
+
+    /// Where snapshots lie while they are received.
+    pub(crate) fn spool(&self) -> PathBuf {
+        self.path.join("snapshots")
     }
 
     /// A second handle to the lock, for a thread that may outlive this one.

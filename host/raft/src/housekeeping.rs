@@ -21,6 +21,8 @@ const SNAPSHOT_BYTES_WHEN_SHORT: u64 = 1 << 20;
 /// Bytes of log entries that stay although a snapshot has them, for members that lag a little.
 const KEPT_BYTES: u64 = 16 << 20;
 const KEPT_BYTES_WHEN_SHORT: u64 = 2 << 20;
+/// The same while a member that is there needs them, as after a snapshot that took long.
+const KEPT_BYTES_WHEN_NEEDED: u64 = 1 << 30;
 /// How often a member looks after its log that does not propose, and after the others.
 const ROUND: Duration = Duration::from_secs(1);
 /// How long openraft may take to know of a snapshot that was made.
@@ -49,6 +51,9 @@ pub(crate) async fn purge(replica: Arc<Replica>, log: LogStore, built: Arc<Notif
         let kept = match replica.published.space.is_short() {
             _ if replica.published.is_alone() && replica.published.membership().nodes().count() == 1 => 0,
             true => KEPT_BYTES_WHEN_SHORT,
+            false if log.before(KEPT_BYTES, snapshot.index).is_some_and(|upto| replica.is_needed(upto)) => {
+                KEPT_BYTES_WHEN_NEEDED
+            }
             false => KEPT_BYTES,
         };
         if let Some(upto) = log.before(kept, snapshot.index) {
@@ -78,8 +83,8 @@ pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, folde
     if let Err(error) = retire(&folder, replica.me) {
         tracing::warn!(%error, "the folder could not be marked as that of a removed member");
     }
-    replica.published.set_poison("this member was removed from the cluster");
     replica.removed.cancel();
+    replica.published.set_poison("this member was removed from the cluster");
     let _ = replica.raft.shutdown().await;
 }
 

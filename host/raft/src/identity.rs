@@ -18,6 +18,14 @@ const REMOVED: &str = ", removed";
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub(crate) [u8; 16]);
 
+impl ClusterId {
+    /// Half of it, for those who know clusters by a number.
+    #[must_use]
+    pub const fn short(self) -> u64 {
+        (u128::from_be_bytes(self.0) >> 64) as u64
+    }
+}
+
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))

@@ -40,12 +40,17 @@
 //! # Ok(())
 //! # }
 //! ```
-#![forbid(unsafe_code)]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 
+mod backup;
+mod blocking;
 mod elections;
 mod folder;
+mod health;
 mod housekeeping;
 mod identity;
+mod journal;
+mod leases;
 mod log;
 mod members;
 mod membership;
@@ -53,23 +58,31 @@ mod peers;
 mod proposer;
 mod published;
 mod readers;
+mod reclaimer;
 mod record;
 mod replica;
+#[cfg(test)]
+mod simulation;
 mod snapshot;
 mod space;
 mod stalls;
+mod start;
 mod state;
 mod status;
 mod store;
 mod transport;
 mod types;
+mod versions;
 mod wire;
 
+pub use backup::{Backup, Summary, inspect, restore, save_folder};
 pub use folder::OpenError;
 pub use identity::{ClusterId, InvalidClusterId, Invitation};
-pub use members::{Member, MembershipError};
+pub use members::{Health, Member, MembershipError};
+pub use snapshot::SnapshotError;
+pub use start::Options;
 pub use status::{Progress, Role, Status};
-pub use store::{Options, RaftStore};
+pub use store::RaftStore;
 pub use transport::PeerTransport;
 pub use types::MemberId;
 #[doc(hidden)]

@@ -1,58 +1,51 @@
-//! The Raft log and vote on fjall.
+//! The Raft log and vote.
 //!
-//! All disk work happens on one thread, in the order in which openraft asked for it; an append is
+//! All disk work is done by one worker, in the order in which openraft asked for it; an append is
 //! reported only after `fdatasync`. The newest entries are kept in memory, because openraft reads
 //! every entry back once, to apply it.
-//!
-//! The engine gives back the room of purged entries late, and that of its journals later still. So
-//! every now and then the few entries that are left go into new files, and the old ones are removed
-//! as a whole. A process that is killed meanwhile finds one or the other, whole:
-//!
-//! ```text
-//! log/       what counts, where it exists
-//! log.new/   becomes log/ where that does not exist; else not yet whole, and removed
-//! log.old/   removed
-//! ```
 
-use crate::folder::{Folder, OpenError, engine};
-use crate::record::{decode_entry, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote};
-use crate::space::Space;
+pub(crate) mod disk;
+mod mark;
+
+use crate::published::Published;
 use crate::types::{LogId, MemberId, StorageError, StorageIOError, TypeConfig};
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, Entry, LogState, OptionalSend, RaftLogReader, Vote};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::fmt::Debug;
-use std::fs::File;
-use std::io::ErrorKind;
-use std::ops::{Bound, RangeBounds};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::ops::{Bound, ControlFlow, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
-
-const VOTE: &str = "vote";
-const PURGED: &str = "purged";
 
 /// Entries kept in memory, and how many bytes of them.
 const CACHE_ENTRIES: usize = 64;
 const CACHE_BYTES: usize = 1 << 20;
 
-/// Bytes that were written before a purge leads to new files; fewer where room is short.
-const RENEW_BYTES: u64 = 32 << 20;
-const RENEW_BYTES_WHEN_SHORT: u64 = 2 << 20;
-
 /// Bytes of entries that go to another member at once; a larger one goes alone.
 const SENT_BYTES: usize = 1 << 20;
 
-/// Bytes of entries that are copied to new files at once.
-const COPY_STEP: usize = 1 << 20;
+/// Where the log lies. Every call may block.
+pub(crate) trait Engine {
+    /// Synced.
+    fn append(&mut self, entries: &[Entry<TypeConfig>]) -> io::Result<()>;
+    /// Synced.
+    fn save_vote(&mut self, vote: &Vote<MemberId>) -> io::Result<()>;
+    /// Removes the entries from `from` to `to` (exclusive): the oldest ones where `purged` is the last of them,
+    /// else the newest. Not synced: what follows is, and a crash before that brings back entries that may as well
+    /// be there.
+    fn remove(&mut self, from: u64, to: u64, purged: Option<&LogId>) -> io::Result<()>;
+    /// The entries from `from` to `to` (exclusive), up to about `most` bytes.
+    fn read(&self, from: u64, to: u64, most: usize) -> io::Result<Vec<Entry<TypeConfig>>>;
+    /// A purge has left so many bytes of entries.
+    fn tidy(&mut self, _left: u64) {}
+}
 
 type Reply<T> = oneshot::Sender<Result<T, StorageIOError>>;
 
-enum Job {
+pub(crate) enum Job {
     Append {
         entries: Vec<Entry<TypeConfig>>,
         flushed: LogFlushed<TypeConfig>,
@@ -80,6 +73,35 @@ enum Job {
         reply: Reply<Vec<Entry<TypeConfig>>>,
     },
     Stop,
+}
+
+impl Job {
+    /// Does it, and says whether more are to come.
+    pub(crate) fn run(self, engine: &mut dyn Engine) -> ControlFlow<()> {
+        let unwritten = |error: io::Error| StorageIOError::write_logs(&error);
+        match self {
+            Self::Append { entries, flushed } => flushed.log_io_completed(engine.append(&entries)),
+            Self::SaveVote { vote, reply } => {
+                let _ = reply.send(engine.save_vote(&vote).map_err(|e| StorageIOError::write_vote(&e)));
+            }
+            Self::Truncate { from, to, reply } => {
+                _ = reply.send(engine.remove(from, to, None).map_err(unwritten))
+            }
+            Self::Purge { upto, from, left, reply } => {
+                let result = engine.remove(from, upto.index + 1, Some(&upto));
+                let purged = result.is_ok();
+                let _ = reply.send(result.map_err(unwritten));
+                if purged {
+                    engine.tidy(left);
+                }
+            }
+            Self::Read { from, to, most, reply } => {
+                let _ = reply.send(engine.read(from, to, most).map_err(|e| StorageIOError::read_logs(&e)));
+            }
+            Self::Stop => return ControlFlow::Break(()),
+        }
+        ControlFlow::Continue(())
+    }
 }
 
 #[derive(Default)]
@@ -132,6 +154,9 @@ struct Shared {
     /// Bytes of entries since the last snapshot was asked for.
     unsaved: AtomicU64,
     sizes: Mutex<Sizes>,
+    published: Arc<Published>,
+    /// A purge that waits for the state: its first entry, and its last.
+    postponed: Mutex<Option<(u64, LogId)>>,
 }
 
 /// How much was written after which entry, since the log was opened.
@@ -175,271 +200,18 @@ impl Sizes {
     }
 }
 
+/// What a log holds.
 #[derive(Clone, Copy, Default)]
-struct Bounds {
-    purged: Option<LogId>,
-    last: Option<LogId>,
-    vote: Option<Vote<MemberId>>,
+pub(crate) struct Bounds {
+    pub(crate) purged: Option<LogId>,
+    pub(crate) last: Option<LogId>,
+    pub(crate) vote: Option<Vote<MemberId>>,
 }
 
-/// The log store; a handle to its thread.
+/// The log store; a handle to its worker.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     shared: Arc<Shared>,
-}
-
-/// The engine, and its tables.
-struct Engine {
-    db: Database,
-    log: Keyspace,
-    meta: Keyspace,
-}
-
-/// The disk side, owned by the thread.
-struct Disk {
-    /// `None` where new files could not be opened in place of the old ones.
-    engine: Option<Engine>,
-    path: PathBuf,
-    space: Arc<Space>,
-    /// Bytes of entries since the files were made.
-    written: u64,
-    _lock: File,
-}
-
-fn corrupt(folder: &Folder, source: impl std::error::Error + Send + Sync + 'static) -> OpenError {
-    OpenError::Corrupt { path: folder.path.clone(), source: Box::new(source) }
-}
-
-impl Engine {
-    fn open(path: &Path) -> fjall::Result<Self> {
-        let db = Database::builder(path)
-            .cache_size(1 << 20)
-            .worker_threads(1)
-            .max_journaling_size(64 << 20)
-            .manual_journal_persist(true)
-            .open()?;
-        let options =
-            || KeyspaceCreateOptions::default().max_memtable_size(4 << 20).manual_journal_persist(true);
-        Ok(Self { log: db.keyspace("log", options)?, meta: db.keyspace("meta", options)?, db })
-    }
-}
-
-fn remove(folder: &Path) -> std::io::Result<()> {
-    match std::fs::remove_dir_all(folder) {
-        Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
-    }
-}
-
-/// Syncs everything in a folder, and the folder.
-fn sync(folder: &Path) -> std::io::Result<()> {
-    for file in std::fs::read_dir(folder)? {
-        let file = file?;
-        if file.file_type()?.is_dir() {
-            sync(&file.path())?;
-        } else {
-            File::open(file.path())?.sync_all()?;
-        }
-    }
-    File::open(folder)?.sync_all()
-}
-
-/// Ends a change of files that was interrupted.
-fn settle(path: &Path) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    if !path.exists() && new.exists() {
-        std::fs::rename(&new, path)?;
-    }
-    remove(&new)?;
-    remove(&path.with_extension("old"))
-}
-
-/// Opens the log and starts its thread.
-pub(crate) fn open(folder: &Folder, space: &Arc<Space>) -> Result<(LogStore, JoinHandle<()>), OpenError> {
-    let path = folder.path.join("log");
-    let failed = |e| engine(&folder.path, e);
-    settle(&path).map_err(|e| failed(e.into()))?;
-    let opened = Engine::open(&path).map_err(failed)?;
-    let Engine { log, meta, .. } = &opened;
-    let mut bounds = Bounds::default();
-    if let Some(record) = meta.get(VOTE).map_err(failed)? {
-        bounds.vote = Some(decode_vote(&record).map_err(|e| corrupt(folder, e))?);
-    }
-    if let Some(record) = meta.get(PURGED).map_err(failed)? {
-        bounds.purged = Some(decode_log_id(&record).map_err(|e| corrupt(folder, e))?);
-    }
-    bounds.last = bounds.purged;
-    if let Some(guard) = log.last_key_value() {
-        let (_, record) = guard.into_inner().map_err(failed)?;
-        let last = decode_entry(&record).map_err(|e| corrupt(folder, e))?.log_id;
-        bounds.last = bounds.last.max(Some(last));
-    }
-    let (jobs, work) = mpsc::unbounded_channel();
-    let disk = Disk {
-        engine: Some(opened),
-        path: path.clone(),
-        space: space.clone(),
-        written: 0,
-        _lock: folder.hold()?,
-    };
-    let thread = std::thread::Builder::new()
-        .name("raft-log".to_owned())
-        .spawn(move || disk.run(work))
-        .map_err(|source| OpenError::Io { path, source })?;
-    let shared = Shared {
-        jobs,
-        cache: Mutex::default(),
-        bounds: Mutex::new(bounds),
-        unsaved: AtomicU64::new(0),
-        sizes: Mutex::default(),
-    };
-    Ok((LogStore { shared: Arc::new(shared) }, thread))
-}
-
-impl Disk {
-    fn run(mut self, mut work: mpsc::UnboundedReceiver<Job>) {
-        while let Some(job) = work.blocking_recv() {
-            match job {
-                Job::Append { entries, flushed } => {
-                    let result = self.append(&entries).map_err(std::io::Error::other);
-                    flushed.log_io_completed(result);
-                }
-                Job::SaveVote { vote, reply } => {
-                    let _ = reply.send(self.save_vote(&vote).map_err(|e| StorageIOError::write_vote(&e)));
-                }
-                Job::Truncate { from, to, reply } => {
-                    let _ =
-                        reply.send(self.remove(from, to, None).map_err(|e| StorageIOError::write_logs(&e)));
-                }
-                Job::Purge { upto, from, left, reply } => {
-                    let result = self.remove(from, upto.index + 1, Some(&upto));
-                    let purged = result.is_ok();
-                    let _ = reply.send(result.map_err(|e| StorageIOError::write_logs(&e)));
-                    if purged {
-                        self.renew_where_due(left);
-                    }
-                }
-                Job::Read { from, to, most, reply } => {
-                    let _ = reply.send(self.read(from, to, most));
-                }
-                Job::Stop => break,
-            }
-        }
-        if let Err(error) = self.engine().and_then(|engine| engine.db.persist(PersistMode::SyncAll)) {
-            tracing::warn!(%error, "the log could not be synced at shutdown");
-        }
-    }
-
-    fn engine(&self) -> fjall::Result<&Engine> {
-        self.engine.as_ref().ok_or(fjall::Error::Poisoned)
-    }
-
-    fn append(&mut self, entries: &[Entry<TypeConfig>]) -> fjall::Result<()> {
-        let engine = self.engine()?;
-        let mut batch = engine.db.batch().durability(Some(PersistMode::SyncData));
-        let mut size = 0;
-        for entry in entries {
-            let record = encode_entry(entry);
-            size += record.len() as u64;
-            batch.insert(&engine.log, entry.log_id.index.to_be_bytes(), record);
-        }
-        batch.commit()?;
-        self.written += size;
-        Ok(())
-    }
-
-    /// Moves what a purge has left to new files, where enough was written to make that worth while.
-    fn renew_where_due(&mut self, left: u64) {
-        // What stays for other members is copied, and they all wait meanwhile: that must be seldom.
-        let enough = RENEW_BYTES + 16 * left;
-        if self.written < enough && (self.written < RENEW_BYTES_WHEN_SHORT || !self.space.is_short()) {
-            return;
-        }
-        if let Err(error) = self.renew() {
-            tracing::warn!(%error, "the log could not be moved to new files");
-        }
-        // Where it failed it is tried again after as much.
-        self.written = 0;
-    }
-
-    fn renew(&mut self) -> fjall::Result<()> {
-        let (new, old) = (self.path.with_extension("new"), self.path.with_extension("old"));
-        remove(&new)?;
-        let copied = self.engine().and_then(|engine| copy(engine, &new));
-        if let Err(error) = copied.and_then(|()| Ok(sync(&new)?)) {
-            remove(&new)?;
-            return Err(error);
-        }
-        // The engine must have let go of its files before they get another name.
-        self.engine = None;
-        let moved = remove(&old).and_then(|()| std::fs::rename(&self.path, &old)).and_then(|()| {
-            std::fs::rename(&new, &self.path)?;
-            self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
-        });
-        if moved.is_err() && !self.path.exists() {
-            std::fs::rename(&old, &self.path)?;
-        }
-        self.engine = Some(Engine::open(&self.path)?);
-        moved?;
-        Ok(remove(&old)?)
-    }
-
-    fn save_vote(&self, vote: &Vote<MemberId>) -> fjall::Result<()> {
-        let engine = self.engine()?;
-        let mut batch = engine.db.batch().durability(Some(PersistMode::SyncData));
-        batch.insert(&engine.meta, VOTE, encode_vote(vote));
-        batch.commit()
-    }
-
-    /// Removes the entries from `from` to `to` (exclusive). Not synced: what follows in the journal
-    /// is, and a crash before that brings back entries that may as well be there.
-    fn remove(&self, from: u64, to: u64, purged: Option<&LogId>) -> fjall::Result<()> {
-        let engine = self.engine()?;
-        let mut batch = engine.db.batch().durability(Some(PersistMode::Buffer));
-        for index in from..to {
-            batch.remove(&engine.log, index.to_be_bytes());
-        }
-        if let Some(purged) = purged {
-            batch.insert(&engine.meta, PURGED, encode_log_id(purged));
-        }
-        batch.commit()
-    }
-
-    #[expect(clippy::result_large_err, reason = "openraft's error type")]
-    fn read(&self, from: u64, to: u64, most: usize) -> Result<Vec<Entry<TypeConfig>>, StorageIOError> {
-        let mut entries = Vec::new();
-        let mut size = 0;
-        let engine = self.engine().map_err(|e| StorageIOError::read_logs(&e))?;
-        for guard in engine.log.range(from.to_be_bytes()..to.to_be_bytes()) {
-            let (_, record) = guard.into_inner().map_err(|e| StorageIOError::read_logs(&e))?;
-            if size >= most {
-                break;
-            }
-            size += record.len();
-            entries.push(decode_entry(&record).map_err(|e| StorageIOError::read_logs(&e))?);
-        }
-        Ok(entries)
-    }
-}
-
-/// Writes everything in `from` to a new folder.
-fn copy(from: &Engine, to: &Path) -> fjall::Result<()> {
-    let to = Engine::open(to)?;
-    for (from, into) in [(&from.meta, &to.meta), (&from.log, &to.log)] {
-        let mut batch = to.db.batch();
-        let mut size = 0;
-        for guard in from.iter() {
-            let (key, record) = guard.into_inner()?;
-            size += record.len();
-            batch.insert(into, key, record);
-            if size >= COPY_STEP {
-                size = 0;
-                std::mem::replace(&mut batch, to.db.batch()).commit()?;
-            }
-        }
-        batch.commit()?;
-    }
-    to.db.persist(PersistMode::SyncAll)
 }
 
 fn gone() -> StorageIOError {
@@ -447,7 +219,27 @@ fn gone() -> StorageIOError {
 }
 
 impl LogStore {
-    /// Ends the thread once the jobs before are done.
+    /// A log that holds `bounds`, and the jobs for its worker.
+    pub(crate) fn new(bounds: Bounds, published: Arc<Published>) -> (Self, mpsc::UnboundedReceiver<Job>) {
+        // A state that lags may be of a time when there was one member.
+        published.unsettle(bounds.last.map_or(0, |last| last.index + 1));
+        let (jobs, work) = mpsc::unbounded_channel();
+        let (cache, unsaved, sizes, postponed) = Default::default();
+        let shared = Shared { jobs, cache, bounds: Mutex::new(bounds), unsaved, sizes, published, postponed };
+        (Self { shared: Arc::new(shared) }, work)
+    }
+
+    /// Removes what was purged, as soon as the state has it.
+    async fn settle(&self) -> Result<(), StorageError> {
+        let Some((from, upto)) = self.shared.postponed.lock().take() else { return Ok(()) };
+        if !self.shared.published.wait_applied(upto.index).await {
+            return Err(gone().into());
+        }
+        let left = self.shared.sizes.lock().purge(upto.index);
+        self.ask(|reply| Job::Purge { upto, from, left, reply }).await
+    }
+
+    /// Ends the worker once the jobs before are done.
     pub(crate) fn stop(&self) {
         let _ = self.shared.jobs.send(Job::Stop);
     }
@@ -540,8 +332,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
+    /// A leader that starts again must be elected again. openraft would let it go on in its term, and answer reads
+    /// from a state that lags, since nothing on the disk says how far the log was committed.
     async fn read_vote(&mut self) -> Result<Option<Vote<MemberId>>, StorageError> {
-        Ok(self.shared.bounds.lock().vote)
+        let me = self.shared.published.member;
+        Ok(self
+            .shared
+            .bounds
+            .lock()
+            .vote
+            .map(|vote| Vote { committed: vote.committed && vote.leader_id.node_id != me, ..vote }))
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
@@ -550,6 +350,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<_> = entries.into_iter().collect();
+        self.settle().await?;
         if let Some(last) = entries.last() {
             self.shared.bounds.lock().last = Some(last.log_id);
         }
@@ -560,6 +361,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 self.shared.unsaved.fetch_add(size, Ordering::Relaxed);
                 sizes.push(entry.log_id.index, size);
                 cache.push(entry.clone());
+                if let openraft::EntryPayload::Membership(_) = entry.payload {
+                    self.shared.published.unsettle(entry.log_id.index);
+                }
             }
         }
         self.shared.jobs.send(Job::Append { entries, flushed: callback }).map_err(|_| gone())?;
@@ -592,7 +396,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 cache.pop();
             }
         }
-        let left = self.shared.sizes.lock().purge(log_id.index);
-        self.ask(|reply| Job::Purge { upto: log_id, from, left, reply }).await
+        {
+            let mut postponed = self.shared.postponed.lock();
+            *postponed = Some((postponed.map_or(from, |(first, _)| first), log_id));
+        }
+        // openraft purges while a snapshot is still being installed. A member that was killed then would have
+        // neither the entries nor their effect.
+        if self.shared.published.applied() < log_id.index { Ok(()) } else { self.settle().await }
     }
 }

@@ -20,6 +20,15 @@ pub struct Member {
     pub lag: Option<u64>,
 }
 
+/// What a member says of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Health {
+    /// Whether its disk is nearly full, or its quota is reached. No member takes ordinary writes then.
+    pub lacks_room: bool,
+    /// Its [`crate::Options::client_url`].
+    pub client_url: String,
+}
+
 /// Why the members were not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {

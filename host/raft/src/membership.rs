@@ -14,7 +14,8 @@ use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use orlop_store::encode_batch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// Entries that a learner may lack when it begins to vote.
 const CLOSE: u64 = 64;
@@ -132,6 +133,16 @@ impl Replica {
         Some(last.saturating_sub(matching.index))
     }
 
+    /// Whether this member leads one that is there and lacks the entry `index`.
+    pub(crate) fn is_needed(&self, index: u64) -> bool {
+        let membership = self.metrics.borrow().membership_config.clone();
+        let replication = self.raft.data_metrics().borrow().replication.clone().unwrap_or_default();
+        let mut behind =
+            replication.iter().filter(|(_, matching)| matching.is_none_or(|id| id.index < index));
+        behind
+            .any(|(id, _)| membership.membership().get_node(id).is_some_and(|node| self.is_there(*id, node)))
+    }
+
     fn is_there(&self, id: MemberId, node: &Node) -> bool {
         id == self.me.member || self.peers.get(id, node).place.is_there(THERE)
     }
@@ -140,14 +151,13 @@ impl Replica {
         let _change = self.change.try_lock().map_err(|_| MembershipError::Busy)?;
         let membership = self.metrics.borrow().membership_config.membership().clone();
         let node = Node { name: member.name, address: member.address };
-        for (id, other) in membership.nodes().filter(|(id, _)| **id != member.id) {
+        for (_, other) in membership.nodes().filter(|(id, _)| **id != member.id) {
             if !node.name.is_empty() && other.name == node.name {
                 return Err(MembershipError::NameTaken { name: node.name });
             }
             if other.address == node.address {
                 return Err(MembershipError::AddressTaken { address: node.address });
             }
-            tracing::debug!(id, "not the same member");
         }
         match membership.get_node(&member.id) {
             None => changed(self.raft.add_learner(member.id, node.clone(), false).await)?,

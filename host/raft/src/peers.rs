@@ -1,9 +1,10 @@
 //! The other members, as openraft and this crate call them.
 
+use crate::blocking::Blocking;
 use crate::identity::Identity;
 use crate::published::Published;
 use crate::state::chain;
-use crate::transport::{CallError, Dialer, Line, PeerTransport, Place, TransferError, send_snapshot};
+use crate::transport::{CallError, Dialer, Line, Place, TransferError, Wires, send_snapshot};
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
 use crate::wire::{Answer, Ask, Lease, Purpose};
 use bytes::Bytes;
@@ -61,6 +62,7 @@ pub(crate) struct Peers {
     members: Mutex<HashMap<MemberId, Arc<Peer>>>,
     /// The term in which this member wants to lead before the leader's lease has ended, and why.
     campaign: Mutex<(u64, Lease)>,
+    pub(crate) blocking: Blocking,
     tracker: TaskTracker,
     cancel: CancellationToken,
 }
@@ -69,14 +71,19 @@ impl Peers {
     pub(crate) fn new(
         me: Identity,
         address: String,
-        transport: Option<&PeerTransport>,
+        wires: Option<Arc<dyn Wires>>,
+        blocking: Blocking,
         published: Arc<Published>,
         tracker: TaskTracker,
         cancel: CancellationToken,
     ) -> Arc<Self> {
-        let dialer = Arc::new(Dialer::new(me, address, transport, published));
+        let dialer = Arc::new(Dialer::new(me, address, wires, published));
         let (members, campaign) = (Mutex::default(), Mutex::new((0, Lease::Holds)));
-        Arc::new(Self { dialer, members, campaign, tracker, cancel })
+        Arc::new(Self { dialer, members, campaign, blocking, tracker, cancel })
+    }
+
+    pub(crate) fn wires(&self) -> Option<&Arc<dyn Wires>> {
+        self.dialer.wires.as_ref()
     }
 
     /// The lines to a member; they are made when they are first asked for.
@@ -220,7 +227,7 @@ impl RaftNetwork<TypeConfig> for Client {
     ) -> Result<SnapshotResponse<MemberId>, StreamingError<TypeConfig, Fatal<MemberId>>> {
         let (peers, place) = (&self.peers, &self.peer.place);
         let sending = async {
-            let error = match send_snapshot(&peers.dialer, place, vote, snapshot, &peers.tracker).await {
+            let error = match send_snapshot(&peers.dialer, place, vote, snapshot, &peers.blocking).await {
                 Ok(vote) => return Some(SnapshotResponse { vote }),
                 Err(error) => error,
             };

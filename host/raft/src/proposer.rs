@@ -4,14 +4,14 @@
 use crate::housekeeping::snapshot_where_due;
 use crate::log::LogStore;
 use crate::published::Published;
-use crate::replica::{Metrics, PATIENCE};
+use crate::replica::{Metrics, PATIENCE, leading};
 use crate::space::Room;
 use crate::state::chain;
 use crate::types::{Command, TypeConfig};
+use openraft::Raft;
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::metrics::RaftDataMetrics;
-use openraft::{Raft, ServerState};
-use orlop_store::{NEWEST, Op, Outcome, Request, StoreError, encode_batch, size_hint};
+use orlop_store::{NEWEST, Outcome, Request, StoreError, encode_batch, size_hint};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
@@ -41,6 +41,8 @@ pub(crate) enum WriteError {
 pub(crate) struct Proposal {
     pub(crate) request: Request,
     pub(crate) urgent: bool,
+    /// The term in which it was decided, where it must not be proposed in a later one.
+    pub(crate) term: Option<u64>,
     /// The entry that it came with, and its outcome.
     pub(crate) reply: Reply,
 }
@@ -72,32 +74,32 @@ impl Proposer {
                     }
                 }
             }
-            let room = self.published.space.room();
+            let room = self.published.space.room_of_all();
             refuse_without(room, &mut waiting);
             let mut rest = std::mem::take(&mut waiting).into_iter().peekable();
             while rest.peek().is_some() {
-                let mut batch = Vec::new();
-                let mut replies = Vec::new();
-                let mut size = 0;
+                let (mut taken, mut size) = (Vec::new(), 0);
                 while let Some(p) =
-                    rest.next_if(|p| batch.is_empty() || size + size_hint(&p.request) <= BATCH_BYTES)
+                    rest.next_if(|p| taken.is_empty() || size + size_hint(&p.request) <= BATCH_BYTES)
                 {
-                    // Somebody who has given up was told that nobody knows; better nothing happens.
-                    if p.reply.is_closed() {
-                        continue;
-                    }
                     size += size_hint(&p.request);
-                    batch.push(p.request);
-                    replies.push(p.reply);
-                }
-                if batch.is_empty() {
-                    continue;
+                    taken.push(p);
                 }
                 let Ok(permit) = self.pipeline.clone().acquire_owned().await else { return };
-                if !self.may_propose() {
-                    for (request, reply) in batch.into_iter().zip(replies) {
+                let leads = self.term();
+                let (mut batch, mut replies) = (Vec::new(), Vec::new());
+                // Somebody who has given up was told that nobody knows; better nothing happens.
+                for Proposal { request, term, reply, .. } in
+                    taken.into_iter().filter(|p| !p.reply.is_closed())
+                {
+                    if leads.is_some() && term.is_none_or(|term| Some(term) == leads) {
+                        batch.push(request);
+                        replies.push(reply);
+                    } else {
                         let _ = reply.send(Err(WriteError::NotProposed(request)));
                     }
+                }
+                if batch.is_empty() {
                     continue;
                 }
                 if room == Room::Little {
@@ -118,15 +120,12 @@ impl Proposer {
         }
     }
 
-    /// Whether this member leads and has not lost the others.
-    fn may_propose(&self) -> bool {
-        self.metrics.borrow().state == ServerState::Leader
-            && (self.published.is_alone()
-                || self
-                    .data
-                    .borrow()
-                    .millis_since_quorum_ack
-                    .is_none_or(|ms| u128::from(ms) < ISOLATED.as_millis()))
+    /// The term in which this member leads, unless it has lost the others.
+    fn term(&self) -> Option<u64> {
+        let silence = self.data.borrow().millis_since_quorum_ack;
+        let has_others =
+            self.published.is_alone() || silence.is_none_or(|ms| u128::from(ms) < ISOLATED.as_millis());
+        leading(&self.metrics.borrow()).filter(|_| has_others)
     }
 
     async fn propose(&self, batch: Vec<Request>, replies: Vec<Reply>) {
@@ -176,12 +175,8 @@ fn refuse_without(room: Room, waiting: &mut Vec<Proposal>) {
     if room == Room::Enough {
         return;
     }
-    let frees_only = |request: &Request| match request {
-        Request::Compact { .. } => true,
-        Request::Txn(txn) => !txn.success.iter().chain(&txn.failure).any(|op| matches!(op, Op::Put { .. })),
-    };
     for proposal in std::mem::take(waiting) {
-        if room == Room::Little && (proposal.urgent || frees_only(&proposal.request)) {
+        if room == Room::Little && (proposal.urgent || !proposal.request.adds()) {
             waiting.push(proposal);
         } else {
             let _ = proposal.reply.send(Err(WriteError::Refused(StoreError::NoSpace)));

@@ -1,32 +1,38 @@
 //! What the thread of the state machine shows to everybody else: the newest state, how far the log is
 //! applied, who the members are, and why the store has stopped.
 
+use crate::folder::REMEDY;
 use crate::record::Progress;
 use crate::space::Space;
 use crate::state::View;
 use crate::types::{MemberId, StoredMembership};
-use orlop_store::{Hub, StoreError};
-use parking_lot::RwLock;
+use orlop_store::{Hub, Lessor, StoreError};
+use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 /// Shared by the thread and all readers.
 pub(crate) struct Published {
-    member: MemberId,
+    pub(crate) member: MemberId,
     /// `None` after shutdown, and while a snapshot is installed.
     view: RwLock<Option<Arc<View>>>,
     /// Of the last view.
     revision: AtomicU64,
     pub(crate) hub: Arc<Hub>,
+    pub(crate) lessor: Mutex<Lessor>,
     poison: RwLock<Option<String>>,
+    /// Cancelled when nothing more will be applied.
+    ended: CancellationToken,
     /// Whether the engine itself ran into a full disk. It takes no more writes before it is opened
     /// again; reads go on.
     full: AtomicBool,
     pub(crate) space: Arc<Space>,
-    /// Whether this member is the only voter and what it applied last is its own, so that what is
-    /// applied here is all there is.
-    alone: AtomicBool,
+    /// Index of the last entry that was applied, where that is this member's own and it is the only voter; else 0.
+    alone_at: AtomicU64,
+    /// The entry before which that says nothing: the log may know of other members.
+    unsettled_until: AtomicU64,
     /// Index of the last log entry whose effect readers see.
     applied: watch::Sender<u64>,
     /// The membership that is applied, and so committed.
@@ -42,10 +48,13 @@ impl Published {
             revision: AtomicU64::new(revision),
             view: RwLock::new(Some(Arc::new(view))),
             hub,
+            lessor: Mutex::default(),
             poison: RwLock::new(None),
+            ended: CancellationToken::new(),
             full: AtomicBool::new(false),
             space,
-            alone: AtomicBool::new(is_alone(progress, member)),
+            alone_at: AtomicU64::new(0),
+            unsettled_until: AtomicU64::new(1),
             applied: watch::Sender::new(index(progress)),
             membership: watch::Sender::new(Arc::new(progress.membership.clone())),
         }
@@ -70,17 +79,18 @@ impl Published {
 
     /// Whether a read needs nobody else.
     pub(crate) fn is_alone(&self) -> bool {
-        self.alone.load(Ordering::Acquire)
+        self.alone_at.load(Ordering::Acquire) >= self.unsettled_until.load(Ordering::Acquire)
     }
 
-    /// Called before the effect of a new membership can be seen.
-    pub(crate) fn members_change(&self) {
-        self.alone.store(false, Ordering::Release);
+    /// This member is not taken for alone before it has applied the entry `index`.
+    pub(crate) fn unsettle(&self, index: u64) {
+        self.unsettled_until.fetch_max(index, Ordering::AcqRel);
     }
 
     /// Called when the effect of all entries so far can be seen.
     pub(crate) fn progress(&self, progress: &Progress, members_changed: bool) {
-        self.alone.store(is_alone(progress, self.member), Ordering::Release);
+        self.alone_at
+            .store(if is_alone(progress, self.member) { index(progress) } else { 0 }, Ordering::Release);
         if members_changed {
             self.membership.send_replace(Arc::new(progress.membership.clone()));
         }
@@ -96,7 +106,9 @@ impl Published {
         if self.applied() >= index {
             return true;
         }
-        self.applied.subscribe().wait_for(|applied| *applied >= index).await.is_ok()
+        let mut applied = self.applied.subscribe();
+        let reached = async { applied.wait_for(|applied| *applied >= index).await.is_ok() };
+        self.ended.run_until_cancelled(reached).await == Some(true)
     }
 
     pub(crate) fn membership(&self) -> Arc<StoredMembership> {
@@ -121,8 +133,15 @@ impl Published {
                 );
             }
         } else {
-            self.set_poison(message);
+            self.set_damaged(message);
         }
+    }
+
+    /// Records that the disk has failed, or holds what was never written. Returns what requests are answered.
+    pub(crate) fn set_damaged(&self, what: &str) -> StoreError {
+        let message = format!("{what}; look after the disk and restart; where this comes again: {REMEDY}");
+        self.set_poison(&message);
+        StoreError::Poisoned { message }
     }
 
     /// What a write is answered that cannot be made.
@@ -148,12 +167,14 @@ impl Published {
             tracing::error!(error = message, "the store has stopped");
             *poison = Some(message.to_owned());
             self.hub.close(Some(message.to_owned()));
+            self.ended.cancel();
         }
     }
 
     pub(crate) fn close(&self) {
         self.hide();
         self.hub.close(None);
+        self.ended.cancel();
     }
 }
 

@@ -40,9 +40,10 @@ impl Readers {
         Ok(Self { queues, next: AtomicUsize::new(0), published })
     }
 
+    /// `None` where there are no threads, as in a simulation.
     fn pick(&self) -> Option<&mpsc::Sender<Job>> {
         let next = self.next.fetch_add(1, Ordering::Relaxed);
-        self.queues.get(next % self.queues.len())
+        self.queues.get(next.checked_rem(self.queues.len())?)
     }
 
     /// Runs `job` over the newest state.
@@ -56,11 +57,7 @@ impl Readers {
             let _ = reply.send(match published.view() {
                 Some(view) => job(&view).map_err(|error| match error {
                     ReadError::Refused(error) => error,
-                    ReadError::Table(error) => {
-                        let message = chain(&error);
-                        published.set_poison(&message);
-                        StoreError::Poisoned { message }
-                    }
+                    ReadError::Table(error) => published.set_damaged(&chain(&error)),
                 }),
                 None => Err(StoreError::Unavailable),
             });
@@ -68,8 +65,10 @@ impl Readers {
         if let Some(message) = self.published.poison() {
             return Err(StoreError::Poisoned { message });
         }
-        let queue = self.pick().ok_or(StoreError::Unavailable)?;
-        queue.send(Box::new(run)).await.map_err(|_| StoreError::Unavailable)?;
+        match self.pick() {
+            Some(queue) => queue.send(Box::new(run)).await.map_err(|_| StoreError::Unavailable)?,
+            None => run(),
+        }
         answer.await.map_err(|_| StoreError::Unavailable)?
     }
 }
@@ -78,6 +77,6 @@ impl Readers {
 impl ReadHistory for Readers {
     async fn history(&self, span: &Span, after: u64, max: usize) -> Result<History, StoreError> {
         let span = span.clone();
-        self.read(move |view| history(view, view.counters, &span, after, max)).await
+        self.read(move |view| history(&*view.tables, view.counters, &span, after, max)).await
     }
 }

@@ -8,6 +8,7 @@ use crate::identity::Identity;
 use crate::peers::{Peer, Peers};
 use crate::proposer::{Proposal, WriteError};
 use crate::published::Published;
+use crate::space::Room;
 use crate::transport::CallError;
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
 use crate::wire::{Answer, Ask, Hello, Lease, Refusal, StoreFailure};
@@ -43,6 +44,11 @@ pub(crate) type Metrics = RaftServerMetrics<MemberId, Node>;
 /// A read that waits for the entry that it must see.
 pub(crate) type Confirmation = oneshot::Sender<Option<u64>>;
 
+/// The term in which this member leads, where it does.
+pub(crate) fn leading(metrics: &Metrics) -> Option<u64> {
+    (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
+}
+
 /// Who leads, as this member knows it.
 pub(crate) enum Leader {
     Me,
@@ -53,6 +59,7 @@ pub(crate) enum Leader {
 /// This member.
 pub(crate) struct Replica {
     pub(crate) me: Identity,
+    pub(crate) client_url: String,
     pub(crate) raft: Raft<TypeConfig>,
     pub(crate) published: Arc<Published>,
     pub(crate) peers: Arc<Peers>,
@@ -93,11 +100,13 @@ impl Replica {
     pub(crate) async fn pause(&self) {
         let mut metrics = self.metrics.clone();
         metrics.mark_unchanged();
-        let _ = tokio::time::timeout(RETRY, metrics.changed()).await;
+        if let Ok(Err(_ended)) = tokio::time::timeout(RETRY, metrics.changed()).await {
+            tokio::time::sleep(RETRY).await;
+        }
     }
 
     /// What keeps this member from serving for good.
-    fn check(&self) -> Result<(), StoreError> {
+    pub(crate) fn check(&self) -> Result<(), StoreError> {
         match self.published.poison() {
             Some(message) => Err(StoreError::Poisoned { message }),
             None if self.cancel.is_cancelled() => Err(StoreError::Unavailable),
@@ -105,7 +114,10 @@ impl Replica {
         }
     }
 
-    async fn patiently<T>(&self, work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
+    pub(crate) async fn patiently<T>(
+        &self,
+        work: impl Future<Output = Result<T, StoreError>>,
+    ) -> Result<T, StoreError> {
         let hopeless = self.hopeless.load(Ordering::Relaxed);
         let patience = if hopeless { PATIENCE_WITHOUT_HOPE } else { PATIENCE };
         let result = tokio::time::timeout(patience, work).await;
@@ -117,11 +129,11 @@ impl Replica {
 
     // === Writes ===
 
-    pub(crate) async fn write(&self, mut request: Request, urgent: bool) -> Result<Outcome, StoreError> {
+    pub(crate) async fn write(&self, mut request: Request, urgent: bool) -> Outcome {
         if self.published.is_alone() {
             // Nobody is waited for but the own disk, which may take its time.
-            match self.propose(request, urgent).await {
-                Ok((_, outcome)) => return Ok(outcome),
+            match self.propose(request, urgent, None).await {
+                Ok((_, outcome)) => return outcome,
                 Err(WriteError::Refused(error)) => return Err(error),
                 Err(WriteError::NotProposed(back)) => request = back,
             }
@@ -130,8 +142,8 @@ impl Replica {
             loop {
                 self.check()?;
                 match self.leader() {
-                    Leader::Me => match self.propose(request, urgent).await {
-                        Ok((_, outcome)) => return Ok(outcome),
+                    Leader::Me => match self.propose(request, urgent, None).await {
+                        Ok((_, outcome)) => return outcome,
                         Err(WriteError::Refused(error)) => return Err(error),
                         Err(WriteError::NotProposed(back)) => request = back,
                     },
@@ -149,20 +161,20 @@ impl Replica {
     }
 
     /// Proposes a write here. Returns the entry that it came with, too.
-    pub(crate) async fn propose(&self, request: Request, urgent: bool) -> Result<(u64, Outcome), WriteError> {
+    pub(crate) async fn propose(
+        &self,
+        request: Request,
+        urgent: bool,
+        term: Option<u64>,
+    ) -> Result<(u64, Outcome), WriteError> {
         let (reply, answer) = oneshot::channel();
         let stopped = || WriteError::Refused(self.published.refusal());
-        self.proposals.send(Proposal { request, urgent, reply }).await.map_err(|_| stopped())?;
+        self.proposals.send(Proposal { request, urgent, term, reply }).await.map_err(|_| stopped())?;
         answer.await.map_err(|_| stopped())?
     }
 
     /// `None` where the write was certainly not proposed.
-    async fn forward(
-        &self,
-        peer: &Peer,
-        request: &Request,
-        urgent: bool,
-    ) -> Option<Result<Outcome, StoreError>> {
+    async fn forward(&self, peer: &Peer, request: &Request, urgent: bool) -> Option<Outcome> {
         let ask = Ask::Write { urgent, request: request.clone() };
         let answer = tokio::select! {
             answer = peer.request(&ask) => answer,
@@ -172,7 +184,7 @@ impl Replica {
             Ok(Answer::Written { index, outcome }) => {
                 // Whoever writes often reads what came of it at once, here.
                 let _ = tokio::time::timeout(CATCH_UP, self.published.wait_applied(index)).await;
-                Some(decode_outcome(&outcome, request).map_err(|_| StoreError::Unavailable))
+                Some(decode_outcome(&outcome, request).unwrap_or(Err(StoreError::Unavailable)))
             }
             Ok(Answer::Refused(failure)) => Some(Err(failure.error())),
             Ok(Answer::NotLeader) | Err(CallError::NotSent) => None,
@@ -278,6 +290,16 @@ impl Replica {
     pub(crate) async fn answer(self: &Arc<Self>, from: MemberId, ask: Ask) -> Answer {
         let unavailable = || Answer::Refused(StoreFailure::new(&StoreError::Unavailable));
         match ask {
+            // The engine cannot return from a full disk, and the leader tries again.
+            Ask::Append(request)
+                if !request.entries.is_empty() && self.published.space.room() == Room::None =>
+            {
+                unavailable()
+            }
+            Ask::Health => Answer::Health(self.health()),
+            Ask::Lease { id, renew } => {
+                self.lease_as_leader(id, renew).await.map_or(Answer::NotLeader, Answer::Lease)
+            }
             Ask::Append(request) => match self.raft.append_entries(request).await {
                 Ok(response) => Answer::Append(response),
                 Err(_) => unavailable(),
@@ -353,8 +375,10 @@ impl Replica {
         {
             return Answer::Refused(StoreFailure::new(&error));
         }
-        match self.propose(request, urgent).await {
-            Ok((index, outcome)) => Answer::Written { index, outcome: encode_outcome(&outcome).into() },
+        match self.propose(request.clone(), urgent, None).await {
+            Ok((index, outcome)) => {
+                Answer::Written { index, outcome: encode_outcome(&outcome, &request).into() }
+            }
             Err(WriteError::NotProposed(_)) => Answer::NotLeader,
             // This member has stopped, the other one has not.
             Err(WriteError::Refused(StoreError::Poisoned { .. })) => {

@@ -5,18 +5,15 @@
 //! 1, table, key, value), tag 0, number of records, SHA-256 of all before it.
 //!
 //! What comes in is checked as a whole before anything is replaced by it.
-//!
-//! A member that is killed while it installs finds the marker and the spool file, and installs
-//! again.
 
 use crate::record::Progress;
-use crate::state::{INSTALLING, Keyspaces, PROGRESS, View};
-use fjall::{Database, PersistMode};
+use crate::state::View;
+use bytes::Bytes;
 use orlop_store::codec::{DecodeError, Encoder};
 use orlop_store::{Table, TableError, Tables};
 use sha2::{Digest, Sha256};
 use std::fs::File;
-use std::io::{BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{BufReader, ErrorKind, Read, Write};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,12 +27,14 @@ const RECORD: u8 = 1;
 /// Largest field of a stream: a record is never larger than a transaction.
 const MAX_FIELD: u64 = 16 << 20;
 
-/// Bytes of records installed in one batch.
-const INSTALL_STEP: usize = 1 << 20;
+/// Bytes of a part.
+const PART: usize = 256 << 10;
+/// Bytes of a spool file that are synced at once: the log's syncs may have to wait for them.
+const SYNC_STEP: usize = 4 << 20;
 
 /// Why a snapshot cannot be written, received or installed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SnapshotError {
+pub enum SnapshotError {
     /// A file or the network.
     #[error("the snapshot could not be read or written")]
     Io(#[from] std::io::Error),
@@ -44,8 +43,14 @@ pub(crate) enum SnapshotError {
     Table(#[from] TableError),
     /// The storage engine.
     #[error("the storage engine failed")]
-    Engine(#[from] fjall::Error),
-    /// Not what [`SnapshotData::write_to`] writes.
+    Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The store's folder.
+    #[error(transparent)]
+    Folder(#[from] crate::OpenError),
+    /// Something else.
+    #[error("this is no snapshot of Orlop's store; one of etcd itself is restored by etcd")]
+    Foreign,
+    /// It is cut or damaged.
     #[error("the snapshot is corrupt")]
     Corrupt(#[source] DecodeError),
     /// Its checksum is wrong.
@@ -56,12 +61,65 @@ pub(crate) enum SnapshotError {
     Mismatch,
 }
 
+impl From<fjall::Error> for SnapshotError {
+    fn from(error: fjall::Error) -> Self {
+        Self::Engine(Box::new(error))
+    }
+}
+
+/// Makes the stream, part by part.
+pub(crate) struct Writer {
+    /// What the next part begins with.
+    head: Encoder,
+    /// Number of the table, and the key to go on from; `None` after the last part.
+    place: Option<(u8, Vec<u8>)>,
+    count: u64,
+    hash: Sha256,
+}
+
+impl Writer {
+    pub(crate) fn new(progress: &Progress) -> Self {
+        let mut head = Encoder::default();
+        head.rest(MAGIC).u8(VERSION).bytes(&progress.encode());
+        Self { head, place: Some((0, Vec::new())), count: 0, hash: Sha256::new() }
+    }
+
+    /// `tables` must be the same each time. Blocks.
+    pub(crate) fn next_part(&mut self, tables: &dyn Tables) -> Result<Option<Bytes>, TableError> {
+        let Some((first, mut from)) = self.place.take() else { return Ok(None) };
+        let mut part = std::mem::take(&mut self.head);
+        for (number, table) in (0u8..).zip(Table::ALL).skip(first.into()) {
+            tables.scan(table, &std::mem::take(&mut from), None, &mut |key, value| {
+                if part.len() >= PART {
+                    self.place = Some((number, key.to_vec()));
+                    return Ok(ControlFlow::Break(()));
+                }
+                part.u8(RECORD).u8(number).bytes(key).bytes(value);
+                self.count += 1;
+                Ok(ControlFlow::Continue(()))
+            })?;
+            if self.place.is_some() {
+                break;
+            }
+        }
+        if self.place.is_none() {
+            part.u8(END).varint(self.count);
+        }
+        let mut part = part.finish();
+        self.hash.update(&part);
+        if self.place.is_none() {
+            part.extend_from_slice(&self.hash.finalize_reset());
+        }
+        Ok(Some(part.into()))
+    }
+}
+
 /// A snapshot that goes out or comes in.
 pub(crate) struct SnapshotData(Inner);
 
 enum Inner {
-    Outgoing { view: Arc<View>, progress: Progress },
-    Incoming { file: BufWriter<File>, spool: Spool },
+    Outgoing { view: Arc<View>, writer: Writer },
+    Incoming { file: File, unsynced: usize, spool: Spool },
     Whole { spool: Spool },
 }
 
@@ -91,53 +149,24 @@ impl std::fmt::Debug for SnapshotData {
 
 impl SnapshotData {
     pub(crate) fn outgoing(view: Arc<View>, progress: Progress) -> Self {
-        Self(Inner::Outgoing { view, progress })
+        Self(Inner::Outgoing { view, writer: Writer::new(&progress) })
     }
 
     pub(crate) fn receive(spool: &Path) -> Result<Self, SnapshotError> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         std::fs::create_dir_all(spool)?;
         let path = spool.join(format!("incoming-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-        let file = BufWriter::new(File::create(&path)?);
-        Ok(Self(Inner::Incoming { file, spool: Spool { path, kept: false } }))
+        let file = File::create(&path)?;
+        Ok(Self(Inner::Incoming { file, unsynced: 0, spool: Spool { path, kept: false } }))
     }
 
-    /// Writes an outgoing snapshot. Blocking: not for async threads.
+    /// The next part of an outgoing snapshot. Blocking: not for async threads.
     ///
     /// # Errors
     /// [`SnapshotError`]; `Mismatch` for an incoming one.
-    pub(crate) fn write_to(&self, out: impl Write) -> Result<(), SnapshotError> {
-        let Inner::Outgoing { view, progress } = &self.0 else { return Err(SnapshotError::Mismatch) };
-        let mut out = BufWriter::new(Hashing { inner: out, hash: Sha256::new() });
-        out.write_all(MAGIC)?;
-        let mut head = Encoder::default();
-        head.u8(VERSION).bytes(&progress.encode());
-        out.write_all(&head.finish())?;
-        let mut count = 0u64;
-        for (number, table) in (0u8..).zip(Table::ALL) {
-            let mut failed = None;
-            view.scan(table, &[], None, &mut |key, value| {
-                let mut record = Encoder::with_capacity(key.len() + value.len() + 16);
-                record.u8(RECORD).u8(number).bytes(key).bytes(value);
-                count += 1;
-                if let Err(error) = out.write_all(&record.finish()) {
-                    failed = Some(error);
-                    return Ok(ControlFlow::Break(()));
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-            if let Some(error) = failed {
-                return Err(error.into());
-            }
-        }
-        let mut tail = Encoder::default();
-        tail.u8(END).varint(count);
-        out.write_all(&tail.finish())?;
-        let mut out = out.into_inner().map_err(|e| e.into_error())?;
-        let sum = out.hash.finalize();
-        out.inner.write_all(&sum)?;
-        out.inner.flush()?;
-        Ok(())
+    pub(crate) fn next_part(&mut self) -> Result<Option<Bytes>, SnapshotError> {
+        let Inner::Outgoing { view, writer } = &mut self.0 else { return Err(SnapshotError::Mismatch) };
+        Ok(writer.next_part(&*view.tables)?)
     }
 
     /// Appends a part to an incoming snapshot. Blocking: not for async threads.
@@ -145,8 +174,14 @@ impl SnapshotData {
     /// # Errors
     /// [`SnapshotError`]; `Mismatch` for an outgoing one.
     pub(crate) fn write_part(&mut self, part: &[u8]) -> Result<(), SnapshotError> {
-        let Inner::Incoming { file, .. } = &mut self.0 else { return Err(SnapshotError::Mismatch) };
-        Ok(file.write_all(part)?)
+        let Inner::Incoming { file, unsynced, .. } = &mut self.0 else { return Err(SnapshotError::Mismatch) };
+        file.write_all(part)?;
+        *unsynced += part.len();
+        if *unsynced >= SYNC_STEP {
+            *unsynced = 0;
+            file.sync_data()?;
+        }
+        Ok(())
     }
 
     /// Ends an incoming snapshot: all of it is there. Blocking. Returns its size, too.
@@ -154,9 +189,9 @@ impl SnapshotData {
     /// # Errors
     /// [`SnapshotError`], where it is not what another member has written.
     pub(crate) fn check(self) -> Result<(Self, u64), SnapshotError> {
-        let Inner::Incoming { file, spool } = self.0 else { return Err(SnapshotError::Mismatch) };
-        let file = file.into_inner().map_err(|e| e.into_error())?;
+        let Inner::Incoming { file, spool, .. } = self.0 else { return Err(SnapshotError::Mismatch) };
         file.sync_all()?;
+        spool.path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
         read(&spool.path, |_, _, _| Ok(()))?;
         Ok((Self(Inner::Whole { spool }), file.metadata()?.len()))
     }
@@ -165,23 +200,6 @@ impl SnapshotData {
         let Inner::Whole { mut spool } = self.0 else { return Err(SnapshotError::Mismatch) };
         spool.kept = true;
         Ok(spool.path.clone())
-    }
-}
-
-struct Hashing<T> {
-    inner: T,
-    hash: Sha256,
-}
-
-impl<W: Write> Write for Hashing<W> {
-    fn write(&mut self, buf: &[u8]) -> std::io::Result<usize> {
-        let n = self.inner.write(buf)?;
-        self.hash.update(buf.get(..n).unwrap_or_default());
-        Ok(n)
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        self.inner.flush()
     }
 }
 
@@ -231,7 +249,7 @@ impl<R: Read> Source<R> {
 }
 
 /// Reads a whole stream and checks it.
-fn read(
+pub(crate) fn read(
     path: &Path,
     mut each: impl FnMut(Table, Vec<u8>, Vec<u8>) -> Result<(), SnapshotError>,
 ) -> Result<Progress, SnapshotError> {
@@ -240,7 +258,7 @@ fn read(
     source.fill(&mut magic)?;
     let tag = |record, found| SnapshotError::Corrupt(DecodeError::Tag { record, found });
     if magic != *MAGIC {
-        return Err(tag("snapshot", magic[0]));
+        return Err(SnapshotError::Foreign);
     }
     match source.u8()? {
         VERSION => {}
@@ -255,7 +273,8 @@ fn read(
                 let table =
                     Table::ALL.get(usize::from(number)).copied().ok_or_else(|| tag("table", number))?;
                 let (key, value) = (source.bytes()?, source.bytes()?);
-                if key.is_empty() {
+                // The engine panics over a key that is longer.
+                if key.is_empty() || key.len() > u16::MAX.into() {
                     return Err(SnapshotError::Corrupt(DecodeError::Truncated));
                 }
                 each(table, key, value)?;
@@ -277,34 +296,6 @@ fn read(
     Ok(progress)
 }
 
-/// Puts the snapshot in `spool`, which was checked, in place of what the tables hold.
-pub(crate) fn install(db: &Database, keyspaces: &Keyspaces, spool: &Path) -> Result<Progress, SnapshotError> {
-    let name = spool.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut marker = db.batch().durability(Some(PersistMode::SyncAll));
-    marker.insert(&keyspaces.raft, INSTALLING, name.as_bytes());
-    marker.commit()?;
-    for table in Table::ALL {
-        keyspaces.table(table).clear()?;
-    }
-    let new_batch = || db.batch().durability(Some(PersistMode::Buffer));
-    let mut batch = new_batch();
-    let mut size = 0;
-    let progress = read(spool, |table, key, value| {
-        size += key.len() + value.len();
-        batch.insert(keyspaces.table(table), key, value);
-        if size >= INSTALL_STEP {
-            size = 0;
-            std::mem::replace(&mut batch, new_batch()).commit()?;
-        }
-        Ok(())
-    })?;
-    batch.insert(&keyspaces.raft, PROGRESS, progress.encode());
-    batch.remove(&keyspaces.raft, INSTALLING);
-    batch.durability(Some(PersistMode::SyncAll)).commit()?;
-    let _ = std::fs::remove_file(spool);
-    Ok(progress)
-}
-
 /// Removes spool files that nobody will finish.
 pub(crate) fn clear_spool(spool: &Path) {
     for file in std::fs::read_dir(spool).into_iter().flatten().flatten() {
@@ -316,7 +307,8 @@ pub(crate) fn clear_spool(spool: &Path) {
 mod tests {
     use super::*;
     use crate::folder::Folder;
-    use crate::state::{self, Opened};
+    use crate::published::Published;
+    use crate::state::{self, Job, StateMachine};
     use crate::types::{Command, LogId};
     use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
     use openraft::{CommittedLeaderId, Entry, EntryPayload};
@@ -329,20 +321,28 @@ mod tests {
         Entry { log_id, payload: EntryPayload::Normal(Command(batch.into())) }
     }
 
+    struct Opened {
+        machine: StateMachine,
+        published: Arc<Published>,
+        thread: std::thread::JoinHandle<()>,
+    }
+
     fn open(path: &Path) -> Opened {
-        let space = Arc::new(crate::space::Space::new(path, 0));
-        state::open(&Folder::claim(path).unwrap(), 1, &crate::Options::default(), &space).unwrap()
+        let (space, folder) = (Arc::new(crate::space::Space::new(path, 0, 0)), Folder::claim(path).unwrap());
+        let (disk, progress) = state::disk::Disk::open(&folder, 1 << 20, &space).unwrap();
+        let (machine, worker) = state::new(Box::new(disk), progress, 1, space, folder.spool()).unwrap();
+        Opened { machine, published: worker.published.clone(), thread: std::thread::spawn(|| worker.run()) }
     }
 
     fn close(opened: Opened) {
-        opened.stopper.stop();
+        assert!(opened.machine.jobs.send(Job::Stop).is_ok());
         opened.thread.join().unwrap();
     }
 
     fn all(opened: &Opened) -> Vec<String> {
         let view = opened.published.view().unwrap();
         let everything = Range { start: "".into(), end: "\0".into(), ..Range::default() };
-        let result = range(view.as_ref(), view.counters, &everything).unwrap();
+        let result = range(&*view.tables, view.counters, &everything).unwrap();
         result.kvs.iter().map(|kv| format!("{kv:?}")).collect()
     }
 
@@ -350,14 +350,16 @@ mod tests {
     async fn a_snapshot_replaces_what_another_member_has() {
         let temp = tempfile::tempdir().unwrap();
         let mut a = open(&temp.path().join("a"));
-        let entries: Vec<_> = (1..3000).map(|n| entry(n, &format!("k{}", n % 700), "from a")).collect();
+        let entries: Vec<_> =
+            (1..3000).map(|n| entry(n, &format!("k{}", n % 700), &"a".repeat(200))).collect();
         a.machine.apply(entries).await.unwrap();
-        let snapshot = a.machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
+        let mut snapshot = a.machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
         // The stream shows the moment of the snapshot, not what came after.
         let expected = all(&a);
         a.machine.apply([entry(3000, "later", "x")]).await.unwrap();
-        let mut stream = Vec::new();
-        snapshot.snapshot.write_to(&mut stream).unwrap();
+        let parts: Vec<_> = std::iter::from_fn(|| snapshot.snapshot.next_part().unwrap()).collect();
+        assert!(parts.len() > 1);
+        let stream = parts.concat();
 
         let mut b = open(&temp.path().join("b"));
         b.machine.apply([entry(1, "only b", "x"), entry(2, "k5", "from b")]).await.unwrap();

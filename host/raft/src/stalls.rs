@@ -6,12 +6,15 @@
 //! what has come meanwhile. A disk that answers nobody for [`STUCK`] ends the patience.
 
 use crate::replica::Replica;
+use crate::state::chain;
 use crate::wire::Ask;
 use futures::future::join_all;
 use openraft::ServerState;
+use openraft::error::Fatal;
 use openraft::raft::AppendEntriesRequest;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How often the task is looked at, and how often a waiting leader shows that it lives.
 const LOOK: Duration = Duration::from_millis(100);
@@ -41,7 +44,14 @@ pub(crate) async fn watch(replica: Arc<Replica>) {
                 turned = Instant::now();
             }
             Ok(false) => {}
-            Err(_) => return,
+            Err(_) => {
+                // The task has ended. Where nobody proposes, nobody else would learn why.
+                match &turns.borrow().running_state {
+                    Ok(()) | Err(Fatal::Stopped) => {}
+                    Err(fatal) => replica.published.write_failed(&chain(fatal)),
+                }
+                return;
+            }
         }
         let waits = turned.elapsed();
         let may_elect = waits > STUCK || (waits < WAITS && Instant::now() >= settled);

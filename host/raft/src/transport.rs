@@ -8,50 +8,49 @@ mod line;
 mod listener;
 mod place;
 mod snapshots;
+mod tls;
 
 pub(crate) use line::{CallError, Line};
 pub(crate) use listener::listen;
 pub(crate) use place::Place;
 pub(crate) use snapshots::{TransferError, send_snapshot};
+pub use tls::PeerTransport;
 
 use crate::identity::Identity;
 use crate::published::Published;
 use crate::types::LogId;
 use crate::wire::{Hello, MAX_HELLO, Purpose, Refusal, Welcome};
+use async_trait::async_trait;
 use bytes::BytesMut;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use orlop_store::codec::DecodeError;
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 /// How long a connection may take until both sides have said hello.
 const CONNECT: Duration = Duration::from_secs(3);
 
-/// How members reach each other.
-#[derive(Clone)]
-pub struct PeerTransport {
-    /// Where the other members call; the port is for them alone.
-    pub listener: Arc<TcpListener>,
-    /// Must let in members of this cluster only.
-    pub server: Arc<ServerConfig>,
-    /// Must accept members of this cluster only, and present this one's certificate.
-    pub client: Arc<ClientConfig>,
-    /// The name in the certificates of all members.
-    pub server_name: ServerName<'static>,
-}
+/// A connection.
+pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl std::fmt::Debug for PeerTransport {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "PeerTransport({:?}, {:?})", self.listener, self.server_name)
-    }
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+pub(crate) type Stream = Box<dyn Io>;
+
+/// What connects members, and nobody else.
+#[async_trait]
+pub(crate) trait Wires: Send + Sync {
+    async fn connect(&self, address: &str) -> io::Result<Stream>;
+    /// Who calls, and the connection once the caller has shown that it is a member.
+    async fn accept(&self) -> io::Result<(SocketAddr, BoxFuture<'static, io::Result<Stream>>)>;
+    /// Whether anybody listens; `ConnectionRefused` where the machine says that nobody does.
+    async fn knock(&self, address: &str) -> io::Result<()>;
 }
 
 /// Why another member could not be called.
@@ -74,7 +73,7 @@ pub(crate) struct Dialer {
     pub(crate) me: Identity,
     /// Where this member is called.
     address: String,
-    tls: Option<(TlsConnector, ServerName<'static>)>,
+    pub(crate) wires: Option<Arc<dyn Wires>>,
     published: Arc<Published>,
     /// Set when somebody says that this member is in no membership up to an entry. That is true before it
     /// comes, too.
@@ -85,26 +84,22 @@ impl Dialer {
     pub(crate) fn new(
         me: Identity,
         address: String,
-        transport: Option<&PeerTransport>,
+        wires: Option<Arc<dyn Wires>>,
         published: Arc<Published>,
     ) -> Self {
-        let tls = transport.map(|t| (TlsConnector::from(t.client.clone()), t.server_name.clone()));
-        Self { me, address, tls, published, removed: watch::Sender::new(None) }
+        Self { me, address, wires, published, removed: watch::Sender::new(None) }
     }
 
     /// A connection on which both sides have said hello.
-    async fn dial(&self, place: &Place, purpose: Purpose) -> Result<TlsStream<TcpStream>, DialError> {
+    async fn dial(&self, place: &Place, purpose: Purpose) -> Result<Stream, DialError> {
         match tokio::time::timeout(CONNECT, self.connect(place, purpose)).await {
             Ok(result) => result,
             Err(_) => Err(DialError::Timeout),
         }
     }
 
-    async fn connect(&self, place: &Place, purpose: Purpose) -> Result<TlsStream<TcpStream>, DialError> {
-        let (connector, server_name) = self.tls.as_ref().ok_or(DialError::NoTransport)?;
-        let tcp = TcpStream::connect(place.address()).await?;
-        tcp.set_nodelay(true)?;
-        let mut stream = connector.connect(server_name.clone(), tcp).await?;
+    async fn connect(&self, place: &Place, purpose: Purpose) -> Result<Stream, DialError> {
+        let mut stream = self.wires.as_ref().ok_or(DialError::NoTransport)?.connect(&place.address()).await?;
         let known = *self.published.membership().log_id();
         let hello = Hello {
             cluster: self.me.cluster,

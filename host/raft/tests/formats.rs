@@ -136,7 +136,7 @@ async fn the_first_format_opens_with_everything_in_it() {
                     *entry = (value.clone(), entry.1, revision, entry.3 + 1);
                 }
                 Op::Delete { key } => assert!(expected.remove(key).is_some()),
-                Op::Get { .. } => {}
+                _ => {}
             }
         }
     }

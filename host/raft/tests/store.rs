@@ -17,13 +17,4 @@ async fn open() -> (Opened, (tempfile::TempDir, DropGuard)) {
     (store, (folder, cancel.drop_guard()))
 }
 
-store_suite!(open:
-    revisions_and_versions,
-    transactions,
-    ranges,
-    reads_of_the_past,
-    watches,
-    watches_that_join_late,
-    slow_watchers_are_closed,
-    bad_requests,
-);
+store_suite!(open);

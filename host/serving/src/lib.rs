@@ -43,6 +43,8 @@ pub struct Limits {
     pub drain: Duration,
     /// How long a connection of HTTP/1 may rest between two requests, or take for the headers of one.
     pub idle: Duration,
+    /// Requests at a time on one connection of HTTP/2.
+    pub streams: u32,
 }
 
 impl Default for Limits {
@@ -52,6 +54,7 @@ impl Default for Limits {
             patience: None,
             drain: Duration::from_secs(5),
             idle: Duration::from_hours(1),
+            streams: 250,
         }
     }
 }
@@ -220,7 +223,7 @@ pub async fn connection<I, S, B>(
     builder
         .http2()
         .timer(TokioTimer::new())
-        .max_concurrent_streams(250)
+        .max_concurrent_streams(limits.streams)
         .keep_alive_interval(Duration::from_secs(30))
         .adaptive_window(true);
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);

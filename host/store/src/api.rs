@@ -1,12 +1,15 @@
 //! The trait and its vocabulary.
 
+use crate::lease::LeaseId;
+use crate::read::Span;
 use async_trait::async_trait;
 use bytes::Bytes;
+use std::cmp::Ordering;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// One key's state at one revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
@@ -18,10 +21,24 @@ pub struct KeyValue {
     pub mod_revision: u64,
     /// Number of writes since creation; 1 for a new key, 0 in a `Delete` event.
     pub version: u64,
+    /// The lease with which the key ends; 0 for none.
+    pub lease: LeaseId,
+}
+
+/// How much of each key a read returns.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Detail {
+    /// Everything.
+    #[default]
+    Values,
+    /// Everything but the value.
+    Keys,
+    /// Nothing; keys are counted.
+    Count,
 }
 
 /// A read.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Range {
     /// First key.
     pub start: Bytes,
@@ -33,10 +50,12 @@ pub struct Range {
     pub limit: usize,
     /// Skips the read index: may be stale on a member that lags.
     pub serializable: bool,
+    /// What is returned of each key.
+    pub detail: Detail,
 }
 
 /// Result of a read.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeResult {
     /// In key order.
     pub kvs: Vec<KeyValue>,
@@ -58,6 +77,58 @@ pub enum Compare {
         /// Its expected mod revision.
         revision: u64,
     },
+    /// A field of each key of a span stands in a relation to an operand. Where the span has no key, a value
+    /// compares to nothing and every other field is 0.
+    Field {
+        /// The keys.
+        span: Span,
+        /// How the field must be, beside the operand.
+        relation: Relation,
+        /// The field, and what it is compared with.
+        operand: Operand,
+    },
+}
+
+/// How a field must be, beside an operand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// `=`
+    Equal,
+    /// `>`
+    Greater,
+    /// `<`
+    Less,
+    /// `!=`
+    NotEqual,
+}
+
+impl Relation {
+    /// All of them, by their numbers in records and in etcd's messages.
+    pub const ALL: [Self; 4] = [Self::Equal, Self::Greater, Self::Less, Self::NotEqual];
+
+    pub(crate) const fn holds(self, order: Ordering) -> bool {
+        match self {
+            Self::Equal => order.is_eq(),
+            Self::Greater => order.is_gt(),
+            Self::Less => order.is_lt(),
+            Self::NotEqual => order.is_ne(),
+        }
+    }
+}
+
+/// A field of [`KeyValue`], and what it is compared with. Clients may compare with negative numbers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Operand {
+    /// [`KeyValue::version`]
+    Version(i64),
+    /// [`KeyValue::create_revision`]
+    CreateRevision(i64),
+    /// [`KeyValue::mod_revision`]
+    ModRevision(i64),
+    /// [`KeyValue::value`]
+    Value(Bytes),
+    /// [`KeyValue::lease`]
+    Lease(LeaseId),
 }
 
 /// A step of a transaction; all steps of one transaction share one revision.
@@ -80,6 +151,26 @@ pub enum Op {
         /// The key.
         key: Bytes,
     },
+    /// Writes a key with a lease, or keeps its value or its lease; a key that is to keep something must exist.
+    Amend {
+        /// The key.
+        key: Bytes,
+        /// The new value; `None` keeps it.
+        value: Option<Bytes>,
+        /// The new lease, 0 for none; `None` keeps it.
+        lease: Option<LeaseId>,
+    },
+    /// Deletes all keys of a span.
+    DeleteRange {
+        /// The keys.
+        span: Span,
+        /// What is returned of them.
+        detail: Detail,
+    },
+    /// Reads a range as it is at this point of the transaction, or at an earlier revision.
+    Range(Range),
+    /// A transaction within this one. Its compares see the state before the outermost one.
+    Txn(Txn),
 }
 
 /// Compares and what to do in either case.
@@ -93,19 +184,45 @@ pub struct Txn {
     pub failure: Vec<Op>,
 }
 
+impl Txn {
+    /// Steps without a condition.
+    #[must_use]
+    pub fn of(steps: impl Into<Vec<Op>>) -> Self {
+        Self { success: steps.into(), ..Self::default() }
+    }
+
+    /// Whether `is` holds for a step of either branch, at any depth.
+    pub fn any(&self, is: &mut impl FnMut(&Op) -> bool) -> bool {
+        self.success.iter().chain(&self.failure).any(|op| match op {
+            Op::Txn(inner) => inner.any(is),
+            step => is(step),
+        })
+    }
+
+    /// Whether it changes nothing, however its compares end.
+    #[must_use]
+    pub fn only_reads(&self) -> bool {
+        !self.any(&mut |op| !matches!(op, Op::Get { .. } | Op::Range(_)))
+    }
+}
+
 /// Result of one [`Op`], in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResult {
-    /// The state after a put, or `None` for a delete of a missing key, or the state before a delete.
+    /// The state after [`Op::Put`] or [`Op::Amend`].
     Put(KeyValue),
     /// The state before the delete.
     Delete(Option<KeyValue>),
     /// The state read.
     Get(Option<KeyValue>),
+    /// What [`Op::Range`] read, or what [`Op::DeleteRange`] deleted.
+    Range(RangeResult),
+    /// Of [`Op::Txn`].
+    Txn(TxnResult),
 }
 
 /// Result of a transaction.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnResult {
     /// Whether the compares held.
     pub succeeded: bool,
@@ -148,7 +265,7 @@ pub struct WatchBatch {
 pub type WatchReceiver = mpsc::Receiver<Result<WatchBatch, StoreError>>;
 
 /// Why the store refused.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The revision was compacted. Not retryable: read the current state.
     #[error("required revision {requested} has been compacted; the oldest is {compacted}")]
@@ -175,7 +292,7 @@ pub enum StoreError {
     /// The disk is nearly full. Writes fail until there is room; reads go on, and so does
     /// [`Store::urgent_txn`] while there is any left. The operator must act.
     #[error(
-        "database space exceeded: the disk of the store is nearly full; \
+        "database space exceeded: the disk of the store is nearly full, or its quota is reached; \
          delete objects or free some space, other writes are refused until then"
     )]
     NoSpace,
@@ -184,6 +301,21 @@ pub enum StoreError {
     #[error("{message}")]
     Invalid {
         /// What is wrong.
+        message: String,
+    },
+    /// A key that was to keep its value or its lease does not exist. Nothing was changed.
+    #[error("key not found")]
+    KeyNotFound,
+    /// There is no such lease, or it has ended. Nothing was changed.
+    #[error("requested lease not found")]
+    LeaseNotFound,
+    /// A lease has that id already.
+    #[error("lease already exists")]
+    LeaseExists,
+    /// A stored value cannot be decrypted. The operator must act.
+    #[error("{message}")]
+    Undecryptable {
+        /// Which value, and what to do.
         message: String,
     },
     /// The store has stopped after corruption or an I/O error. The operator must act.

@@ -4,67 +4,22 @@
 //! Pure: no clock, randomness, environment or hash order takes part, so the same log gives the same
 //! tables, byte for byte, on every member.
 
-use crate::api::{Compare, Event, EventKind, KeyValue, Op, OpResult, StoreError, Txn, TxnResult};
+use crate::api::{
+    Detail, Event, EventKind, KeyValue, Op, OpResult, Range, RangeResult, StoreError, Txn, TxnResult,
+};
 use crate::command::{NEWEST, Request};
+use crate::lease::{self, Lease, LeaseChange, LeaseId};
+use crate::outcome::done;
+use crate::overlay::Overlay;
+use crate::plan::{Plan, Step, plan};
+use crate::read::{ReadError, range};
 use crate::tables::{Change, Counters, Table, TableError, Tables, Write};
 use crate::tables::{change_key, decode_current, encode_current, encode_old, old_key};
 use bytes::Bytes;
 use std::collections::HashMap;
 
-/// Longest key, in bytes. An escaped key and its revision must fit the storage engine's limit.
-pub const MAX_KEY: usize = 16 * 1024;
-
-/// Largest transaction, in bytes: etcd's default limit of a request is 1.5 MiB; this leaves room
-/// for an object of that size and its compares.
-pub const MAX_TXN: usize = 2 * 1024 * 1024;
-
-/// Most steps of a transaction, compares included.
-pub const MAX_OPS: usize = 4096;
-
-/// Checks a transaction before it is proposed. What passes can be applied on every member.
-///
-/// # Errors
-/// [`StoreError::Invalid`]
-pub fn validate(txn: &Txn) -> Result<(), StoreError> {
-    let invalid = |message: String| Err(StoreError::Invalid { message });
-    let mut size = 0;
-    let keys = txn.compares.iter().map(|Compare::ModRevision { key, .. }| key);
-    let ops = txn.success.iter().chain(&txn.failure).map(|op| match op {
-        Op::Put { key, value } => {
-            size += value.len();
-            key
-        }
-        Op::Delete { key } | Op::Get { key } => key,
-    });
-    let mut count = 0;
-    let mut total = 0;
-    for key in keys.chain(ops) {
-        if key.is_empty() {
-            return invalid("etcdserver: key is not provided".to_owned());
-        }
-        if key.len() > MAX_KEY {
-            return invalid(format!("the key has {} bytes, more than {MAX_KEY}", key.len()));
-        }
-        count += 1;
-        total += key.len();
-    }
-    if count > MAX_OPS {
-        return invalid("etcdserver: too many operations in txn request".to_owned());
-    }
-    if total + size > MAX_TXN {
-        return invalid("etcdserver: request is too large".to_owned());
-    }
-    Ok(())
-}
-
-/// Result of one request.
-#[derive(Debug)]
-pub enum Outcome {
-    /// Of a transaction.
-    Txn(TxnResult),
-    /// Of a compaction; refused where the revision is already compacted or lies in the future.
-    Compact(Result<(), StoreError>),
-}
+/// Result of one request. One that is refused has changed nothing; one that is no transaction has no results.
+pub type Outcome = Result<TxnResult, StoreError>;
 
 /// What a batch does.
 #[derive(Debug)]
@@ -77,18 +32,17 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// In revision order.
     pub events: Vec<Event>,
+    /// In order.
+    pub leases: Vec<LeaseChange>,
 }
 
-struct Batch<'a, T> {
-    tables: &'a T,
+struct Batch<'a> {
+    tables: Overlay<'a>,
     counters: Counters,
-    /// Keys read or written by this batch: state now, and whether it was written.
-    overlay: HashMap<Bytes, (Option<KeyValue>, bool)>,
-    /// Keys of the overlay that were written, in order of the first write.
-    dirty: Vec<Bytes>,
-    /// Changes and superseded states, with the revision after which nobody may ask for them.
-    past: Vec<(u64, Write)>,
     events: Vec<Event>,
+    leases: Vec<LeaseChange>,
+    /// The writes of the request at hand, in order.
+    touched: Vec<Touched>,
 }
 
 /// Applies a batch. The caller must make `writes` durable, atomically, before it acknowledges
@@ -96,136 +50,147 @@ struct Batch<'a, T> {
 ///
 /// # Errors
 /// [`TableError`]: the store must stop, since this member cannot follow the log.
-pub fn apply(
-    tables: &impl Tables,
-    counters: Counters,
-    requests: Vec<Request>,
-) -> Result<Applied, TableError> {
-    let mut batch = Batch {
-        tables,
-        counters,
-        overlay: HashMap::new(),
-        dirty: Vec::new(),
-        past: Vec::new(),
-        events: Vec::new(),
-    };
+pub fn apply(tables: &dyn Tables, counters: Counters, requests: Vec<Request>) -> Result<Applied, TableError> {
+    let (events, leases, touched) = Default::default();
+    let mut batch = Batch { tables: Overlay::new(tables), counters, events, leases, touched };
     let mut outcomes = Vec::with_capacity(requests.len());
     for request in requests {
-        outcomes.push(match request {
-            Request::Txn(txn) => Outcome::Txn(batch.txn(txn)?),
-            Request::Compact { revision } => Outcome::Compact(batch.compact(revision)),
+        let outcome = match request {
+            Request::Txn(txn) => batch.txn(txn),
+            Request::Compact { revision } => batch.compact(revision).map_err(ReadError::Refused),
+            Request::Grant(lease) => batch.grant(lease),
+            Request::Revoke { id, nonce } => batch.revoke(id, nonce),
+        };
+        outcomes.push(match outcome {
+            Ok(result) => Ok(result),
+            Err(ReadError::Refused(error)) => Err(error),
+            Err(ReadError::Table(error)) => return Err(error),
         });
     }
-    let Batch { counters: after, overlay, dirty, past, events, .. } = batch;
+    let Batch { tables, counters: after, events, leases, .. } = batch;
     // What the same batch compacts is never written: a deletion that comes with a compaction needs no
     // room for what it deletes.
-    let mut writes: Vec<Write> =
-        past.into_iter().filter(|(until, _)| *until > after.compacted).map(|(_, write)| write).collect();
-    for key in dirty {
-        let state = overlay.get(&key).and_then(|(kv, _)| kv.as_ref());
-        writes.push((Table::Current, key.to_vec(), state.map(encode_current)));
-    }
+    let mut writes = tables.into_writes(after.compacted);
     if after != counters {
         writes.push(after.write());
     }
-    Ok(Applied { counters: after, writes, outcomes, events })
+    Ok(Applied { counters: after, writes, outcomes, events, leases })
 }
 
-impl<T: Tables> Batch<'_, T> {
-    fn get(&mut self, key: &Bytes) -> Result<Option<KeyValue>, TableError> {
-        if let Some((kv, _)) = self.overlay.get(key) {
-            return Ok(kv.clone());
+impl Batch<'_> {
+    fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, TableError> {
+        self.tables.get(Table::Current, key)?.map(|record| decode_current(key.clone(), &record)).transpose()
+    }
+
+    /// The counters as the request at hand sees them: it has a revision once it has written.
+    fn so_far(&self) -> Counters {
+        Counters { revision: self.counters.revision + u64::from(!self.touched.is_empty()), ..self.counters }
+    }
+
+    fn set(&mut self, old: Option<KeyValue>, new: Option<KeyValue>) {
+        let Some(key) = old.as_ref().or(new.as_ref()).map(|kv| &kv.key) else { return };
+        let [from, to] = [&old, &new].map(|state| state.as_ref().map_or(0, |kv| kv.lease));
+        for write in lease::move_key(key, from, to) {
+            self.tables.write(write);
         }
-        let record = self.tables.get(Table::Current, key)?;
-        let kv = record.map(|r| decode_current(key.clone(), &r)).transpose()?;
-        self.overlay.insert(key.clone(), (kv.clone(), false));
+        self.tables.write((Table::Current, key.to_vec(), new.as_ref().map(encode_current)));
+        self.touched.push((old, new));
+    }
+
+    fn txn(&mut self, txn: Txn) -> Result<TxnResult, ReadError> {
+        let plan = plan(&self.tables, self.counters, txn)?;
+        let result = self.run(plan)?;
+        self.end_revision();
+        Ok(result)
+    }
+
+    fn run(&mut self, plan: Plan) -> Result<TxnResult, ReadError> {
+        let mut results = Vec::with_capacity(plan.steps.len());
+        for step in plan.steps {
+            results.push(match step {
+                Step::Do(op) => self.op(op)?,
+                Step::Read(past) => OpResult::Range(RangeResult { revision: self.so_far().revision, ..past }),
+                Step::Within(plan) => OpResult::Txn(self.run(plan)?),
+            });
+        }
+        Ok(TxnResult { succeeded: plan.succeeded, revision: self.so_far().revision, results })
+    }
+
+    fn op(&mut self, op: Op) -> Result<OpResult, ReadError> {
+        Ok(match op {
+            Op::Put { key, value } => OpResult::Put(self.put(key, Some(value), Some(0))?),
+            Op::Amend { key, value, lease } => OpResult::Put(self.put(key, value, lease)?),
+            Op::Delete { key } => {
+                let old = self.get(&key)?;
+                self.set(old.clone(), None);
+                OpResult::Delete(old)
+            }
+            Op::Get { key } => OpResult::Get(self.get(&key)?),
+            Op::DeleteRange { span, detail } => {
+                let RangeResult { kvs: all, count, .. } =
+                    range(&self.tables, self.so_far(), &Range::from(span))?;
+                let kvs = match detail {
+                    Detail::Values => all.clone(),
+                    Detail::Keys => {
+                        all.iter().map(|kv| KeyValue { value: Bytes::new(), ..kv.clone() }).collect()
+                    }
+                    Detail::Count => Vec::new(),
+                };
+                all.into_iter().for_each(|kv| self.set(Some(kv), None));
+                OpResult::Range(RangeResult { kvs, more: false, count, revision: self.so_far().revision })
+            }
+            Op::Range(read) => OpResult::Range(range(&self.tables, self.so_far(), &read)?),
+            // A plan has it as a step of its own.
+            Op::Txn(txn) => OpResult::Txn(self.run(plan(&self.tables, self.so_far(), txn)?)?),
+        })
+    }
+
+    fn put(
+        &mut self,
+        key: Bytes,
+        value: Option<Bytes>,
+        lease: Option<LeaseId>,
+    ) -> Result<KeyValue, TableError> {
+        let (old, revision) = (self.get(&key)?, self.counters.revision + 1);
+        let kept = old.clone().unwrap_or(KeyValue { create_revision: revision, ..KeyValue::default() });
+        let kv = KeyValue {
+            key,
+            value: value.unwrap_or(kept.value),
+            create_revision: kept.create_revision,
+            mod_revision: revision,
+            version: kept.version + 1,
+            lease: lease.unwrap_or(kept.lease),
+        };
+        self.set(old, Some(kv.clone()));
         Ok(kv)
     }
 
-    fn set(&mut self, key: &Bytes, kv: Option<KeyValue>) {
-        let slot = self.overlay.entry(key.clone()).or_default();
-        slot.0 = kv;
-        if !slot.1 {
-            slot.1 = true;
-            self.dirty.push(key.clone());
-        }
-    }
-
-    fn txn(&mut self, txn: Txn) -> Result<TxnResult, TableError> {
-        let mut succeeded = true;
-        for Compare::ModRevision { key, revision } in &txn.compares {
-            if self.get(key)?.map_or(0, |kv| kv.mod_revision) != *revision {
-                succeeded = false;
-                break;
-            }
-        }
-        let ops = if succeeded { txn.success } else { txn.failure };
-        let revision = self.counters.revision + 1;
-        let mut results = Vec::with_capacity(ops.len());
-        // Keys written by this transaction, in order, with their state before it.
-        let mut before: Vec<(Bytes, Option<KeyValue>)> = Vec::new();
-        for op in ops {
-            match op {
-                Op::Put { key, value } => {
-                    let old = self.get(&key)?;
-                    let kv = KeyValue {
-                        key: key.clone(),
-                        value,
-                        create_revision: old.as_ref().map_or(revision, |o| o.create_revision),
-                        mod_revision: revision,
-                        version: old.as_ref().map_or(0, |o| o.version) + 1,
-                    };
-                    self.set(&key, Some(kv.clone()));
-                    remember(&mut before, key, old);
-                    results.push(OpResult::Put(kv));
-                }
-                Op::Delete { key } => {
-                    let old = self.get(&key)?;
-                    if old.is_some() {
-                        self.set(&key, None);
-                        remember(&mut before, key, old.clone());
-                    }
-                    results.push(OpResult::Delete(old));
-                }
-                Op::Get { key } => results.push(OpResult::Get(self.get(&key)?)),
-            }
-        }
-        if !before.is_empty() {
-            self.counters.revision = revision;
-        }
-        let mut number = 0;
-        for (key, prev) in before {
-            let now = self.get(&key)?;
+    /// Makes a revision of what the request at hand has written: one change and one event for each key.
+    fn end_revision(&mut self) {
+        self.counters = self.so_far();
+        let revision = self.counters.revision;
+        for (number, (prev, now)) in (0..).zip(once_each(std::mem::take(&mut self.touched))) {
             let (kind, kv) = match (now, &prev) {
                 (Some(kv), _) => (EventKind::Put, kv),
-                (None, Some(_)) => {
-                    let kv = KeyValue {
-                        key: key.clone(),
-                        value: Bytes::new(),
-                        create_revision: 0,
-                        mod_revision: revision,
-                        version: 0,
-                    };
-                    (EventKind::Delete, kv)
+                (None, Some(prev)) => {
+                    let key = prev.key.clone();
+                    (EventKind::Delete, KeyValue { key, mod_revision: revision, ..KeyValue::default() })
                 }
                 // Created and deleted within the transaction: nobody will ever see it.
                 (None, None) => continue,
             };
-            let previous = prev.as_ref().map_or(0, |p| p.mod_revision);
-            let change = Change { revision, kind, previous, key: &key };
-            let record = (Table::Changes, change_key(revision, number), Some(change.encode()));
-            self.past.push((revision, record));
+            let previous = prev.as_ref().map_or(0, |prev| prev.mod_revision);
+            let change = Change { revision, kind, previous, key: &kv.key }.encode();
+            self.tables.write_past(revision, (Table::Changes, change_key(revision, number), Some(change)));
             if let Some(prev) = &prev {
-                let record = Some(encode_old(prev, revision));
-                self.past.push((revision, (Table::Old, old_key(&key, prev.mod_revision), record)));
+                let old = (Table::Old, old_key(&kv.key, previous), Some(encode_old(prev, revision)));
+                self.tables.write_past(revision, old);
             }
             self.events.push(Event { kind, kv, prev });
-            number += 1;
         }
-        Ok(TxnResult { succeeded, revision: self.counters.revision, results })
     }
 
-    fn compact(&mut self, revision: u64) -> Result<(), StoreError> {
+    fn compact(&mut self, revision: u64) -> Outcome {
         let revision = if revision == NEWEST { self.counters.revision } else { revision };
         if revision > self.counters.revision {
             return Err(StoreError::Future { requested: revision, current: self.counters.revision });
@@ -234,15 +199,52 @@ impl<T: Tables> Batch<'_, T> {
             return Err(StoreError::Compacted { requested: revision, compacted: self.counters.compacted });
         }
         self.counters.compacted = revision;
-        Ok(())
+        Ok(done(self.counters.revision))
+    }
+
+    fn grant(&mut self, lease: Lease) -> Result<TxnResult, ReadError> {
+        if lease.id == 0 || Lease::load(&self.tables, lease.id)?.is_some() {
+            return Err(ReadError::Refused(StoreError::LeaseExists));
+        }
+        self.tables.write(lease.write());
+        self.leases.push(LeaseChange::Granted(lease));
+        Ok(done(self.counters.revision))
+    }
+
+    fn revoke(&mut self, id: LeaseId, nonce: Option<u64>) -> Result<TxnResult, ReadError> {
+        let lease =
+            Lease::load(&self.tables, id)?.filter(|lease| nonce.is_none_or(|nonce| nonce == lease.nonce));
+        let lease = lease.ok_or(ReadError::Refused(StoreError::LeaseNotFound))?;
+        for key in lease::keys(&self.tables, id)? {
+            let old = self.get(&key)?;
+            self.set(old, None);
+        }
+        self.end_revision();
+        self.tables.write(lease.removal());
+        self.leases.push(LeaseChange::Revoked(id));
+        Ok(done(self.counters.revision))
     }
 }
 
-/// Keeps the state before the transaction's first write of `key`.
-fn remember(before: &mut Vec<(Bytes, Option<KeyValue>)>, key: Bytes, old: Option<KeyValue>) {
-    if !before.iter().any(|(k, _)| *k == key) {
-        before.push((key, old));
+/// The state of a key before a write, and after.
+type Touched = (Option<KeyValue>, Option<KeyValue>);
+
+/// For each key its first state and its last one, in the order of first writes.
+fn once_each(touched: Vec<Touched>) -> Vec<Touched> {
+    if touched.len() < 2 {
+        return touched;
     }
+    let mut places: HashMap<Bytes, usize> = HashMap::with_capacity(touched.len());
+    let mut once: Vec<Touched> = Vec::with_capacity(touched.len());
+    for (old, new) in touched {
+        let key = old.as_ref().or(new.as_ref()).map(|kv| kv.key.clone()).unwrap_or_default();
+        let place = *places.entry(key).or_insert(once.len());
+        match once.get_mut(place) {
+            Some((_, last)) => *last = new,
+            None => once.push((old, new)),
+        }
+    }
+    once
 }
 
 #[cfg(test)]
@@ -250,7 +252,35 @@ mod tests {
     use super::*;
     use crate::command::Request;
     use crate::memory::MemoryTables;
-    use crate::read::garbage;
+    use crate::read::{garbage, hash};
+    use proptest::prelude::*;
+
+    proptest! {
+        /// Members cut their logs into other batches.
+        #[test]
+        fn batches_change_nothing(requests in prop::collection::vec(crate::arbitrary::request(), 1..20)) {
+            let (mut whole, mut single) = (MemoryTables::default(), MemoryTables::default());
+            let at_once = apply(&whole, Counters::default(), requests.clone()).unwrap();
+            whole.write(at_once.writes);
+            let mut counters = Counters::default();
+            for (request, outcome) in requests.into_iter().zip(at_once.outcomes) {
+                let applied = apply(&single, counters, vec![request]).unwrap();
+                prop_assert!(outcome.is_ok() || applied.writes.is_empty());
+                prop_assert_eq!(&applied.outcomes[0], &outcome);
+                single.write(applied.writes);
+                let before = std::mem::replace(&mut counters, applied.counters);
+                if before.revision >= counters.compacted && before.revision >= at_once.counters.compacted {
+                    let [a, b] = [(&single, counters), (&whole, at_once.counters)];
+                    prop_assert_eq!(hash(a.0, a.1, before.revision).unwrap(), hash(b.0, b.1, before.revision).unwrap());
+                }
+            }
+            for tables in [&mut whole, &mut single] {
+                let rest = garbage(tables, 0, counters.compacted, usize::MAX).unwrap();
+                tables.write(rest.writes);
+            }
+            prop_assert_eq!(whole, single);
+        }
+    }
 
     #[test]
     fn a_deletion_that_comes_with_a_compaction_writes_nothing_large() {
@@ -266,7 +296,7 @@ mod tests {
         let batch = vec![txn(vec![Op::Delete { key: "a".into() }]), Request::Compact { revision: NEWEST }];
         let second = apply(&tables, first.counters, batch).unwrap();
         assert_eq!(second.counters, Counters { revision: 3, compacted: 3 });
-        assert!(matches!(second.outcomes[1], Outcome::Compact(Ok(()))));
+        assert!(second.outcomes[1].is_ok());
         assert_eq!(second.events[0].prev.as_ref().unwrap().value.len(), 10_000, "watches see what was there");
         let size: usize =
             second.writes.iter().map(|(_, key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum();

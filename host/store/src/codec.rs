@@ -29,6 +29,9 @@ pub enum DecodeError {
     /// An integer of more than 64 bits, or one that does not fit where it stands.
     #[error("an integer is out of range")]
     Integer,
+    /// Transactions within each other, deeper than any that is accepted.
+    #[error("the record is nested too deeply")]
+    Depth,
     /// Text that is not UTF-8.
     #[error("text is not UTF-8")]
     Text,
@@ -67,6 +70,16 @@ impl Encoder {
         }
         self.buf.push(v as u8);
         self
+    }
+
+    /// A signed number, as the varint of its bits.
+    pub fn signed(&mut self, v: i64) -> &mut Self {
+        self.varint(v.cast_unsigned())
+    }
+
+    /// One byte, 0 or 1.
+    pub fn flag(&mut self, v: bool) -> &mut Self {
+        self.u8(v.into())
     }
 
     /// Length and bytes.
@@ -155,6 +168,47 @@ impl<'a> Decoder<'a> {
             }
         }
         Err(DecodeError::Integer)
+    }
+
+    /// A signed number.
+    ///
+    /// # Errors
+    /// As [`Decoder::varint`].
+    pub fn signed(&mut self) -> Result<i64, DecodeError> {
+        self.varint().map(u64::cast_signed)
+    }
+
+    /// One byte, 0 or 1.
+    ///
+    /// # Errors
+    /// [`DecodeError::Truncated`], [`DecodeError::Tag`]
+    pub fn flag(&mut self) -> Result<bool, DecodeError> {
+        self.one_of("flag", &[false, true])
+    }
+
+    /// One byte that is a place in `all`.
+    ///
+    /// # Errors
+    /// [`DecodeError::Truncated`], [`DecodeError::Tag`]
+    pub fn one_of<T: Copy>(&mut self, record: &'static str, all: &[T]) -> Result<T, DecodeError> {
+        let found = self.u8()?;
+        all.get(usize::from(found)).copied().ok_or(DecodeError::Tag { record, found })
+    }
+
+    /// A number, and so many of what `read` reads.
+    ///
+    /// # Errors
+    /// As [`Decoder::length`], and what `read` returns.
+    pub fn list<T>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        let count = self.length()?;
+        let mut all = Vec::with_capacity(count.min(1024));
+        for _ in 0..count {
+            all.push(read(self)?);
+        }
+        Ok(all)
     }
 
     /// A varint that counts or measures something that is still to come.

@@ -294,8 +294,17 @@ fn deliver(watcher: &mut Watcher, batch: &WatchBatch) -> bool {
         let _ = watcher.tx.try_send(Err(StoreError::SlowWatcher));
         return false;
     }
+    if batch.revision <= watcher.sent {
+        return true;
+    }
+    let mut batch = batch.clone();
+    // A revision can be read a moment before its events are published, and a watch may begin after it.
+    let known = batch.events.partition_point(|event| event.kv.mod_revision <= watcher.sent);
+    if known > 0 {
+        batch.events = batch.events.iter().skip(known).cloned().collect();
+    }
     watcher.sent = batch.revision;
-    watcher.tx.try_send(Ok(batch.clone())).is_ok()
+    watcher.tx.try_send(Ok(batch)).is_ok()
 }
 
 impl State {
@@ -343,5 +352,38 @@ impl State {
         }
         self.by_span.clear();
         self.routes = Routes::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{EventKind, KeyValue};
+
+    fn event(mod_revision: u64) -> Event {
+        let kv = KeyValue { key: "k".into(), mod_revision, ..KeyValue::default() };
+        Event { kind: EventKind::Put, kv, prev: None }
+    }
+
+    #[test]
+    fn a_watch_that_nobody_reads_is_closed() {
+        let (hub, (tx, mut rx)) = (Hub::new(0), mpsc::channel(WATCH_BUFFER));
+        hub.join(&Span::all(), 0, &tx);
+        (1..=WATCH_BUFFER as u64).for_each(|revision| hub.publish(vec![event(revision)], revision));
+        assert!(matches!(
+            std::iter::from_fn(|| rx.try_recv().ok()).last(),
+            Some(Err(StoreError::SlowWatcher))
+        ));
+        assert_eq!(hub.watchers(), 0);
+    }
+
+    #[test]
+    fn a_watch_that_is_ahead_of_the_hub_hears_nothing_twice() {
+        let (hub, (tx, mut rx)) = (Hub::new(0), mpsc::channel(WATCH_BUFFER));
+        assert_eq!(hub.join(&Span::all(), 2, &tx), Joined::Live);
+        hub.publish(vec![event(1)], 1);
+        hub.publish(vec![event(2), event(3)], 3);
+        let batch = rx.try_recv().unwrap().unwrap();
+        assert_eq!(batch.events.iter().map(|event| event.kv.mod_revision).collect::<Vec<_>>(), [3]);
     }
 }

@@ -1,7 +1,7 @@
 //! The store: MVCC with etcd's semantics behind one trait.
 //!
 //! One revision counter for the whole store; create revision, mod revision and version per key;
-//! transactions with compares; watch from any revision that is not compacted; compaction.
+//! transactions with compares; watch from any revision that is not compacted; compaction; leases.
 //! Source of the semantics: the etcd v3 API.
 //!
 //! [`Store`] is what the API server sees. The rest is what a backend is made of: commands and their
@@ -11,24 +11,37 @@
 
 mod api;
 mod apply;
+#[cfg(test)]
+mod arbitrary;
 mod catch_up;
 pub mod codec;
 mod command;
 mod hub;
+mod lease;
+mod lessor;
+mod limits;
 mod memory;
 mod outcome;
+mod overlay;
+mod pages;
+mod plan;
 mod read;
 mod tables;
 
 pub use api::{
-    Compare, Event, EventKind, KeyValue, Op, OpResult, Range, RangeResult, Store, StoreError, Txn, TxnResult,
-    WatchBatch, WatchReceiver,
+    Compare, Detail, Event, EventKind, KeyValue, Op, OpResult, Operand, Range, RangeResult, Relation, Store,
+    StoreError, Txn, TxnResult, WatchBatch, WatchReceiver,
 };
-pub use apply::{Applied, MAX_KEY, MAX_OPS, MAX_TXN, Outcome, apply, validate};
+pub use apply::{Applied, Outcome, apply};
 pub use catch_up::{ReadHistory, start_watch};
 pub use command::{NEWEST, Request, decode_batch, encode_batch, size_hint};
 pub use hub::{Hub, Joined, WATCH_BUFFER};
+pub use lease::{Lease, LeaseChange, LeaseId, keys as leased_keys};
+pub use lessor::{Lessor, Remaining};
+pub use limits::{MAX_DEPTH, MAX_KEY, MAX_OPS, MAX_TXN, validate};
 pub use memory::{MemoryStore, MemoryTables};
 pub use outcome::{decode_outcome, encode_outcome, get_error, put_error};
-pub use read::{Garbage, History, ReadError, Span, check_revision, garbage, history, range};
-pub use tables::{Counters, Table, TableError, Tables, Visit, Write};
+pub use overlay::Overlay;
+pub use pages::{Pages, copy};
+pub use read::{Garbage, History, ReadError, Span, check_revision, garbage, hash, history, range};
+pub use tables::{Counters, Table, TableError, Tables, Visit, Write, raised};

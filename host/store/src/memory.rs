@@ -1,10 +1,11 @@
 //! A store in memory, for tests: the same state machine, tables and hub as on disk, without a log.
 
 use crate::api::{Range, RangeResult, Store, StoreError, Txn, TxnResult, WatchReceiver};
-use crate::apply::{Outcome, apply, validate};
+use crate::apply::{Outcome, apply};
 use crate::catch_up::{ReadHistory, start_watch};
 use crate::command::{Request, decode_batch, encode_batch};
 use crate::hub::Hub;
+use crate::limits::validate;
 use crate::read::{History, ReadError, Span, check_revision, garbage, history, range};
 use crate::tables::{Counters, Table, TableError, Tables, Visit, Write};
 use async_trait::async_trait;
@@ -118,7 +119,7 @@ impl MemoryStore {
         })
     }
 
-    fn apply(&self, request: Request) -> Result<Outcome, StoreError> {
+    fn apply(&self, request: Request) -> Outcome {
         let poisoned = |message: String| StoreError::Poisoned { message };
         // Through the encoding, as in a log.
         let requests = decode_batch(&encode_batch(&[request])).map_err(|e| poisoned(e.to_string()))?;
@@ -135,7 +136,7 @@ impl MemoryStore {
         }
         state.counters = applied.counters;
         self.hub.publish(applied.events, applied.counters.revision);
-        applied.outcomes.pop().ok_or_else(|| poisoned("a request without an outcome".to_owned()))
+        applied.outcomes.pop().ok_or_else(|| poisoned("a request without an outcome".to_owned()))?
     }
 }
 
@@ -156,10 +157,7 @@ impl Store for MemoryStore {
 
     async fn txn(&self, txn: Txn) -> Result<TxnResult, StoreError> {
         validate(&txn)?;
-        match self.apply(Request::Txn(txn))? {
-            Outcome::Txn(result) => Ok(result),
-            Outcome::Compact(_) => Err(StoreError::Poisoned { message: "the wrong outcome".to_owned() }),
-        }
+        self.apply(Request::Txn(txn))
     }
 
     async fn watch(&self, start: Bytes, end: Bytes, after: u64) -> Result<WatchReceiver, StoreError> {
@@ -177,10 +175,7 @@ impl Store for MemoryStore {
     }
 
     async fn compact(&self, revision: u64) -> Result<(), StoreError> {
-        match self.apply(Request::Compact { revision })? {
-            Outcome::Compact(result) => result,
-            Outcome::Txn(_) => Err(StoreError::Poisoned { message: "the wrong outcome".to_owned() }),
-        }
+        self.apply(Request::Compact { revision }).map(drop)
     }
 
     fn request_progress(&self) {

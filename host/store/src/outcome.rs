@@ -1,9 +1,9 @@
 //! Outcomes and errors as records, for members that answer each other's requests. Version 1; see
 //! `codec`.
 //!
-//! The reader has the request, so keys and what was put are not repeated.
+//! The reader has the request, so its keys and what it puts are not repeated.
 
-use crate::api::{KeyValue, Op, OpResult, StoreError, Txn, TxnResult};
+use crate::api::{KeyValue, Op, OpResult, RangeResult, StoreError, Txn, TxnResult};
 use crate::apply::Outcome;
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::command::Request;
@@ -12,7 +12,8 @@ use bytes::Bytes;
 const VERSION: u8 = 1;
 
 const TXN: u8 = 1;
-const COMPACT: u8 = 2;
+const DONE: u8 = 2;
+const REFUSED: u8 = 3;
 
 const COMPACTED: u8 = 1;
 const FUTURE: u8 = 2;
@@ -21,33 +22,22 @@ const SLOW_WATCHER: u8 = 4;
 const NO_SPACE: u8 = 5;
 const INVALID: u8 = 6;
 const POISONED: u8 = 7;
+const KEY_NOT_FOUND: u8 = 8;
+const LEASE_NOT_FOUND: u8 = 9;
+const LEASE_EXISTS: u8 = 10;
+const UNDECRYPTABLE: u8 = 11;
 
-/// Encodes the outcome of a request.
+/// Encodes the outcome of `request`.
 #[must_use]
-pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
+pub fn encode_outcome(outcome: &Outcome, request: &Request) -> Vec<u8> {
     let mut e = Encoder::with_capacity(64);
     e.u8(VERSION);
-    match outcome {
-        Outcome::Txn(result) => {
-            e.u8(TXN).u8(u8::from(result.succeeded)).varint(result.revision);
-            for result in &result.results {
-                match result {
-                    OpResult::Put(kv) => {
-                        e.varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version);
-                    }
-                    OpResult::Delete(kv) | OpResult::Get(kv) => put_state(&mut e, kv.as_ref()),
-                }
-            }
+    match (outcome, request) {
+        (Ok(result), Request::Txn(txn)) => put_result(e.u8(TXN), result, txn),
+        (Ok(result), _) => {
+            e.u8(DONE).varint(result.revision);
         }
-        Outcome::Compact(result) => {
-            e.u8(COMPACT);
-            match result {
-                Ok(()) => {
-                    e.u8(0);
-                }
-                Err(error) => put_error(&mut e, error),
-            }
-        }
+        (Err(error), _) => put_error(e.u8(REFUSED), error),
     }
     e.finish()
 }
@@ -59,65 +49,78 @@ pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
 pub fn decode_outcome(record: &[u8], request: &Request) -> Result<Outcome, DecodeError> {
     let mut d = Decoder::version(record, VERSION)?;
     let outcome = match (d.u8()?, request) {
-        (TXN, Request::Txn(txn)) => Outcome::Txn(get_result(&mut d, txn)?),
-        (COMPACT, Request::Compact { .. }) => {
-            let mut peek = d;
-            Outcome::Compact(match peek.u8()? {
-                0 => {
-                    d = peek;
-                    Ok(())
-                }
-                _ => Err(get_error(&mut d)?),
-            })
-        }
+        (REFUSED, _) => Err(get_error(&mut d)?),
+        (TXN, Request::Txn(txn)) => Ok(get_result(&mut d, txn)?),
+        (DONE, Request::Compact { .. } | Request::Grant(_) | Request::Revoke { .. }) => Ok(done(d.varint()?)),
         (found, _) => return Err(DecodeError::Tag { record: "outcome", found }),
     };
     d.finish()?;
     Ok(outcome)
 }
 
-fn put_state(e: &mut Encoder, kv: Option<&KeyValue>) {
-    match kv {
-        None => {
-            e.u8(0);
-        }
-        Some(kv) => {
-            e.u8(1).varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version).bytes(&kv.value);
-        }
-    }
+/// The result of a request that is no transaction.
+pub(crate) const fn done(revision: u64) -> TxnResult {
+    TxnResult { succeeded: true, revision, results: Vec::new() }
 }
 
-fn get_state(d: &mut Decoder<'_>, key: &Bytes) -> Result<Option<KeyValue>, DecodeError> {
-    match d.u8()? {
-        0 => Ok(None),
-        1 => {
-            let (create_revision, mod_revision, version) = (d.varint()?, d.varint()?, d.varint()?);
-            Ok(Some(KeyValue { key: key.clone(), value: d.owned()?, create_revision, mod_revision, version }))
+fn put_numbers<'e>(e: &'e mut Encoder, kv: &KeyValue) -> &'e mut Encoder {
+    e.varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version).signed(kv.lease)
+}
+
+/// `value` is `None` where it follows the numbers.
+fn get_state(d: &mut Decoder<'_>, key: Bytes, value: Option<&Bytes>) -> Result<KeyValue, DecodeError> {
+    let (create_revision, mod_revision, version, lease) =
+        (d.varint()?, d.varint()?, d.varint()?, d.signed()?);
+    let value = value.cloned().map_or_else(|| d.owned(), Ok)?;
+    Ok(KeyValue { key, value, create_revision, mod_revision, version, lease })
+}
+
+fn put_result(e: &mut Encoder, result: &TxnResult, txn: &Txn) {
+    e.flag(result.succeeded).varint(result.revision);
+    let ops = if result.succeeded { &txn.success } else { &txn.failure };
+    for (result, op) in result.results.iter().zip(ops) {
+        match (result, op) {
+            (OpResult::Put(kv), Op::Amend { value: None, .. }) => _ = put_numbers(e, kv).bytes(&kv.value),
+            (OpResult::Put(kv), _) => _ = put_numbers(e, kv),
+            (OpResult::Delete(None) | OpResult::Get(None), _) => _ = e.flag(false),
+            (OpResult::Delete(Some(kv)) | OpResult::Get(Some(kv)), _) => {
+                put_numbers(e.flag(true), kv).bytes(&kv.value);
+            }
+            (OpResult::Range(range), _) => {
+                e.flag(range.more).varint(range.count).varint(range.revision).varint(range.kvs.len() as u64);
+                for kv in &range.kvs {
+                    put_numbers(e.bytes(&kv.key), kv).bytes(&kv.value);
+                }
+            }
+            (OpResult::Txn(result), Op::Txn(txn)) => put_result(e, result, txn),
+            // No state machine answers so, and no reader accepts what is left.
+            (OpResult::Txn(_), _) => {}
         }
-        found => Err(DecodeError::Tag { record: "state", found }),
     }
 }
 
 fn get_result(d: &mut Decoder<'_>, txn: &Txn) -> Result<TxnResult, DecodeError> {
-    let succeeded = match d.u8()? {
-        0 => false,
-        1 => true,
-        found => return Err(DecodeError::Tag { record: "result", found }),
-    };
-    let revision = d.varint()?;
+    let (succeeded, revision) = (d.flag()?, d.varint()?);
     let ops = if succeeded { &txn.success } else { &txn.failure };
+    let found =
+        |d: &mut Decoder<'_>, key: &Bytes| d.flag()?.then(|| get_state(d, key.clone(), None)).transpose();
     let mut results = Vec::with_capacity(ops.len());
     for op in ops {
         results.push(match op {
-            Op::Put { key, value } => OpResult::Put(KeyValue {
-                key: key.clone(),
-                value: value.clone(),
-                create_revision: d.varint()?,
-                mod_revision: d.varint()?,
-                version: d.varint()?,
+            Op::Put { key, value } => OpResult::Put(get_state(d, key.clone(), Some(value))?),
+            Op::Amend { key, value, .. } => OpResult::Put(get_state(d, key.clone(), value.as_ref())?),
+            Op::Delete { key } => OpResult::Delete(found(d, key)?),
+            Op::Get { key } => OpResult::Get(found(d, key)?),
+            Op::DeleteRange { .. } | Op::Range(_) => OpResult::Range(RangeResult {
+                more: d.flag()?,
+                count: d.varint()?,
+                revision: d.varint()?,
+                kvs: d.list(|d| {
+                    let key = d.owned()?;
+                    get_state(d, key, None)
+                })?,
             }),
-            Op::Delete { key } => OpResult::Delete(get_state(d, key)?),
-            Op::Get { key } => OpResult::Get(get_state(d, key)?),
+            Op::Txn(txn) => OpResult::Txn(get_result(d, txn)?),
         });
     }
     Ok(TxnResult { succeeded, revision, results })
@@ -135,6 +138,10 @@ pub fn put_error(e: &mut Encoder, error: &StoreError) {
         StoreError::NoSpace => e.u8(NO_SPACE),
         StoreError::Invalid { message } => e.u8(INVALID).bytes(message.as_bytes()),
         StoreError::Poisoned { message } => e.u8(POISONED).bytes(message.as_bytes()),
+        StoreError::KeyNotFound => e.u8(KEY_NOT_FOUND),
+        StoreError::LeaseNotFound => e.u8(LEASE_NOT_FOUND),
+        StoreError::LeaseExists => e.u8(LEASE_EXISTS),
+        StoreError::Undecryptable { message } => e.u8(UNDECRYPTABLE).bytes(message.as_bytes()),
     };
 }
 
@@ -151,6 +158,10 @@ pub fn get_error(d: &mut Decoder<'_>) -> Result<StoreError, DecodeError> {
         NO_SPACE => StoreError::NoSpace,
         INVALID => StoreError::Invalid { message: d.text()?.to_owned() },
         POISONED => StoreError::Poisoned { message: d.text()?.to_owned() },
+        KEY_NOT_FOUND => StoreError::KeyNotFound,
+        LEASE_NOT_FOUND => StoreError::LeaseNotFound,
+        LEASE_EXISTS => StoreError::LeaseExists,
+        UNDECRYPTABLE => StoreError::Undecryptable { message: d.text()?.to_owned() },
         found => return Err(DecodeError::Tag { record: "error", found }),
     })
 }
@@ -159,29 +170,10 @@ pub fn get_error(d: &mut Decoder<'_>) -> Result<StoreError, DecodeError> {
 mod tests {
     use super::*;
     use crate::apply::apply;
+    use crate::arbitrary::request;
     use crate::memory::MemoryTables;
     use crate::tables::Counters;
     use proptest::prelude::*;
-
-    fn op() -> impl Strategy<Value = Op> {
-        let key = || (0u8..4).prop_map(|k| Bytes::from(vec![b'a' + k]));
-        prop_oneof![
-            (key(), proptest::collection::vec(any::<u8>(), 0..9))
-                .prop_map(|(key, value)| Op::Put { key, value: value.into() }),
-            key().prop_map(|key| Op::Delete { key }),
-            key().prop_map(|key| Op::Get { key }),
-        ]
-    }
-
-    fn request() -> impl Strategy<Value = Request> {
-        let list = || proptest::collection::vec(op(), 0..5);
-        prop_oneof![
-            9 => (list(), list()).prop_map(|(success, failure)| {
-                Request::Txn(Txn { compares: Vec::new(), success, failure })
-            }),
-            1 => (0u64..9).prop_map(|revision| Request::Compact { revision }),
-        ]
-    }
 
     proptest! {
         #[test]
@@ -191,9 +183,9 @@ mod tests {
             let applied =
                 apply(&MemoryTables::default(), Counters::default(), requests.clone()).unwrap();
             for (request, outcome) in requests.iter().zip(&applied.outcomes) {
-                let record = encode_outcome(outcome);
+                let record = encode_outcome(outcome, request);
                 let again = decode_outcome(&record, request).unwrap();
-                prop_assert_eq!(format!("{again:?}"), format!("{outcome:?}"));
+                prop_assert_eq!(&again, outcome);
                 for end in 0..record.len() {
                     prop_assert!(decode_outcome(&record[..end], request).is_err());
                 }
@@ -217,6 +209,10 @@ mod tests {
             StoreError::Unavailable,
             StoreError::SlowWatcher,
             StoreError::NoSpace,
+            StoreError::KeyNotFound,
+            StoreError::LeaseNotFound,
+            StoreError::LeaseExists,
+            StoreError::Undecryptable { message: "no such key".to_owned() },
             StoreError::Invalid { message: "no key".to_owned() },
             StoreError::Poisoned { message: "a disk".to_owned() },
         ] {

@@ -1,10 +1,11 @@
 //! Reads: ranges at any revision that is not compacted, the history for watches, and what a
 //! compaction may remove.
 
-use crate::api::{Event, EventKind, KeyValue, Range, RangeResult, StoreError};
+use crate::api::{Detail, Event, EventKind, KeyValue, Range, RangeResult, StoreError};
+use crate::codec::Encoder;
 use crate::tables::{
-    Change, Counters, Old, Table, TableError, Tables, Write, change_key, current_mod_revision,
-    decode_current, escape, old_key,
+    Change, Counters, Old, State, Table, TableError, Tables, Write, change_key, current, decode_current,
+    escape, old_key,
 };
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -30,6 +31,37 @@ pub struct Span {
 }
 
 impl Span {
+    /// Every key.
+    #[must_use]
+    pub const fn all() -> Self {
+        Self { start: Bytes::new(), end: Bytes::from_static(&[0]) }
+    }
+
+    /// One key.
+    #[must_use]
+    pub const fn single(key: Bytes) -> Self {
+        Self { start: key, end: Bytes::new() }
+    }
+
+    /// The keys that begin with `prefix`.
+    #[must_use]
+    pub fn below(prefix: Bytes) -> Self {
+        let mut end = prefix.to_vec();
+        while end.pop_if(|last| *last == 0xff).is_some() {}
+        match end.last_mut() {
+            Some(last) => *last += 1,
+            None => end.push(0),
+        }
+        Self { start: prefix, end: end.into() }
+    }
+
+    /// Whether each key of `other` is in it.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        let ends_within = !self.is_single() && (self.is_open() || !other.is_open() && other.end <= self.end);
+        self.contains(&other.start) && (other.is_single() || ends_within)
+    }
+
     /// Whether it is one key.
     #[must_use]
     pub fn is_single(&self) -> bool {
@@ -70,6 +102,12 @@ impl Span {
     }
 }
 
+impl From<Span> for Range {
+    fn from(Span { start, end }: Span) -> Self {
+        Self { start, end, ..Self::default() }
+    }
+}
+
 /// Checks a revision against the counters.
 ///
 /// # Errors
@@ -88,79 +126,99 @@ pub fn check_revision(counters: Counters, requested: u64) -> Result<(), StoreErr
 ///
 /// # Errors
 /// [`ReadError`]
-pub fn range(tables: &impl Tables, counters: Counters, range: &Range) -> Result<RangeResult, ReadError> {
+pub fn range(tables: &dyn Tables, counters: Counters, range: &Range) -> Result<RangeResult, ReadError> {
     let span = Span { start: range.start.clone(), end: range.end.clone() };
-    let past = range.revision != 0 && range.revision != counters.revision;
-    if range.revision != 0 {
-        check_revision(counters, range.revision).map_err(ReadError::Refused)?;
-    }
-    let limit = if range.limit == 0 { usize::MAX } else { range.limit };
-    let mut kvs = Vec::new();
-    let mut count = 0u64;
-    if span.is_single() && !past {
-        if let Some(record) = tables.get(Table::Current, &span.start)? {
-            count = 1;
-            kvs.push(decode_current(span.start, &record)?);
-        }
-    } else if past {
-        (kvs, count) = range_at(tables, &span, range.revision, limit)?;
-    } else {
-        tables.scan(Table::Current, &span.start, span.end(), &mut |key, record| {
+    let revision = if range.revision == 0 { counters.revision } else { range.revision };
+    check_revision(counters, revision).map_err(ReadError::Refused)?;
+    let limit = match range.detail {
+        Detail::Count => 0,
+        _ if range.limit == 0 => usize::MAX,
+        _ => range.limit,
+    };
+    let (mut kvs, mut count) = (Vec::new(), 0u64);
+    // Each table gives its keys in order, so the first ones of all are among the first ones of each.
+    for table in [Table::Old, Table::Current] {
+        let before = kvs.len();
+        states(tables, table, counters, &span, revision, &mut |key, state| {
             count += 1;
-            if kvs.len() < limit {
-                kvs.push(decode_current(Bytes::copy_from_slice(key), record)?);
+            if kvs.len() - before < limit {
+                kvs.push(state.into_kv(Bytes::copy_from_slice(key), range.detail));
             }
-            Ok(ControlFlow::Continue(()))
         })?;
+        if before > 0 {
+            kvs.sort_by(|a, b| a.key.cmp(&b.key));
+            kvs.truncate(limit);
+        }
     }
-    let more = (kvs.len() as u64) < count;
+    let more = limit > 0 && (kvs.len() as u64) < count;
     Ok(RangeResult { kvs, more, count, revision: counters.revision })
 }
 
-/// The states valid at `revision`: those of `Current` that are no newer, and those of `Old` that
-/// were written by then and superseded after. A key has at most one of them.
-fn range_at(
-    tables: &impl Tables,
+/// Visits the states of `Old` or `Current` that were valid at `revision`, in key order: those that were written
+/// by then, and superseded later or never. A key has at most one of them in both tables.
+pub(crate) fn states(
+    tables: &dyn Tables,
+    table: Table,
+    counters: Counters,
     span: &Span,
     revision: u64,
-    limit: usize,
-) -> Result<(Vec<KeyValue>, u64), TableError> {
-    let single_end;
-    let (start, end) = if span.is_single() {
-        single_end = [span.start.as_ref(), &[0]].concat();
-        (span.start.as_ref(), Some(single_end.as_slice()))
-    } else {
-        (span.start.as_ref(), span.end())
+    visit: &mut dyn FnMut(&[u8], State<'_>),
+) -> Result<(), TableError> {
+    if table == Table::Old {
+        if revision == counters.revision {
+            return Ok(());
+        }
+        let end = if span.is_single() {
+            Some(old_key(&span.start, u64::MAX))
+        } else {
+            span.end().map(|end| escape(end, 0))
+        };
+        return tables.scan(Table::Old, &escape(&span.start, 0), end.as_deref(), &mut |key, record| {
+            let old = Old::decode(key, record)?;
+            if old.state.mod_revision <= revision && revision < old.superseded_by {
+                visit(&old.key, old.state);
+            }
+            Ok(ControlFlow::Continue(()))
+        });
+    }
+    let mut each = |key: &[u8], record: &[u8]| {
+        let state = current(record)?;
+        if state.mod_revision <= revision {
+            visit(key, state);
+        }
+        Ok(ControlFlow::Continue(()))
     };
-    let mut old = Vec::new();
-    let (old_start, old_end) = (escape(start, 0), end.map(|e| escape(e, 0)));
-    tables.scan(Table::Old, &old_start, old_end.as_deref(), &mut |key, record| {
-        let state = Old::decode(key, record)?;
-        if state.mod_revision <= revision && revision < state.superseded_by {
-            old.push(state.into_kv());
-        }
-        Ok(ControlFlow::Continue(()))
-    })?;
-    let mut count = old.len() as u64;
-    let mut old = old.into_iter().peekable();
-    let mut kvs = Vec::new();
-    tables.scan(Table::Current, start, end, &mut |key, record| {
-        if current_mod_revision(record)? > revision {
-            return Ok(ControlFlow::Continue(()));
-        }
-        count += 1;
-        while let Some(kv) = old.next_if(|kv| kv.key.as_ref() < key && kvs.len() < limit) {
-            kvs.push(kv);
-        }
-        if kvs.len() < limit {
-            kvs.push(decode_current(Bytes::copy_from_slice(key), record)?);
-        }
-        Ok(ControlFlow::Continue(()))
-    })?;
-    let room = limit - kvs.len();
-    kvs.extend(old.take(room));
-    Ok((kvs, count))
+    if !span.is_single() {
+        return tables.scan(Table::Current, &span.start, span.end(), &mut each);
+    }
+    tables.get(Table::Current, &span.start)?.map(|record| each(&span.start, &record)).transpose().map(drop)
 }
+
+/// A checksum of all keys as they were at `revision`. Members that agree have the same, whatever they have
+/// compacted.
+///
+/// # Errors
+/// [`ReadError`]
+pub fn hash(tables: &dyn Tables, counters: Counters, revision: u64) -> Result<u32, ReadError> {
+    check_revision(counters, revision).map_err(ReadError::Refused)?;
+    // A sum, since it must not matter in which table a state lies by now.
+    let mut sum = 0u32;
+    for table in [Table::Old, Table::Current] {
+        states(tables, table, counters, &Span::all(), revision, &mut |key, state| {
+            let mut head = Encoder::with_capacity(key.len() + 40);
+            head.bytes(key).varint(state.create_revision).varint(state.mod_revision);
+            head.varint(state.version).signed(state.lease);
+            let mut checksum = crc32fast::Hasher::new();
+            checksum.update(&head.finish());
+            checksum.update(state.value);
+            sum = sum.wrapping_add(checksum.finalize());
+        })?;
+    }
+    Ok(sum)
+}
+
+/// Bytes of values after which a part of the history ends.
+const HISTORY_BYTES: usize = 1 << 20;
 
 /// A part of the history.
 #[derive(Debug)]
@@ -177,7 +235,7 @@ pub struct History {
 /// # Errors
 /// [`ReadError`]
 pub fn history(
-    tables: &impl Tables,
+    tables: &dyn Tables,
     counters: Counters,
     span: &Span,
     after: u64,
@@ -187,24 +245,26 @@ pub fn history(
     let mut events = Vec::new();
     let mut seen = 0;
     let mut reached = after;
-    let mut cut = false;
+    let (mut cut, mut bytes) = (false, 0);
     tables.scan(Table::Changes, &change_key(after.saturating_add(1), 0), None, &mut |key, record| {
         let change = Change::decode(key, record)?;
-        if seen >= max && change.revision != reached {
+        if (seen >= max || bytes >= HISTORY_BYTES) && change.revision != reached {
             cut = true;
             return Ok(ControlFlow::Break(()));
         }
         seen += 1;
         reached = change.revision;
         if span.contains(change.key) {
-            events.push(event(tables, &change)?);
+            let event = event(tables, &change)?;
+            bytes += event.kv.value.len() + event.prev.as_ref().map_or(0, |prev| prev.value.len());
+            events.push(event);
         }
         Ok(ControlFlow::Continue(()))
     })?;
     Ok(History { events, revision: if cut { reached } else { counters.revision } })
 }
 
-fn event(tables: &impl Tables, change: &Change<'_>) -> Result<Event, TableError> {
+fn event(tables: &dyn Tables, change: &Change<'_>) -> Result<Event, TableError> {
     let key = Bytes::copy_from_slice(change.key);
     let old = |mod_revision: u64| -> Result<Option<KeyValue>, TableError> {
         let at = old_key(change.key, mod_revision);
@@ -215,13 +275,7 @@ fn event(tables: &impl Tables, change: &Change<'_>) -> Result<Event, TableError>
         || TableError::Corrupt { table: Table::Old.name(), source: crate::codec::DecodeError::Truncated };
     let prev = if change.previous == 0 { None } else { Some(old(change.previous)?.ok_or_else(missing)?) };
     let kv = match change.kind {
-        EventKind::Delete => KeyValue {
-            key,
-            value: Bytes::new(),
-            create_revision: 0,
-            mod_revision: change.revision,
-            version: 0,
-        },
+        EventKind::Delete => KeyValue { key, mod_revision: change.revision, ..KeyValue::default() },
         EventKind::Put => match old(change.revision)? {
             Some(kv) => kv,
             None => {
@@ -249,7 +303,7 @@ pub struct Garbage {
 /// # Errors
 /// [`TableError`]
 pub fn garbage(
-    tables: &impl Tables,
+    tables: &dyn Tables,
     collected: u64,
     compacted: u64,
     max: usize,

@@ -5,17 +5,20 @@
 //! | `Current` | the key | its state |
 //! | `Old` | the key (escaped), mod revision | a superseded state and the revision that superseded it |
 //! | `Changes` | revision, number within the revision | which key changed, and the state's place before |
-//! | `Meta` | a name | counters; what the backend adds |
+//! | `Meta` | a name | counters; leases, and which keys they hold |
 //!
 //! A change at revision *s* names the state that it superseded, so compaction to *c* is: for each
 //! change up to *c*, remove that state from `Old`, then the change. Nothing else is ever searched.
 
-use crate::api::{EventKind, KeyValue};
+use crate::api::{Detail, EventKind, KeyValue};
 use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::lease::LeaseId;
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
 const VERSION: u8 = 1;
+/// Of a state with a lease, which follows the version.
+const VERSION_LEASED: u8 = 2;
 
 /// A table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,7 +29,7 @@ pub enum Table {
     Old,
     /// The log of changes, which watches catch up from.
     Changes,
-    /// Counters.
+    /// Counters and leases.
     Meta,
 }
 
@@ -90,37 +93,80 @@ pub trait Tables {
 /// One write of a [`crate::Applied`]; `None` removes.
 pub type Write = (Table, Vec<u8>, Option<Vec<u8>>);
 
-fn corrupt(table: Table) -> impl FnOnce(DecodeError) -> TableError {
+pub(crate) fn corrupt(table: Table) -> impl FnOnce(DecodeError) -> TableError {
     move |source| TableError::Corrupt { table: table.name(), source }
+}
+
+fn begin_state(kv: &KeyValue) -> Encoder {
+    let mut e = Encoder::with_capacity(kv.value.len() + 32);
+    match kv.lease {
+        0 => e.u8(VERSION),
+        lease => e.u8(VERSION_LEASED).signed(lease),
+    };
+    e
+}
+
+fn open_state(record: &[u8]) -> Result<(LeaseId, Decoder<'_>), DecodeError> {
+    let mut d = Decoder::new(record);
+    match d.u8()? {
+        VERSION => Ok((0, d)),
+        VERSION_LEASED => Ok((d.signed()?, d)),
+        found => Err(DecodeError::Version { found }),
+    }
+}
+
+/// A state as it lies in a table; nothing is copied.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct State<'a> {
+    pub(crate) create_revision: u64,
+    pub(crate) mod_revision: u64,
+    pub(crate) version: u64,
+    pub(crate) lease: LeaseId,
+    pub(crate) value: &'a [u8],
+}
+
+impl State<'_> {
+    pub(crate) fn into_kv(self, key: Bytes, detail: Detail) -> KeyValue {
+        let Self { create_revision, mod_revision, version, lease, value } = self;
+        let value = if detail == Detail::Values { Bytes::copy_from_slice(value) } else { Bytes::new() };
+        KeyValue { key, value, create_revision, mod_revision, version, lease }
+    }
 }
 
 // === Current ===
 
 /// Record of [`Table::Current`].
 pub(crate) fn encode_current(kv: &KeyValue) -> Vec<u8> {
-    let mut e = Encoder::with_capacity(kv.value.len() + 24);
-    e.u8(VERSION).varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version).rest(&kv.value);
+    let mut e = begin_state(kv);
+    e.varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version).rest(&kv.value);
     e.finish()
 }
 
-/// The mod revision of a record, without copying the value.
-pub(crate) fn current_mod_revision(record: &[u8]) -> Result<u64, TableError> {
+/// Reads a record of [`Table::Current`].
+pub(crate) fn current(record: &[u8]) -> Result<State<'_>, TableError> {
     let read = || {
-        let mut d = Decoder::version(record, VERSION)?;
-        d.varint()?;
-        d.varint()
+        let (lease, mut d) = open_state(record)?;
+        let (create_revision, mod_revision, version) = (d.varint()?, d.varint()?, d.varint()?);
+        Ok(State { create_revision, mod_revision, version, lease, value: d.rest() })
     };
     read().map_err(corrupt(Table::Current))
 }
 
-/// Decodes a record of [`Table::Current`] for `key`.
-pub(crate) fn decode_current(key: Bytes, record: &[u8]) -> Result<KeyValue, TableError> {
-    let read = || {
-        let mut d = Decoder::version(record, VERSION)?;
-        let (create_revision, mod_revision, version) = (d.varint()?, d.varint()?, d.varint()?);
-        Ok(KeyValue { key, value: Bytes::copy_from_slice(d.rest()), create_revision, mod_revision, version })
-    };
-    read().map_err(corrupt(Table::Current))
+/// Decodes a record of [`Table::Current`] for `key`; the value shares its bytes.
+pub(crate) fn decode_current(key: Bytes, record: &Bytes) -> Result<KeyValue, TableError> {
+    let state = current(record)?;
+    Ok(KeyValue { value: record.slice_ref(state.value), ..state.into_kv(key, Detail::Keys) })
+}
+
+/// A record of [`Table::Current`] whose revisions are higher by `by`.
+///
+/// # Errors
+/// [`TableError::Corrupt`]
+pub fn raised(record: Vec<u8>, by: u64) -> Result<Vec<u8>, TableError> {
+    let kv = decode_current(Bytes::new(), &record.into())?;
+    let [create_revision, mod_revision] =
+        [kv.create_revision, kv.mod_revision].map(|revision| revision.saturating_add(by));
+    Ok(encode_current(&KeyValue { create_revision, mod_revision, ..kv }))
 }
 
 // === Old ===
@@ -167,47 +213,33 @@ pub(crate) fn old_key(key: &[u8], mod_revision: u64) -> Vec<u8> {
 
 /// Record of [`Table::Old`].
 pub(crate) fn encode_old(kv: &KeyValue, superseded_by: u64) -> Vec<u8> {
-    let mut e = Encoder::with_capacity(kv.value.len() + 24);
-    e.u8(VERSION).varint(superseded_by).varint(kv.create_revision).varint(kv.version).rest(&kv.value);
+    let mut e = begin_state(kv);
+    e.varint(superseded_by).varint(kv.create_revision).varint(kv.version).rest(&kv.value);
     e.finish()
 }
 
 /// A superseded state.
 pub(crate) struct Old<'a> {
     pub(crate) key: Vec<u8>,
-    pub(crate) mod_revision: u64,
     pub(crate) superseded_by: u64,
-    create_revision: u64,
-    version: u64,
-    value: &'a [u8],
+    pub(crate) state: State<'a>,
 }
 
 impl<'a> Old<'a> {
     pub(crate) fn decode(key: &[u8], record: &'a [u8]) -> Result<Self, TableError> {
         let read = || {
             let (key, tail) = unescape(key)?;
-            let revision: [u8; 8] = tail.try_into().map_err(|_| DecodeError::Truncated)?;
-            let mut d = Decoder::version(record, VERSION)?;
-            Ok(Old {
-                key,
-                mod_revision: u64::from_be_bytes(revision),
-                superseded_by: d.varint()?,
-                create_revision: d.varint()?,
-                version: d.varint()?,
-                value: d.rest(),
-            })
+            let mod_revision = u64::from_be_bytes(tail.try_into().map_err(|_| DecodeError::Truncated)?);
+            let (lease, mut d) = open_state(record)?;
+            let (superseded_by, create_revision, version) = (d.varint()?, d.varint()?, d.varint()?);
+            let state = State { create_revision, mod_revision, version, lease, value: d.rest() };
+            Ok(Old { key, superseded_by, state })
         };
         read().map_err(corrupt(Table::Old))
     }
 
     pub(crate) fn into_kv(self) -> KeyValue {
-        KeyValue {
-            key: self.key.into(),
-            value: Bytes::copy_from_slice(self.value),
-            create_revision: self.create_revision,
-            mod_revision: self.mod_revision,
-            version: self.version,
-        }
+        self.state.into_kv(self.key.into(), Detail::Values)
     }
 }
 
@@ -276,7 +308,7 @@ impl Counters {
     ///
     /// # Errors
     /// [`TableError`]
-    pub fn load(tables: &impl Tables) -> Result<Self, TableError> {
+    pub fn load(tables: &dyn Tables) -> Result<Self, TableError> {
         let Some(record) = tables.get(Table::Meta, COUNTERS)? else { return Ok(Self::default()) };
         let read = || {
             let mut d = Decoder::version(&record, VERSION)?;
@@ -287,7 +319,9 @@ impl Counters {
         read().map_err(corrupt(Table::Meta))
     }
 
-    pub(crate) fn write(self) -> Write {
+    /// Their record.
+    #[must_use]
+    pub fn write(self) -> Write {
         let mut e = Encoder::with_capacity(16);
         e.u8(VERSION).varint(self.revision).varint(self.compacted);
         (Table::Meta, COUNTERS.to_vec(), Some(e.finish()))
@@ -317,8 +351,7 @@ mod tests {
         fn decoders_take_any_bytes(k in proptest::collection::vec(any::<u8>(), 0..20), v in proptest::collection::vec(any::<u8>(), 0..20)) {
             let _ = Old::decode(&k, &v).map(Old::into_kv);
             let _ = Change::decode(&k, &v);
-            let _ = decode_current(Bytes::new(), &v);
-            let _ = current_mod_revision(&v);
+            let _ = decode_current(Bytes::new(), &v.into());
         }
     }
 
@@ -330,9 +363,13 @@ mod tests {
             create_revision: 2,
             mod_revision: 300,
             version: 3,
+            lease: 0,
         };
         assert_eq!(encode_current(&kv), b"\x01\x02\xac\x02\x03v");
-        assert_eq!(decode_current(kv.key.clone(), b"\x01\x02\xac\x02\x03v").unwrap(), kv);
+        assert_eq!(decode_current(kv.key.clone(), &encode_current(&kv).into()).unwrap(), kv);
+        let leased = KeyValue { lease: 7, ..kv.clone() };
+        assert_eq!(encode_current(&leased), b"\x02\x07\x02\xac\x02\x03v");
+        assert_eq!(encode_old(&leased, 301), b"\x02\x07\xad\x02\x02\x03v");
         let key = b"k\0\xff\0\0\0\0\0\0\0\0\x01\x2c";
         assert_eq!(old_key(&kv.key, 300), key);
         assert_eq!(encode_old(&kv, 301), b"\x01\xad\x02\x02\x03v");

@@ -28,6 +28,8 @@ const TO_TEST: &[Need] = &[
     Need { program: "containerd", package: "containerd" },
     Need { program: "/usr/lib/cni/bridge", package: "containernetworking-plugins" },
     Need { program: "debootstrap", package: "debootstrap" },
+    Need { program: "etcd", package: "etcd-server" },
+    Need { program: "etcdctl", package: "etcd-client" },
     Need { program: "nft", package: "nftables" },
     Need { program: "conntrack", package: "conntrack" },
     Need { program: "python3", package: "python3" },

@@ -28,7 +28,7 @@ pub struct Target {
 }
 
 /// All of them.
-pub const ALL: [Target; 14] = [
+pub const ALL: [Target; 15] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
@@ -40,6 +40,11 @@ pub const ALL: [Target; 14] = [
     Target { name: "text", seeds: seeds::texts, run: text },
     Target { name: "configuration", seeds: seeds::configurations, run: configuration },
     Target { name: "watch", seeds: watch::seeds, run: watch::decode },
+    Target {
+        name: "etcd",
+        seeds: || Ok(orlop_etcd::samples()),
+        run: |input| orlop_etcd::probe(input).map_err(anyhow::Error::msg),
+    },
     Target { name: "members", seeds: members::seeds, run: members::run },
     Target { name: "dns", seeds: dns::seeds, run: dns::run },
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },

@@ -65,6 +65,11 @@ fn watches() -> Result<()> {
 }
 
 #[test]
+fn transactions_of_etcds_clients() -> Result<()> {
+    bounded("etcd", 20_000)
+}
+
+#[test]
 fn words_of_members_of_the_store() -> Result<()> {
     bounded("members", 20_000)
 }

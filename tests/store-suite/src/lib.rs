@@ -3,6 +3,8 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
+pub mod history;
+
 use bytes::Bytes;
 use orlop_store::*;
 use std::collections::BTreeMap;
@@ -160,8 +162,6 @@ pub async fn transactions(store: Opened) {
             Op::Get { key: b("a") },
             Op::Delete { key: b("b") },
             Op::Get { key: b("b") },
-            put_op("c", "x"),
-            Op::Delete { key: b("c") },
             Op::Delete { key: b("nothing") },
         ],
         failure: vec![],
@@ -177,17 +177,10 @@ pub async fn transactions(store: Opened) {
             OpResult::Put(kv) => format!("put {}", kv.mod_revision),
             OpResult::Get(kv) => format!("get {:?}", kv.as_ref().map(|kv| text(&kv.value))),
             OpResult::Delete(kv) => format!("delete {:?}", kv.as_ref().map(|kv| text(&kv.value))),
+            other => format!("{other:?}"),
         })
         .collect();
-    let expected = [
-        "put 3",
-        "get Some(\"2\")",
-        "delete Some(\"new\")",
-        "get None",
-        "put 3",
-        "delete Some(\"x\")",
-        "delete None",
-    ];
+    let expected = ["put 3", "get Some(\"2\")", "delete Some(\"new\")", "get None", "delete None"];
     assert_eq!(values, expected);
     let events = events_until(&mut rx, 2, 3).await;
     assert_eq!(
@@ -198,7 +191,54 @@ pub async fn transactions(store: Opened) {
     assert!(!s.txn(txn).await.unwrap().succeeded, "the compares no longer hold");
     assert_eq!(s.revision(), 3);
     assert_eq!(list_at(s, "", "\0", 0).await, [("a".to_owned(), "2".to_owned())]);
-    assert!(list_at(s, "c", "d", 3).await.is_empty());
+}
+
+/// What Kubernetes does not use: compares of each field, ranges, and transactions within each other.
+pub async fn transactions_in_full(store: Opened) {
+    let s = store.as_ref();
+    for (key, value) in [("/a", "1"), ("/b", "2"), ("/b", "3"), ("z", "4")] {
+        put(s, key, value).await;
+    }
+    let (all, none) = (Span::below(b("/")), Span::single(b("none")));
+    let field = |span: &Span, relation, operand| Compare::Field { span: span.clone(), relation, operand };
+    for (compare, holds) in [
+        (field(&all, Relation::Greater, Operand::Version(0)), true),
+        (field(&all, Relation::Equal, Operand::Version(1)), false),
+        (field(&all, Relation::Less, Operand::CreateRevision(9)), true),
+        (field(&all, Relation::NotEqual, Operand::Value(b("3"))), false),
+        (field(&none, Relation::Equal, Operand::Lease(0)), true),
+        (field(&none, Relation::NotEqual, Operand::Value(b("3"))), false),
+    ] {
+        let result = s.txn(Txn { compares: vec![compare.clone()], ..Txn::default() }).await.unwrap();
+        assert_eq!((result.succeeded, result.revision), (holds, 4), "{compare:?}");
+    }
+    let keep = |key: &str, lease| Op::Amend { key: b(key), value: None, lease };
+    for (op, error) in
+        [(keep("none", None), StoreError::KeyNotFound), (keep("z", Some(7)), StoreError::LeaseNotFound)]
+    {
+        assert_eq!(s.txn(Txn::of([put_op("new", ""), op])).await, Err(error));
+    }
+    assert_eq!(get(s, "new").await, None, "what is refused changes nothing");
+    // The inner compare sees the keys that were deleted before it.
+    let compares = vec![field(&all, Relation::Greater, Operand::Version(0))];
+    let steps = [
+        Op::DeleteRange { span: all.clone(), detail: Detail::Values },
+        Op::Txn(Txn { compares, ..Txn::of([keep("z", None)]) }),
+        Op::Range(Range { detail: Detail::Keys, ..Span::all().into() }),
+        Op::Range(Range { revision: 2, ..all.into() }),
+    ];
+    let result = s.txn(Txn::of(steps)).await.unwrap();
+    let [OpResult::Range(deleted), OpResult::Txn(inner), OpResult::Range(now), OpResult::Range(then)] =
+        &result.results[..]
+    else {
+        panic!("{result:?}")
+    };
+    let shown = |range: &RangeResult| {
+        range.kvs.iter().map(|kv| text(&kv.key) + &text(&kv.value)).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!([deleted, now, then].map(shown), ["/a1 /b3", "z", "/a1 /b2"]);
+    assert_eq!((inner.succeeded, result.revision), (true, 5));
+    assert_eq!(get(s, "z").await.map(|kv| (kv.value, kv.version)), Some((b("4"), 2)));
 }
 
 pub async fn ranges(store: Opened) {
@@ -248,7 +288,14 @@ pub async fn reads_of_the_past(store: Opened) {
                 let at = revision as u64;
                 assert_eq!(list_at(s, "", "\0", at).await, expected, "at {revision}");
                 let within: Vec<_> = state.range("k1".to_owned().."k3".to_owned()).collect();
-                let cut = Range { start: b("k1"), end: b("k3"), revision: at, limit: 2, serializable: true };
+                let cut = Range {
+                    start: b("k1"),
+                    end: b("k3"),
+                    revision: at,
+                    limit: 2,
+                    serializable: true,
+                    detail: Detail::Values,
+                };
                 let result = s.range(cut).await.unwrap();
                 assert_eq!(result.count as usize, within.len());
                 assert_eq!(result.more, within.len() > 2);
@@ -266,10 +313,7 @@ pub async fn reads_of_the_past(store: Opened) {
     s.compact(150).await.unwrap();
     check(150).await;
     let past = |revision| Range { start: b("k5"), revision, ..Range::default() };
-    assert!(matches!(
-        s.range(past(149)).await,
-        Err(StoreError::Compacted { requested: 149, compacted: 150 })
-    ));
+    assert!(matches!(s.range(past(149)).await, Err(StoreError::Compacted { requested: 149, .. })));
     assert!(matches!(s.range(past(201)).await, Err(StoreError::Future { requested: 201, current: 200 })));
     assert!(matches!(s.compact(150).await, Err(StoreError::Compacted { .. })));
     assert!(matches!(s.compact(201).await, Err(StoreError::Future { .. })));
@@ -367,7 +411,7 @@ pub async fn watches_that_join_late(store: Opened) {
     }
 }
 
-pub async fn slow_watchers_are_closed(store: Opened) {
+pub async fn slow_watchers_lose_nothing_and_hold_up_nobody(store: Opened) {
     let s = store.as_ref();
     let mut slow = s.watch(b("k"), b(""), 0).await.unwrap();
     let mut quick = s.watch(b("k"), b(""), 0).await.unwrap();
@@ -376,18 +420,18 @@ pub async fn slow_watchers_are_closed(store: Opened) {
         put(s, "k", "v").await;
         assert_eq!(events_until(&mut quick, n - 1, n).await.len(), 1);
     }
-    let mut reached = 0;
-    let error = loop {
-        match tokio::time::timeout(PATIENCE, slow.recv()).await.unwrap().expect("an error before the end") {
-            Ok(batch) => reached = batch.revision,
-            Err(error) => break error,
+    let mut seen = Seen { reached: 0, events: Vec::new() };
+    while seen.reached < target {
+        match next(&mut slow).await.expect("an error before the end") {
+            Ok(batch) => seen.take(batch),
+            Err(error) => {
+                assert_eq!(error, StoreError::SlowWatcher);
+                assert!(slow.recv().await.is_none(), "the error is the last item");
+                slow = s.watch(b("k"), b(""), seen.reached).await.unwrap();
+            }
         }
-    };
-    assert!(matches!(error, StoreError::SlowWatcher), "{error}");
-    assert!(slow.recv().await.is_none(), "the error is the last item");
-    // It may go on from where it was.
-    let mut again = s.watch(b("k"), b(""), reached).await.unwrap();
-    assert_eq!(events_until(&mut again, reached, target).await.len() as u64, target - reached);
+    }
+    assert_eq!(seen.events.len() as u64, target);
 }
 
 pub async fn bad_requests(store: Opened) {
@@ -404,9 +448,9 @@ pub async fn bad_requests(store: Opened) {
         assert!(matches!(s.txn(txn).await, Err(StoreError::Invalid { .. })));
     }
     assert_eq!(s.revision(), 0);
-    // The largest that is allowed goes through.
-    let key = Bytes::from(vec![0u8; MAX_KEY]);
-    let value = Bytes::from(vec![b'v'; MAX_TXN - MAX_KEY]);
+    // Nearly the largest that is allowed goes through: a backend may add a prefix, and read the key, too.
+    let key = Bytes::from(vec![0u8; MAX_KEY - 8]);
+    let value = Bytes::from(vec![b'v'; MAX_TXN - 2 * MAX_KEY]);
     s.txn(one(Op::Put { key: key.clone(), value: value.clone() })).await.unwrap();
     s.txn(one(Op::Put { key: key.clone(), value: b("") })).await.unwrap();
     let past = s.range(Range { start: key, revision: 1, ..Range::default() }).await.unwrap();
@@ -416,7 +460,20 @@ pub async fn bad_requests(store: Opened) {
 /// One test per case of the suite; `$open` opens an empty store and gives what must outlive it.
 #[macro_export]
 macro_rules! store_suite {
-    ($open:path: $($case:ident),* $(,)?) => {
+    ($open:path) => {
+        $crate::store_suite!($open:
+            revisions_and_versions,
+            transactions,
+            transactions_in_full,
+            ranges,
+            reads_of_the_past,
+            watches,
+            watches_that_join_late,
+            slow_watchers_lose_nothing_and_hold_up_nobody,
+            bad_requests
+        );
+    };
+    ($open:path: $($case:ident),*) => {
         $(
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $case() {

@@ -3,6 +3,7 @@
 mod joining;
 mod losses;
 mod policies;
+mod store;
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, capture, eventually};

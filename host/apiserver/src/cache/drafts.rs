@@ -159,7 +159,14 @@ mod tests {
 
     fn event(value: &Bytes, revision: u64) -> KeyValue {
         let key = Bytes::from_static(b"/registry/pods/d/p");
-        KeyValue { key, value: value.clone(), create_revision: revision, mod_revision: revision, version: 1 }
+        KeyValue {
+            key,
+            value: value.clone(),
+            create_revision: revision,
+            mod_revision: revision,
+            version: 1,
+            lease: 0,
+        }
     }
 
     #[test]

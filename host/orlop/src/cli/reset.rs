@@ -3,12 +3,11 @@
 use super::Folders;
 use crate::driver::{self, Driver};
 use crate::folders::Layout;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use orlop_container::RemoteRuntime;
 use orlop_container::cgroups::Cgroups;
 use orlop_network::Network;
 use orlop_network_policy::PolicyController;
-use std::os::unix::net::UnixStream;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct ResetArgs {
@@ -29,9 +28,7 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
         return Ok(());
     }
     let layout = Layout::existing(&args.folders.data_dir)?;
-    if UnixStream::connect(layout.image_socket()).is_ok() {
-        bail!("a server runs on {}; stop it first", args.folders.data_dir.display());
-    }
+    layout.ensure_stopped()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(Driver::Remote(socket)) = Driver::remembered(&layout)? {
         // Pods that go on would lose their volumes and their network.

@@ -84,15 +84,16 @@ pub(super) async fn cluster_settings(client: &HttpsClient) -> Result<ClusterSett
 pub(super) struct Candidate {
     client: HttpsClient,
     application: Application,
-    /// With what its store is opened.
-    pub(super) invitation: Invitation,
+    /// With what its store is opened; `None` beside an etcd.
+    pub(super) invitation: Option<Invitation>,
     /// What it learnt of the cluster.
     pub(super) cluster: ClusterSettings,
     /// Whether the data folder knew the cluster before.
     resumed: bool,
 }
 
-/// Asks a master for the cluster's keys and keeps them in the data folder. `address` is where this machine's store listens.
+/// Asks a master for the cluster's keys and keeps them in the data folder. `address` is where this machine's store listens,
+/// if it has one.
 /// `None` where the folder holds a member already.
 ///
 /// # Errors
@@ -101,7 +102,7 @@ pub(super) async fn apply(
     settings: &NodeSettings,
     server: &ServerAddress,
     token: &str,
-    address: SocketAddr,
+    address: Option<SocketAddr>,
 ) -> Result<Option<Candidate>> {
     let layout = &settings.layout;
     let token: JoinToken = token.parse()?;
@@ -121,7 +122,7 @@ pub(super) async fn apply(
     check_version(&client, "orlop token create --master").await?;
     let application = Application {
         name: settings.name.clone(),
-        address: address.to_string(),
+        address: address.map(|address| address.to_string()).unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         time: jiff::Timestamp::now().as_second(),
     };
@@ -131,12 +132,12 @@ pub(super) async fn apply(
         Ok(bytes) if resumed => serde_json::from_slice(&bytes).context("cannot go on with joining")?,
         _ => master::apply(&client, &application).await?,
     };
-    let Welcome { cluster, member, keys, service_cidr, cluster_cidr, network } = welcome;
-    let invitation = Invitation { cluster: cluster.parse()?, member };
+    let Welcome { cluster: id, member, keys, service_cidr, cluster_cidr, network } = welcome;
+    let invitation = address.map(|_| id.parse()).transpose()?.map(|cluster| Invitation { cluster, member });
     let cluster = ClusterSettings { service_cidr, cluster_cidr, network, ..cluster_settings(&client).await? };
     if !resumed {
         let note = Welcome {
-            cluster: invitation.cluster.to_string(),
+            cluster: id,
             member,
             keys: Default::default(),
             service_cidr: cluster.service_cidr.clone(),
@@ -159,9 +160,20 @@ impl Candidate {
     pub(super) async fn admit(&self, settings: &NodeSettings, store: &RaftStore) -> Result<()> {
         tracing::info!(member = store.member(), "catching up with the other masters");
         master::admit(&self.client, store.member(), &self.application).await?;
+        self.joined(settings)
+    }
+
+    /// Notes that nothing is left to do.
+    ///
+    /// # Errors
+    /// Where the data folder cannot be written.
+    pub(super) fn joined(&self, settings: &NodeSettings) -> Result<()> {
         std::fs::remove_file(settings.layout.joining())
             .context("cannot note that this machine has joined")?;
-        tracing::info!(member = store.member(), "this machine is a master");
+        tracing::info!(
+            member = self.invitation.map(|invitation| invitation.member),
+            "this machine is a master"
+        );
         Ok(())
     }
 

@@ -1,11 +1,12 @@
 //! `orlop server`: a master, which is a node, too. Opens what the parts need, joins them, and ends them in order.
 
 use super::dns::ClusterDns;
-use super::joining::{self, Candidate};
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
+use super::store::{Keeper, Ports};
 use super::{Tasks, block_on, certificates, log, traffic, until_signalled};
+use super::{encryption, joining};
 use crate::cli::{Part, ServerArgs};
 use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
@@ -17,15 +18,11 @@ use orlop_network::Cidr;
 use orlop_pki::{Names, NodeTls, Pki};
 use orlop_plugin_manager::access::user_info;
 use orlop_plugin_manager::{Options as PluginOptions, PluginSystem};
-use orlop_raft::{Options as StoreOptions, PeerTransport, RaftStore, Role};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 use tokio::net::TcpListener;
-
-/// After so long a start says what it waits for.
-const SILENCE: Duration = Duration::from_secs(5);
 
 /// What was said on the command line, checked and completed.
 struct Settings {
@@ -107,9 +104,11 @@ impl Settings {
                 "this machine has not finished joining its cluster; run the same command with --join and --token again"
             );
         }
-        if known.is_some() && !node.layout.joining().exists() && !node.layout.store().exists() {
+        args.store.etcd.agree(&node.layout)?;
+        let has_store = node.layout.store().exists() || args.store.etcd.is_given();
+        if known.is_some() && !node.layout.joining().exists() && !has_store {
             bail!(
-                "the store of this master is gone; remove the master from its cluster (orlop master remove) and the folder {}, \
+                "the store of this master is gone; restore it (orlop store snapshot restore), or remove the master from its cluster (orlop master remove) and the folder {}, \
                  then join again",
                 node.layout.data().display()
             );
@@ -171,10 +170,11 @@ async fn start(
     let layout = settings.node.layout.clone();
     let listen = listener.local_addr()?;
     let reached_at = if listen.ip().is_unspecified() { settings.node.ip } else { listen.ip() };
-    let peers = peer_listener(settings, reached_at).await?;
-    let candidate = match (&settings.args.join, &settings.args.token, &peers) {
-        (Some(server), Some(token), Some((address, _))) => {
-            joining::apply(&settings.node, server, token, *address).await?
+    let (keys, is_new) = (encryption::read(&settings.args.store)?, !layout.pki().join("ca.key").exists());
+    let ports = Ports::open(&settings.args, &layout, reached_at).await?;
+    let candidate = match (&settings.args.join, &settings.args.token) {
+        (Some(server), Some(token)) => {
+            joining::apply(&settings.node, server, token, ports.peer_address()).await?
         }
         _ => None,
     };
@@ -207,9 +207,31 @@ async fn start(
         addresses: [settings.node.ip].into_iter().chain(virtual_ip).collect(),
         service_ip: settings.cluster.services()?.first(),
     };
-    let pki = Pki::load_or_create(&layout.pki(), &names)?;
-    let store = match open_store(settings, &pki, peers, candidate.as_ref(), store_tasks).await {
-        Ok(store) => store,
+    let opened = async {
+        // Before keys are made that would not be those of the cluster in that etcd.
+        let external = Keeper::external(&settings.args, &layout, is_new, store_tasks).await?;
+        let pki = Pki::load_or_create(&layout.pki(), &names)?;
+        let keeper = match external {
+            Some(keeper) => keeper,
+            None => {
+                Keeper::own(
+                    &settings.args,
+                    &settings.node,
+                    &pki,
+                    ports,
+                    candidate.as_ref(),
+                    (tasks, store_tasks),
+                )
+                .await?
+            }
+        };
+        if let (Keeper::Etcd { .. }, Some(candidate)) = (&keeper, &candidate) {
+            candidate.joined(&settings.node)?;
+        }
+        anyhow::Ok((pki, keeper))
+    };
+    let (pki, keeper) = match opened.await {
+        Ok(opened) => opened,
         Err(error) => {
             store_tasks.end("the store").await;
             if let Some(candidate) = &candidate {
@@ -218,7 +240,7 @@ async fn start(
             return Err(error);
         }
     };
-    tasks.tracker.spawn(removed(store.clone(), tasks.clone()));
+    let store = encryption::wrap(keeper.store(), keys, tasks);
 
     let url = format!("https://{}", SocketAddr::new(virtual_ip.unwrap_or(reached_at), listen.port()));
     let config = Config {
@@ -258,9 +280,9 @@ async fn start(
         cancel: tasks.cancel.clone(),
     };
     let api = Arc::new(ApiServer::start(config, parts).await?);
-    let member = store.status();
     api.set_host_paths(Arc::new(MastersApi {
-        store,
+        store: keeper.member().cloned(),
+        encrypted: store,
         client: api.loopback(UserInfo::master("system:masters-api")),
         pki: layout.pki(),
         cluster: settings.cluster.clone(),
@@ -277,9 +299,9 @@ async fn start(
     tracing::info!(%url, "serving the API");
     plugins.run();
     if let Some(ip) = virtual_ip {
-        traffic::hold(ip, settings.node.ip, member.clone(), tasks);
+        traffic::hold(ip, settings.node.ip, keeper.serving(tasks), tasks);
     }
-    let leads = Box::new(move || member.borrow().role == Role::Leader);
+    let leads = Box::new(move || keeper.leads());
     let ingress = orlop_ingress::Ingress::new(
         api.loopback(UserInfo::master("system:ingress")),
         &settings.node.name,
@@ -304,84 +326,6 @@ async fn start(
     tasks.tracker.spawn(signer::run(api.loopback(user), sign, tasks.cancel.clone()));
     tasks.tracker.spawn(certificates::keep(pki, layout.kubeconfig(), url, tasks.cancel.clone()));
     Ok(())
-}
-
-/// Where the other masters reach this one's store. Without the port a cluster of one master works, and cannot grow.
-async fn peer_listener(settings: &Settings, own: IpAddr) -> Result<Option<(SocketAddr, TcpListener)>> {
-    let (ip, port) = (settings.args.listen.ip(), settings.args.peer_port);
-    match TcpListener::bind((ip, port)).await {
-        Ok(listener) => {
-            let port = listener.local_addr()?.port();
-            Ok(Some((SocketAddr::new(own, port), listener)))
-        }
-        Err(error) if settings.args.join.is_none() && ClusterSettings::load(&settings.node.layout)?.is_none() => {
-            tracing::warn!(%error, port, "other masters cannot join this one; choose a free port by --peer-port");
-            Ok(None)
-        }
-        Err(error) => Err(error).with_context(|| {
-            format!("cannot listen on port {port} for the other masters; if another process has it, choose one by --peer-port")
-        }),
-    }
-}
-
-/// Opens the store and waits until it serves.
-async fn open_store(
-    settings: &Settings,
-    pki: &Pki,
-    peers: Option<(SocketAddr, TcpListener)>,
-    candidate: Option<&Candidate>,
-    tasks: &Tasks,
-) -> Result<Arc<RaftStore>> {
-    let mut options = StoreOptions { name: settings.node.name.clone(), ..StoreOptions::default() };
-    if let Some((address, listener)) = peers {
-        let tls = pki.masters_tls()?;
-        options.address = address.to_string();
-        options.peers = Some(PeerTransport {
-            listener: Arc::new(listener),
-            server: tls.server,
-            client: tls.client,
-            server_name: tls.server_name,
-        });
-    }
-    options.join = candidate.map(|candidate| candidate.invitation);
-    let (tracker, cancel) = (tasks.tracker.clone(), tasks.cancel.clone());
-    let store = RaftStore::open(&settings.node.layout.store(), options, tracker, cancel)
-        .await
-        .map_err(anyhow::Error::from)?;
-    if let Some(candidate) = candidate {
-        candidate.admit(&settings.node, &store).await?;
-    }
-    let waiting = store.clone();
-    let ready = async move { waiting.ready().await };
-    tokio::pin!(ready);
-    loop {
-        tokio::select! {
-            done = &mut ready => {
-                done.context("the store does not serve")?;
-                return Ok(store);
-            }
-            () = tokio::time::sleep(SILENCE) => {
-                tracing::warn!("waiting for a majority of the masters; containers run on");
-            }
-        }
-    }
-}
-
-/// Ends the process of a master that the others have removed.
-async fn removed(store: Arc<RaftStore>, tasks: Tasks) {
-    let mut status = store.status();
-    tokio::select! {
-        () = tasks.cancel.cancelled() => {}
-        found = status.wait_for(|status| status.role == Role::Removed) => {
-            if found.is_ok() {
-                tracing::error!(
-                    "this master was removed from its cluster; run `orlop reset` and remove the data folder to use the \
-                     machine again"
-                );
-                tasks.cancel.cancel();
-            }
-        }
-    }
 }
 
 fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) -> Result<PluginSystem> {

@@ -8,8 +8,8 @@ use http::Method;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_apiserver::HostPaths;
 use orlop_client::{ApiClient, ResourceRef};
-use orlop_join::master::{Application, LEADER_PATH, Master, Masters, PATH, Welcome};
-use orlop_raft::{Member, MembershipError, RaftStore};
+use orlop_join::master::{Application, ENCRYPTION_PATH, LEADER_PATH, Master, Masters, PATH, Welcome};
+use orlop_raft::{Invitation, Member, MembershipError, RaftStore};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,9 @@ const REACH: Duration = Duration::from_secs(3);
 
 /// Answers below `/orlop/v1/`.
 pub(super) struct MastersApi {
-    pub(super) store: Arc<RaftStore>,
+    /// `None` beside an etcd.
+    pub(super) store: Option<Arc<RaftStore>>,
+    pub(super) encrypted: Arc<orlop_encryption::Encrypted>,
     pub(super) client: Arc<dyn ApiClient>,
     /// Folder of the keys that all masters share.
     pub(super) pki: PathBuf,
@@ -61,10 +63,31 @@ fn application(body: &Bytes) -> Result<Application, Status> {
         .map_err(|e| Status::bad_request(format!("this is no application of a master: {e}")))
 }
 
+/// Gives an id to a machine whose store can be a member.
+async fn invite(store: &RaftStore, name: &str, address: &str) -> Result<Invitation, Status> {
+    if store.members().await.iter().any(|m| m.name == name) {
+        return Err(refusal(MembershipError::NameTaken { name: name.to_owned() }));
+    }
+    let why = match tokio::time::timeout(REACH, TcpStream::connect(address)).await {
+        Ok(Ok(_)) => return store.invite().await.map_err(refusal),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "no answer".to_owned(),
+    };
+    Err(Status::bad_request(format!(
+        "the masters cannot reach this machine at {address} ({why}); open that port between masters"
+    )))
+}
+
 impl MastersApi {
+    fn store(&self) -> Result<&RaftStore, Status> {
+        let none = "the masters of this cluster use an etcd and are no members of anything; `kubectl get endpoints kubernetes` \
+                    lists them, and one that is stopped is gone";
+        self.store.as_deref().ok_or_else(|| Status::bad_request(none))
+    }
+
     /// By id or name.
     async fn member(&self, named: &str) -> Result<u64, Status> {
-        let members = self.store.members().await;
+        let members = self.store()?.members().await;
         let found = members.iter().find(|m| m.id.to_string() == named || m.name == named);
         found.map(|member| member.id).ok_or_else(|| {
             Status::failure(
@@ -100,34 +123,27 @@ impl MastersApi {
             Err(error) if error.is_not_found() => {}
             Err(_) => return Err(Status::failure(Reason::ServiceUnavailable, "the store has no leader")),
         }
-        if self.store.members().await.iter().any(|m| m.name == *name) {
-            return Err(refusal(MembershipError::NameTaken { name: name.clone() }));
-        }
-        let address = &application.address;
-        match tokio::time::timeout(REACH, TcpStream::connect(address)).await {
-            Ok(Ok(_)) => {}
-            Ok(Err(error)) => {
-                return refuse(format!(
-                    "the masters cannot reach this machine at {address} ({error}); open that port between masters"
-                ));
+        let invitation = match (&self.store, application.address.as_str()) {
+            (Some(_), "") => {
+                return refuse("this cluster keeps its own store; leave out --etcd-servers".to_owned());
             }
-            Err(_) => {
-                return refuse(format!(
-                    "the masters cannot reach this machine at {address} (no answer); open that port between masters"
-                ));
+            (Some(store), address) => Some(invite(store, name, address).await?),
+            (None, "") => None,
+            (None, _) => {
+                return refuse(
+                    "this cluster uses an etcd; give the --etcd-servers of the other masters".to_owned(),
+                );
             }
-        }
-        let invitation = self.store.invite().await.map_err(refusal)?;
+        };
         let keys = orlop_pki::shared_files(&self.pki).map_err(|e| Status::internal(e.to_string()))?;
         tracing::info!(
             name,
-            address,
-            member = invitation.member,
+            address = application.address,
             "a machine gets the keys of the cluster to become a master"
         );
         let welcome = Welcome {
-            cluster: invitation.cluster.to_string(),
-            member: invitation.member,
+            cluster: invitation.map(|invitation| invitation.cluster.to_string()).unwrap_or_default(),
+            member: invitation.map_or(0, |invitation| invitation.member),
             keys,
             service_cidr: self.cluster.service_cidr.clone(),
             cluster_cidr: self.cluster.cluster_cidr.clone(),
@@ -143,7 +159,7 @@ impl HostPaths for MastersApi {
         let one = path.strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'));
         match (method.as_str(), one) {
             ("GET", None) if path == PATH => {
-                let mut items: Vec<Master> = self.store.members().await.into_iter().map(shown).collect();
+                let mut items: Vec<Master> = self.store()?.members().await.into_iter().map(shown).collect();
                 items.sort_by_key(|master| master.id);
                 serde_json::to_value(Masters { items }).map_err(|e| Status::internal(e.to_string()))
             }
@@ -152,20 +168,23 @@ impl HostPaths for MastersApi {
                 let id =
                     id.parse().map_err(|_| Status::bad_request(format!("`{id}` is no id of a master")))?;
                 let Application { name, address, .. } = application(&body)?;
-                self.store.add_member(id, &name, &address).await.map_err(refusal)?;
+                self.store()?.add_member(id, &name, &address).await.map_err(refusal)?;
                 Ok(json!({"id": id}))
             }
             ("DELETE", Some(named)) => {
                 let id = self.member(named).await?;
-                self.store.remove_member(id).await.map_err(refusal)?;
+                self.store()?.remove_member(id).await.map_err(refusal)?;
                 tracing::info!(member = id, "a master was removed");
                 Ok(json!({"id": id}))
             }
             ("PUT", None) if path == LEADER_PATH => {
                 let wanted: Value = serde_json::from_slice(&body).unwrap_or_default();
                 let id = self.member(wanted["name"].as_str().unwrap_or_default()).await?;
-                self.store.move_leadership(id).await.map_err(refusal)?;
+                self.store()?.move_leadership(id).await.map_err(refusal)?;
                 Ok(json!({"id": id}))
+            }
+            ("GET" | "POST", None) if path == ENCRYPTION_PATH => {
+                super::encryption::answer(&self.encrypted, method).await
             }
             _ if path == PATH || path == LEADER_PATH || one.is_some() => Err(Status::failure(
                 Reason::MethodNotAllowed,

@@ -106,13 +106,8 @@ pub(super) fn proxy(
     proxy
 }
 
-/// Has this master stand for the virtual address for as long as its store has a leader.
-pub(super) fn hold(
-    address: IpAddr,
-    node: IpAddr,
-    mut member: watch::Receiver<orlop_raft::Status>,
-    tasks: &Tasks,
-) {
+/// Has this master stand for the virtual address for as long as its store serves.
+pub(super) fn hold(address: IpAddr, node: IpAddr, mut serving: watch::Receiver<bool>, tasks: &Tasks) {
     let (wants, wanted) = watch::channel(BTreeMap::new());
     let tell = |address, (): &(), news| match news {
         News::Held => tracing::info!(%address, "this master holds the virtual address"),
@@ -122,15 +117,12 @@ pub(super) fn hold(
     };
     tasks.tracker.spawn(announce::run(node, Receiver::Host, wanted, tell, tasks.cancel.clone()));
     tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(async move {
-        while member.wait_for(|status| status.leader.is_some()).await.is_ok() {
+        while serving.wait_for(|serves| *serves).await.is_ok() {
             wants.send_replace(BTreeMap::from([(address, ())]));
-            if member.wait_for(|status| status.leader.is_none()).await.is_err() {
+            if serving.wait_for(|serves| !serves).await.is_err() {
                 return;
             }
-            if tokio::time::timeout(LEADERLESS, member.wait_for(|status| status.leader.is_some()))
-                .await
-                .is_err()
-            {
+            if tokio::time::timeout(LEADERLESS, serving.wait_for(|serves| *serves)).await.is_err() {
                 wants.send_replace(BTreeMap::new());
             }
         }

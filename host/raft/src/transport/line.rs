@@ -3,7 +3,7 @@
 //! Many calls may be under way at once. A call whose caller has given up is not sent; the answer to
 //! one that was sent is dropped.
 
-use super::{Dialer, Place, frames};
+use super::{Dialer, Place, Stream, frames};
 use crate::wire::{MAX_FRAME, Purpose, open_frame, put_frame};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -12,9 +12,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
-use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -114,12 +112,7 @@ async fn run(dialer: &Dialer, place: &Place, purpose: Purpose, mut calls: mpsc::
 
 /// Returns when the connection is broken or not needed any more. Callers without an answer learn it
 /// as their end of the channel is dropped.
-async fn converse(
-    stream: TlsStream<TcpStream>,
-    first: Call,
-    calls: &mut mpsc::Receiver<Call>,
-    place: &Place,
-) {
+async fn converse(stream: Stream, first: Call, calls: &mut mpsc::Receiver<Call>, place: &Place) {
     let (read, mut write) = tokio::io::split(stream);
     let mut answers = frames(read, MAX_FRAME);
     let waiting: Mutex<HashMap<u64, Reply>> = Mutex::default();

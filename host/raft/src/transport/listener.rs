@@ -2,7 +2,7 @@
 
 use super::line::SILENCE;
 use super::snapshots::receive_snapshot;
-use super::{CONNECT, DialError, PeerTransport, frames, read_first, write_first};
+use super::{CONNECT, DialError, Stream, Wires, frames, read_first, write_first};
 use crate::elections::Caller;
 use crate::replica::Replica;
 use crate::state::chain;
@@ -12,6 +12,7 @@ use crate::wire::{
 };
 use bytes::BytesMut;
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use orlop_store::StoreError;
 use orlop_store::codec::DecodeError;
 use parking_lot::Mutex;
@@ -19,12 +20,10 @@ use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
-use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -41,30 +40,29 @@ const STRANGERS: usize = 256;
 
 /// Takes calls until `cancel`.
 pub(crate) async fn listen(
-    transport: PeerTransport,
+    wires: Arc<dyn Wires>,
     replica: Arc<Replica>,
     tracker: TaskTracker,
     cancel: CancellationToken,
 ) {
-    let acceptor = TlsAcceptor::from(transport.server);
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     let strangers = Arc::new(Strangers::default());
     loop {
         let accepted = tokio::select! {
             () = cancel.cancelled() => return,
-            accepted = transport.listener.accept() => accepted,
+            accepted = wires.accept() => accepted,
         };
-        let Ok((tcp, from)) = accepted else {
+        let Ok((from, handshake)) = accepted else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
         let Ok(permit) = room.clone().try_acquire_owned() else { continue };
-        let (acceptor, replica, strangers) = (acceptor.clone(), replica.clone(), strangers.clone());
+        let (replica, strangers) = (replica.clone(), strangers.clone());
         let (tracker_for_calls, cancel) = (tracker.clone(), cancel.clone());
         tracker.spawn(async move {
             let _permit = permit;
             let served = async {
-                let greeting = tokio::time::timeout(CONNECT, greet(&acceptor, tcp, &replica));
+                let greeting = tokio::time::timeout(CONNECT, greet(handshake, &replica));
                 match greeting.await.unwrap_or(Err(DialError::Timeout)) {
                     Ok((stream, hello)) => {
                         let _caller = Caller::new(&replica, hello.from);
@@ -102,12 +100,10 @@ impl Strangers {
 }
 
 async fn greet(
-    acceptor: &TlsAcceptor,
-    tcp: TcpStream,
+    handshake: BoxFuture<'static, std::io::Result<Stream>>,
     replica: &Replica,
-) -> Result<(TlsStream<TcpStream>, Hello), DialError> {
-    tcp.set_nodelay(true)?;
-    let mut stream = acceptor.accept(tcp).await?;
+) -> Result<(Stream, Hello), DialError> {
+    let mut stream = handshake.await?;
     let refusal = match Hello::decode(&read_first(&mut stream).await?) {
         Ok(hello) => match replica.admit(&hello) {
             Ok(()) => {
@@ -138,11 +134,11 @@ fn width(purpose: Purpose) -> usize {
     }
 }
 
-async fn serve(stream: TlsStream<TcpStream>, hello: &Hello, replica: &Arc<Replica>, tracker: &TaskTracker) {
+async fn serve(stream: Stream, hello: &Hello, replica: &Arc<Replica>, tracker: &TaskTracker) {
     let (read, mut write) = tokio::io::split(stream);
     let mut calls = frames(read, MAX_FRAME);
     if hello.purpose == Purpose::Snapshot {
-        if let Err(error) = receive_snapshot(replica, &mut calls, &mut write, tracker).await {
+        if let Err(error) = receive_snapshot(replica, &mut calls, &mut write).await {
             tracing::warn!(member = hello.from, error = %chain(&error), "a snapshot was not received");
         }
         return;

@@ -4,7 +4,8 @@ use super::DialError;
 use crate::state::chain;
 use crate::types::MemberId;
 use parking_lot::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long nobody calls a member that could not be reached; doubled with each failure.
 const FIRST_REST: Duration = Duration::from_millis(50);

@@ -1,8 +1,9 @@
-//! Snapshots on their way from one member to another: as a stream, in parts, of which only a few are
+//! Snapshots on their way from one member to another: as a stream, in parts, of which only one is
 //! in memory.
 
 use super::line::SIGN_OF_LIFE;
 use super::{DialError, Dialer, Place, frames};
+use crate::blocking::Blocking;
 use crate::record::Progress;
 use crate::replica::Replica;
 use crate::snapshot::SnapshotError;
@@ -13,17 +14,10 @@ use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use openraft::{Snapshot, Vote};
 use orlop_store::codec::DecodeError;
-use std::io::Write;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::mpsc;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
-use tokio_util::task::TaskTracker;
 
-/// Bytes of a part.
-const PART: usize = 256 << 10;
-/// Parts in memory.
-const PARTS: usize = 4;
 /// How long the other side may take for one part.
 const STALL: Duration = Duration::from_secs(20);
 
@@ -46,30 +40,6 @@ pub(crate) enum TransferError {
     Stopped,
 }
 
-/// Sends the parts that a writer on a thread makes.
-struct Parts {
-    parts: mpsc::Sender<Bytes>,
-    part: Vec<u8>,
-}
-
-impl Write for Parts {
-    fn write(&mut self, buf: &[u8]) -> std::io::Result<usize> {
-        self.part.extend_from_slice(buf);
-        if self.part.len() >= PART {
-            self.flush()?;
-        }
-        Ok(buf.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        if self.part.is_empty() {
-            return Ok(());
-        }
-        let part = std::mem::replace(&mut self.part, Vec::with_capacity(PART));
-        self.parts.blocking_send(part.into()).map_err(|_| std::io::ErrorKind::BrokenPipe.into())
-    }
-}
-
 async fn send(write: &mut (impl AsyncWrite + Unpin), ask: &Ask) -> Result<(), TransferError> {
     let mut out = BytesMut::new();
     put_frame(&mut out, 1, &ask.encode());
@@ -85,9 +55,9 @@ pub(crate) async fn send_snapshot(
     place: &Place,
     vote: Vote<MemberId>,
     snapshot: Snapshot<TypeConfig>,
-    tracker: &TaskTracker,
+    blocking: &Blocking,
 ) -> Result<Vote<MemberId>, TransferError> {
-    let Snapshot { meta, snapshot } = snapshot;
+    let Snapshot { meta, mut snapshot } = snapshot;
     let stream = dialer.dial(place, Purpose::Snapshot).await?;
     tracing::info!(
         member = place.member,
@@ -96,14 +66,14 @@ pub(crate) async fn send_snapshot(
     let (read, mut write) = tokio::io::split(stream);
     let progress = Progress { applied: meta.last_log_id, membership: meta.last_membership };
     send(&mut write, &Ask::Snapshot { vote, progress }).await?;
-    let (parts, mut outgoing) = mpsc::channel(PARTS);
-    let reading =
-        tracker.spawn_blocking(move || snapshot.write_to(Parts { parts, part: Vec::with_capacity(PART) }));
-    while let Some(part) = outgoing.recv().await {
+    loop {
+        let part;
+        (snapshot, part) = blocking.with(snapshot, |snapshot| snapshot.next_part()).await?;
+        let Some(part) = part? else { break };
         place.seen();
         send(&mut write, &Ask::Part(part)).await?;
     }
-    reading.await.map_err(|_| TransferError::Stalled)??;
+    drop(snapshot);
     send(&mut write, &Ask::Part(Bytes::new())).await?;
     write.flush().await?;
     let mut answers = frames(read, MAX_FRAME);
@@ -128,30 +98,20 @@ pub(super) async fn receive_snapshot(
     replica: &Replica,
     calls: &mut FramedRead<impl AsyncRead + Unpin, LengthDelimitedCodec>,
     write: &mut (impl AsyncWrite + Unpin),
-    tracker: &TaskTracker,
 ) -> Result<(), TransferError> {
     let Ask::Snapshot { vote, progress } = next(calls).await? else { return Err(TransferError::Stalled) };
     let mut data = replica.raft.begin_receiving_snapshot().await.map_err(|_| TransferError::Stopped)?;
-    let (parts, mut incoming) = mpsc::channel::<Bytes>(PARTS);
-    let mut storing = tracker.spawn_blocking(move || {
-        let mut whole = false;
-        while let Some(part) = incoming.blocking_recv() {
-            whole = part.is_empty();
-            data.write_part(&part)?;
-        }
-        if whole { data.check() } else { Err(SnapshotError::Mismatch) }
-    });
+    let blocking = &replica.peers.blocking;
     loop {
         let Ask::Part(part) = next(calls).await? else { return Err(TransferError::Stalled) };
-        let last = part.is_empty();
-        // Where it cannot be stored, the thread says why.
-        if parts.send(part).await.is_err() || last {
+        if part.is_empty() {
             break;
         }
+        let written;
+        (data, written) = blocking.with(data, move |data| data.write_part(&part)).await?;
+        written?;
     }
-    drop(parts);
-    let stored = keep_alive(write, &mut storing).await?.map_err(|_| TransferError::Stalled)?;
-    let (data, size) = stored?;
+    let (data, size) = keep_alive(write, std::pin::pin!(blocking.run(|| data.check()))).await???;
     if !replica.published.space.fits(size) {
         return Err(TransferError::NoSpace);
     }

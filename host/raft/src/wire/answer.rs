@@ -1,14 +1,15 @@
 //! What members answer each other.
 
-use super::ask::{get_bool, get_member, get_vote, put_member, put_vote};
-use crate::members::{Member, MembershipError};
+use super::ask::{get_member, get_vote, put_member, put_vote};
+use crate::members::{Health, Member, MembershipError};
 use crate::record::{get_optional, put_optional};
 use crate::types::MemberId;
 use bytes::Bytes;
 use openraft::Vote;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 use orlop_store::codec::{DecodeError, Decoder, Encoder};
-use orlop_store::{StoreError, get_error, put_error};
+use orlop_store::{Remaining, StoreError, get_error, put_error};
+use std::time::Duration;
 
 /// The answer to an [`Ask`](super::Ask).
 #[derive(Debug)]
@@ -32,6 +33,9 @@ pub(crate) enum Answer {
     Refused(StoreFailure),
     /// The members stay as they are.
     Unchanged(MembershipError),
+    /// `None` where there is no such lease.
+    Lease(Option<Remaining>),
+    Health(Health),
 }
 
 /// A [`StoreError`] that can be copied.
@@ -110,6 +114,15 @@ impl Answer {
                 e.u8(11);
                 put_membership_error(&mut e, error);
             }
+            Self::Lease(None) => {
+                e.u8(12);
+            }
+            Self::Lease(Some(Remaining { left, ttl })) => {
+                e.u8(13).varint(left.as_millis() as u64).varint(*ttl);
+            }
+            Self::Health(health) => {
+                e.u8(14).flag(health.lacks_room).bytes(health.client_url.as_bytes());
+            }
         }
         e.finish()
     }
@@ -125,7 +138,7 @@ impl Answer {
                 found => return Err(DecodeError::Tag { record: "answer to entries", found }),
             }),
             2 => {
-                let vote_granted = get_bool(&mut d)?;
+                let vote_granted = d.flag()?;
                 Self::Vote(VoteResponse {
                     vote: get_vote(&mut d)?,
                     vote_granted,
@@ -156,6 +169,9 @@ impl Answer {
                 return Ok(Self::Refused(failure));
             }
             11 => Self::Unchanged(get_membership_error(&mut d)?),
+            12 => Self::Lease(None),
+            13 => Self::Lease(Some(Remaining { left: Duration::from_millis(d.varint()?), ttl: d.varint()? })),
+            14 => Self::Health(Health { lacks_room: d.flag()?, client_url: d.text()?.to_owned() }),
             found => return Err(DecodeError::Tag { record: "answer of a member", found }),
         };
         d.finish()?;
@@ -217,6 +233,9 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         Answer::Invited(17),
         Answer::Installed(vote),
         Answer::NotLeader,
+        Answer::Lease(None),
+        Answer::Lease(Some(Remaining { left: Duration::from_millis(1500), ttl: 2 })),
+        Answer::Health(Health { lacks_room: true, client_url: "https://127.0.0.1:2379".to_owned() }),
         Answer::Refused(StoreFailure::new(&StoreError::NoSpace)),
     ];
     let errors = [

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, Vote};
 use orlop_store::codec::{DecodeError, Decoder, Encoder};
-use orlop_store::{Compare, Op, Request, Txn, decode_batch, encode_batch};
+use orlop_store::{Compare, LeaseId, Op, Request, Txn, decode_batch, encode_batch};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the candidate says of the leader's lease, in which nobody else gets a vote.
@@ -55,6 +55,10 @@ pub(crate) enum Ask {
     Snapshot { vote: Vote<MemberId>, progress: Progress },
     /// Part of a snapshot.
     Part(Bytes),
+    /// How long a lease lasts, after it was renewed where that is wanted; for the leader.
+    Lease { id: LeaseId, renew: bool },
+    /// How the member is.
+    Health,
 }
 
 pub(super) fn put_vote(e: &mut Encoder, vote: &Vote<MemberId>) {
@@ -63,14 +67,6 @@ pub(super) fn put_vote(e: &mut Encoder, vote: &Vote<MemberId>) {
 
 pub(super) fn get_vote(d: &mut Decoder<'_>) -> Result<Vote<MemberId>, DecodeError> {
     decode_vote(d.bytes()?)
-}
-
-pub(super) fn get_bool(d: &mut Decoder<'_>) -> Result<bool, DecodeError> {
-    match d.u8()? {
-        0 => Ok(false),
-        1 => Ok(true),
-        found => Err(DecodeError::Tag { record: "flag", found }),
-    }
 }
 
 pub(super) fn put_member(e: &mut Encoder, member: &Member) {
@@ -87,9 +83,9 @@ pub(super) fn get_member(d: &mut Decoder<'_>) -> Result<Member, DecodeError> {
         id: d.varint()?,
         name: d.text()?.to_owned(),
         address: d.text()?.to_owned(),
-        voter: get_bool(d)?,
-        leader: get_bool(d)?,
-        lag: if get_bool(d)? { Some(d.varint()?) } else { None },
+        voter: d.flag()?,
+        leader: d.flag()?,
+        lag: if d.flag()? { Some(d.varint()?) } else { None },
     })
 }
 
@@ -154,6 +150,12 @@ impl Ask {
             Self::Part(part) => {
                 e.u8(14).rest(part);
             }
+            Self::Lease { id, renew } => {
+                e.u8(15).signed(*id).flag(*renew);
+            }
+            Self::Health => {
+                e.u8(16);
+            }
         }
         e.finish()
     }
@@ -189,7 +191,7 @@ impl Ask {
             3 => Self::Lead { vote: get_vote(&mut d)? },
             4 => Self::Removed { by: get_log_id(&mut d)? },
             5 => {
-                let urgent = get_bool(&mut d)?;
+                let urgent = d.flag()?;
                 let mut requests = decode_batch(d.rest())?;
                 let request = requests.pop().filter(|_| requests.is_empty()).ok_or(DecodeError::Integer)?;
                 return Ok(Self::Write { urgent, request });
@@ -206,6 +208,8 @@ impl Ask {
                 return Ok(Self::Snapshot { vote, progress: Progress::decode(d.rest())? });
             }
             14 => return Ok(Self::Part(record.slice_ref(d.rest()))),
+            15 => Self::Lease { id: d.signed()?, renew: d.flag()? },
+            16 => Self::Health,
             found => return Err(DecodeError::Tag { record: "request of a member", found }),
         };
         d.finish()?;
@@ -259,6 +263,8 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         Ask::Announce(member),
         Ask::Snapshot { vote, progress },
         Ask::Part("part".into()),
+        Ask::Lease { id: 7, renew: true },
+        Ask::Health,
     ];
     asks.iter().map(Ask::encode).collect()
 }

@@ -8,5 +8,6 @@ mod links;
 mod members;
 mod membership;
 mod partitions;
+mod room;
 mod strangers;
 mod suite;

@@ -48,6 +48,8 @@ pub(crate) struct Cluster {
     pub(crate) links: Links,
     pub(crate) folder: tempfile::TempDir,
     pub(crate) members: Vec<Option<Running>>,
+    /// Of the members that start from now on.
+    pub(crate) quota_bytes: u64,
     _cancel: DropGuard,
 }
 
@@ -60,6 +62,7 @@ impl Cluster {
             links: Links::new(TaskTracker::new(), cancel.clone()),
             folder: folder(),
             members: Vec::new(),
+            quota_bytes: 0,
             _cancel: cancel.drop_guard(),
         };
         cluster.members.push(Some(cluster.start(0, None).await.unwrap()));
@@ -82,6 +85,7 @@ impl Cluster {
             address: address.clone(),
             peers: Some(self.authority.transport(listener, number)),
             join,
+            quota_bytes: self.quota_bytes,
             ..Options::default()
         };
         let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());

@@ -1,0 +1,132 @@
+//! The members of an etcd. One is asked until it fails, then the next.
+
+use crate::errors::{NO_LEADER, from_status};
+use orlop_grpc::{Client, Endpoint, Status};
+use orlop_store::StoreError;
+use prost::Message;
+use rustls::ClientConfig;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How long a member may take to answer.
+const PATIENCE: Duration = Duration::from_secs(8);
+
+/// See the module.
+pub struct Cluster {
+    members: Vec<Client>,
+    /// How often another member was chosen.
+    turn: watch::Sender<usize>,
+    trouble: watch::Sender<Option<String>>,
+    /// The newest revision that was heard of.
+    revision: AtomicU64,
+}
+
+impl Cluster {
+    /// Touches nothing yet.
+    ///
+    /// # Errors
+    /// What is wrong with a URL, in words.
+    pub fn new(urls: &[String], tls: Option<&Arc<ClientConfig>>) -> Result<Arc<Self>, String> {
+        let members = urls
+            .iter()
+            .map(|url| Endpoint::remote(url, tls).map(Client::of))
+            .collect::<Result<Vec<_>, _>>()?;
+        let turn = watch::Sender::new(rand::random_range(0..members.len().max(1)));
+        Ok(Arc::new(Self { members, turn, trouble: watch::Sender::new(None), revision: AtomicU64::new(0) }))
+    }
+
+    /// Why the last member that was asked gave no answer; `None` where it did.
+    #[must_use]
+    pub fn trouble(&self) -> watch::Receiver<Option<String>> {
+        self.trouble.subscribe()
+    }
+
+    pub(super) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Acquire)
+    }
+
+    pub(super) fn note(&self, revision: u64) {
+        self.revision.fetch_max(revision, Ordering::AcqRel);
+    }
+
+    /// The member to ask, and what tells when another one is chosen.
+    pub(super) fn current(&self) -> Result<(&Client, usize, watch::Receiver<usize>), StoreError> {
+        let mut turns = self.turn.subscribe();
+        let turn = *turns.borrow_and_update();
+        let member = turn.checked_rem(self.members.len()).and_then(|place| self.members.get(place));
+        Ok((member.ok_or(StoreError::Unavailable)?, turn, turns))
+    }
+
+    /// Chooses the next member, unless somebody else has done so since `turn`.
+    pub(super) fn failed(&self, member: &Client, turn: usize, status: &Status) {
+        let is_news = self.turn.send_if_modified(|now| {
+            let is_same = *now == turn;
+            *now += usize::from(is_same);
+            is_same
+        });
+        let cause = std::iter::successors(std::error::Error::source(status), |error| error.source()).last();
+        let why = format!(
+            "{}: {}",
+            member.socket().display(),
+            cause.map_or_else(|| status.message().to_owned(), ToString::to_string)
+        );
+        if is_news && self.trouble.send_replace(Some(why.clone())).is_none() {
+            tracing::warn!(why, "a member of etcd gives no answer");
+        }
+    }
+
+    /// A call that may be made twice. `revision` is the one that it is about.
+    pub(super) async fn read<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        revision: u64,
+    ) -> Result<A, StoreError> {
+        self.call(method, request, revision, true).await
+    }
+
+    /// A call that goes to another member only where the first has certainly done nothing.
+    pub(super) async fn write<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        revision: u64,
+    ) -> Result<A, StoreError> {
+        self.call(method, request, revision, false).await
+    }
+
+    async fn call<A: Message + Default>(
+        &self,
+        method: &str,
+        request: &impl Message,
+        revision: u64,
+        may_repeat: bool,
+    ) -> Result<A, StoreError> {
+        for _ in 0..=self.members.len() {
+            let (member, turn, _) = self.current()?;
+            if let Err(status) = member.connect().await {
+                self.failed(member, turn, &status);
+                continue;
+            }
+            let status = match member.call(method, request, PATIENCE).await {
+                Ok(answer) => {
+                    if self.trouble.borrow().is_some() {
+                        self.trouble.send_replace(None);
+                    }
+                    return Ok(answer);
+                }
+                Err(status) => status,
+            };
+            if let Some(refusal) = from_status(&status, revision, self.revision()) {
+                return Err(refusal);
+            }
+            self.failed(member, turn, &status);
+            if !may_repeat && status.message() != NO_LEADER {
+                break;
+            }
+        }
+        Err(StoreError::Unavailable)
+    }
+}

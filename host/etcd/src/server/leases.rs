@@ -1,0 +1,84 @@
+//! The service `Lease`.
+
+use super::{Session, unknown};
+use crate::convert::{signed, unsigned};
+use crate::errors::to_status;
+use crate::wire::{self, LeaseResponse};
+use futures::Stream;
+use orlop_grpc::{Reply, Requests, Status};
+use orlop_store::{LeaseId, Span};
+use std::sync::Arc;
+
+/// Seconds that a lease lasts at least, as in etcd: a new leader must have time to come.
+const LEAST_TTL: u64 = 2;
+const MOST_TTL: u64 = 9_000_000_000;
+
+impl Session {
+    pub(super) async fn lease(&self, method: &str, requests: Requests) -> Result<Reply, Status> {
+        Ok(match method {
+            "LeaseGrant" => Reply::one(&self.grant(requests.one().await?).await?),
+            "LeaseRevoke" => {
+                let wire::Id { id } = requests.one().await?;
+                self.may_end(id).await?;
+                self.store.revoke(id).await.map_err(to_status)?;
+                self.done()
+            }
+            "LeaseTimeToLive" => Reply::one(&self.time_to_live(requests.one().await?).await?),
+            "LeaseLeases" => {
+                let leases =
+                    self.store.leases().await.map_err(to_status)?.into_iter().map(|id| wire::Id { id });
+                Reply::one(&wire::LeaseLeasesResponse { header: self.header_now(), leases: leases.collect() })
+            }
+            _ => return Err(unknown(method)),
+        })
+    }
+
+    pub(super) async fn grant(&self, request: wire::LeaseGrantRequest) -> Result<LeaseResponse, Status> {
+        self.rights.writer()?;
+        let ttl = unsigned(request.ttl).max(LEAST_TTL);
+        if ttl > MOST_TTL {
+            return Err(Status::out_of_range("etcdserver: too large lease TTL"));
+        }
+        let id = if request.id == 0 { rand::random_range(1..LeaseId::MAX) } else { request.id };
+        self.store.grant(id, ttl).await.map_err(to_status)?;
+        Ok(LeaseResponse { header: self.header_now(), id, ttl: signed(ttl), ..LeaseResponse::default() })
+    }
+
+    /// Whoever decides when a lease ends decides about all of its keys.
+    async fn may_end(&self, id: LeaseId) -> Result<(), Status> {
+        if self.rights.root().is_ok() {
+            return Ok(());
+        }
+        self.rights.writer()?;
+        let keys = self.store.leased_keys(id).await.map_err(to_status)?;
+        keys.into_iter().try_for_each(|key| self.rights.write(&Span::single(key)))
+    }
+
+    async fn time_to_live(&self, request: wire::LeaseTimeToLiveRequest) -> Result<LeaseResponse, Status> {
+        let mut answer =
+            LeaseResponse { header: self.header_now(), id: request.id, ttl: -1, ..LeaseResponse::default() };
+        if let Some(remaining) = self.store.time_to_live(request.id).await.map_err(to_status)? {
+            (answer.ttl, answer.granted_ttl) = (signed(remaining.left.as_secs()), signed(remaining.ttl));
+            if request.keys {
+                answer.keys = self.store.leased_keys(request.id).await.map_err(to_status)?;
+                answer.keys.iter().try_for_each(|key| self.rights.read(&Span::single(key.clone())))?;
+            }
+        }
+        Ok(answer)
+    }
+
+    /// A lease that has ended is answered with no time.
+    pub(super) fn keep_alive(
+        self: Arc<Self>,
+        requests: Requests,
+    ) -> impl Stream<Item = Result<LeaseResponse, Status>> {
+        futures::stream::try_unfold((self, requests), |(this, mut requests)| async move {
+            let Some(wire::Id { id }) = requests.next().await? else { return Ok(None) };
+            this.may_end(id).await?;
+            let ttl =
+                this.store.renew(id).await.map_err(to_status)?.map_or(0, |remaining| signed(remaining.ttl));
+            let answer = LeaseResponse { header: this.header_now(), id, ttl, ..LeaseResponse::default() };
+            Ok(Some((answer, (this, requests))))
+        })
+    }
+}

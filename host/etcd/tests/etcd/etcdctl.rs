@@ -1,0 +1,198 @@
+//! Debian's etcdctl on one member.
+
+use crate::servers::{PATIENCE, Site, call, orlop, put};
+use orlop_etcd::wire::{PutRequest, PutResponse, method};
+use orlop_raft::Options;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, Command};
+
+const ADMIN: &str = "pki/admin";
+
+/// `user` is where its certificate and key lie; empty for none.
+fn spawn(site: &Site, user: &str, line: &str) -> Child {
+    let mut command = Command::new("etcdctl");
+    command.current_dir(site.folder.path()).args([
+        "--cacert=pki/ca.crt",
+        "--command-timeout=30s",
+        "--endpoints",
+        &site.url(0),
+    ]);
+    if !user.is_empty() {
+        command.args([format!("--cert={user}.crt"), format!("--key={user}.key")]);
+    }
+    command
+        .args(line.split(' '))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    command.spawn().expect("etcdctl is missing: install Debian's package etcd-client")
+}
+
+/// All that it says, with single spaces between the words. What follows ` < ` is its input.
+async fn run(site: &Site, user: &str, line: &str) -> String {
+    let (line, input) = line.split_once(" < ").unwrap_or((line, ""));
+    let mut child = spawn(site, user, line);
+    child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
+    let out = tokio::time::timeout(PATIENCE * 2, child.wait_with_output()).await.unwrap().unwrap();
+    String::from_utf8([out.stdout, out.stderr].concat())
+        .unwrap()
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+/// `*` before what is expected stands for anything around it.
+async fn expect(site: &Site, user: &str, all: &[(&str, &str)]) {
+    for (line, expected) in all {
+        let said = run(site, user, line).await;
+        assert!(
+            expected.strip_prefix('*').map_or(said == *expected, |part| said.contains(part)),
+            "{line}: {said}"
+        );
+    }
+}
+
+async fn until(site: &Site, line: &str, holds: impl Fn(&str) -> bool) {
+    let begun = Instant::now();
+    while !holds(&run(site, ADMIN, line).await) {
+        assert!(begun.elapsed() < PATIENCE, "{line}: {}", run(site, ADMIN, line).await);
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Reads so many lines of a command that runs on.
+async fn lines(child: &mut Child, count: usize) -> Vec<String> {
+    let (mut all, mut read) = (BufReader::new(child.stdout.as_mut().unwrap()).lines(), Vec::new());
+    while read.len() < count {
+        read.push(tokio::time::timeout(PATIENCE, all.next_line()).await.unwrap().unwrap().unwrap());
+    }
+    read
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_leases_locks_and_maintenance() {
+    let site = orlop(Options::default()).await;
+    let mut watch = spawn(&site, ADMIN, "watch --prefix /a --rev=2 --prev-kv");
+    expect(
+        &site,
+        ADMIN,
+        &[
+            ("put /a/1 one", "OK"),
+            ("put /a/2 two", "OK"),
+            ("get --prefix /a --keys-only --order=DESCEND", "/a/2 /a/1"),
+            ("txn < value(\"/a/1\") = \"one\"\n\ndel /a/1\n\nget /a/2\n\n", "SUCCESS 1"),
+            ("get /a/1 --rev=3", "/a/1 one"),
+            ("lock door echo inside", "inside"),
+            ("member list", &format!("*1, started, a, https://, {}, false", site.url(0))),
+            ("member add b --peer-urls=https://127.0.0.1:1", "*orlop server --join"),
+            ("endpoint health", "*is healthy"),
+            ("endpoint status", "*1, 3.5.21,"),
+            ("endpoint hashkv -w json", "*\"hash\":"),
+            ("move-leader 1", "*Leadership transferred from 1 to 1"),
+            ("snapshot save backup", "*Snapshot saved at backup"),
+            ("user get kubernetes-admin", "*Roles: root"),
+        ],
+    )
+    .await;
+    assert_eq!(lines(&mut watch, 11).await.join(" "), "PUT /a/1 one PUT /a/2 two DELETE /a/1 one /a/1 ");
+    assert_eq!(orlop_raft::inspect(&site.file("backup")).unwrap().keys, 1);
+    expect(
+        &site,
+        ADMIN,
+        &[
+            ("compact 4", "compacted revision 4"),
+            ("get /a/1 --rev=3", "*required revision has been compacted"),
+        ],
+    )
+    .await;
+
+    let mut leader = spawn(&site, ADMIN, "elect office me");
+    assert_eq!(lines(&mut leader, 2).await[1], "me");
+    assert_eq!(lines(&mut spawn(&site, ADMIN, "elect office --listen"), 2).await[1], "me");
+
+    let lease = run(&site, ADMIN, "lease grant 5").await.split(' ').nth(1).unwrap().to_owned();
+    let renewer = spawn(&site, ADMIN, &format!("lease keep-alive {lease}"));
+    expect(
+        &site,
+        ADMIN,
+        &[
+            (&format!("put /held x --lease={lease}"), "OK"),
+            (&format!("lease timetolive {lease} --keys"), "*attached keys([/held])"),
+            ("lease list", &format!("*{lease}")),
+        ],
+    )
+    .await;
+    drop(renewer);
+    until(&site, "get /held", str::is_empty).await;
+    expect(&site, ADMIN, &[(&format!("lease timetolive {lease}"), "*already expired")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_says_what_its_client_may_do() {
+    let site = orlop(Options::default()).await;
+    orlop_pki::store_client(&site.file("pki"), &site.file("app"), "app", "write=/app/,read=/shared/")
+        .unwrap();
+    let lease = run(&site, ADMIN, "lease grant 900").await.split(' ').nth(1).unwrap().to_owned();
+    expect(&site, ADMIN, &[(&format!("put /shared/a 1 --lease={lease}"), "OK")]).await;
+    let denied = "*permission denied";
+    expect(
+        &site,
+        "app/client",
+        &[
+            ("put /app/a 1", "OK"),
+            ("get --prefix /shared/", "/shared/a 1"),
+            ("role list", "write=/app/ read=/shared/"),
+            ("put /shared/a 2", denied),
+            ("get --from-key /app/", denied),
+            ("watch --prefix /", denied),
+            ("lock /shared/door true", denied),
+            (&format!("lease revoke {lease}"), denied),
+            ("snapshot save stolen", denied),
+            ("member remove 1", denied),
+        ],
+    )
+    .await;
+    expect(&site, "pki/node-client", &[("get /app/a", denied)]).await;
+    // Another CA's word counts for nothing, and neither does silence.
+    for stranger in ["pki/front-proxy-client", ""] {
+        expect(&site, stranger, &[("get /app/a", "*show a valid certificate")]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quota_raises_an_alarm_that_ends_when_keys_are_deleted() {
+    let site = orlop(Options { quota_bytes: 16 << 20, ..Options::default() }).await;
+    let (client, noise) =
+        (site.client(), || (0..1 << 15).flat_map(|_| rand::random::<[u8; 16]>()).collect::<Vec<u8>>());
+    put(&client, "small", "stays").await;
+    let mut written = 0;
+    let refusal = loop {
+        let request =
+            PutRequest { key: format!("big/{written}").into(), value: noise().into(), ..Default::default() };
+        match call::<PutResponse>(&client, method::PUT, &request).await {
+            Ok(_) => written += 1,
+            Err(status) => break status,
+        }
+        assert!(written < 100, "the quota is never reached");
+    };
+    assert!(
+        written > 20 && refusal.message() == "etcdserver: mvcc: database space exceeded",
+        "{written}: {refusal}"
+    );
+    expect(
+        &site,
+        ADMIN,
+        &[
+            ("alarm list", "memberID:1 alarm:NOSPACE"),
+            ("alarm disarm", "*ends by itself"),
+            ("get small", "small stays"),
+            ("del --prefix big/", &written.to_string()),
+        ],
+    )
+    .await;
+    until(&site, "alarm list", str::is_empty).await;
+    expect(&site, ADMIN, &[("put small again", "OK"), ("defrag", "*Finished defragmenting")]).await;
+}

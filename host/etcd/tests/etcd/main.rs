@@ -1,0 +1,9 @@
+//! Both directions, with Debian's etcd and etcdctl.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod beside;
+mod etcdctl;
+mod external;
+mod servers;
+mod streams;

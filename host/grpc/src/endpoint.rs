@@ -1,0 +1,102 @@
+//! Where a server is, and how it is reached.
+
+use crate::socket;
+use http::Uri;
+use hyper::client::conn::http2::{Builder, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::pki_types::ServerName;
+use tonic::body::Body;
+
+/// How long another machine may take to take a call, or to answer a ping.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// How often it is pinged while calls wait. etcd hangs up on those who do it twice as often.
+const PING: Duration = Duration::from_secs(10);
+
+/// See the module.
+#[derive(Clone)]
+pub struct Endpoint {
+    pub(crate) name: PathBuf,
+    pub(crate) origin: Uri,
+    /// Host and port; `None` for a unix socket.
+    remote: Option<(String, u16)>,
+    tls: Option<(TlsConnector, ServerName<'static>)>,
+}
+
+impl Endpoint {
+    pub(crate) fn unix(socket: PathBuf) -> Self {
+        Self { name: socket, origin: Uri::from_static("http://localhost"), remote: None, tls: None }
+    }
+
+    /// `https://HOST:PORT`, or `http://HOST:PORT`, which has no use for `tls`.
+    ///
+    /// # Errors
+    /// What is wrong, in words.
+    pub fn remote(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, String> {
+        let wrong = || format!("`{url}` is not of the form https://HOST:PORT");
+        let origin: Uri = url.trim().parse().map_err(|_| wrong())?;
+        let (host, port) =
+            origin.host().zip(origin.port_u16()).filter(|_| origin.path() == "/").ok_or_else(wrong)?;
+        let host = host.trim_matches(['[', ']']).to_owned();
+        let tls = match origin.scheme_str() {
+            Some("http") => None,
+            Some("https") => {
+                let mut config =
+                    ClientConfig::clone(tls.ok_or_else(|| format!("`{url}` needs the file of its CA"))?);
+                config.alpn_protocols = vec![b"h2".to_vec()];
+                Some((Arc::new(config).into(), host.clone().try_into().map_err(|_| wrong())?))
+            }
+            _ => return Err(wrong()),
+        };
+        Ok(Self { name: url.into(), origin, remote: Some((host, port)), tls })
+    }
+
+    /// Largest answer in bytes. Both outputs of a command in a container have 16 MiB each at most; a page of etcd's keys
+    /// has what it has.
+    pub(crate) const fn most(&self) -> usize {
+        if self.remote.is_some() { i32::MAX as usize } else { 33 << 20 }
+    }
+
+    pub(crate) async fn connect(&self) -> io::Result<SendRequest<Body>> {
+        let mut builder = Builder::new(TokioExecutor::new());
+        let Some((host, port)) = &self.remote else {
+            return handshake(&builder, socket::connect(&self.name).await?).await;
+        };
+        builder.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PATIENCE);
+        // A stream that nobody reads must not use up the window of the others.
+        builder.initial_stream_window_size(4 << 20).initial_connection_window_size(256 << 20);
+        let connected = async {
+            let tcp = TcpStream::connect((host.as_str(), *port)).await?;
+            tcp.set_nodelay(true)?;
+            match &self.tls {
+                Some((connector, name)) => {
+                    handshake(&builder, connector.connect(name.clone(), tcp).await?).await
+                }
+                None => handshake(&builder, tcp).await,
+            }
+        };
+        tokio::time::timeout(PATIENCE, connected).await?
+    }
+}
+
+trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
+
+async fn handshake(
+    builder: &Builder<TokioExecutor>,
+    stream: impl Io + 'static,
+) -> io::Result<SendRequest<Body>> {
+    let stream: Box<dyn Io> = Box::new(stream);
+    let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    // It ends with the last clone of the sender.
+    tokio::spawn(connection);
+    Ok(sender)
+}

@@ -1,0 +1,133 @@
+//! `orlop store migrate`. Both ways lead through a store in a temporary folder, and the source is left as it is.
+//!
+//! Revisions go on rising, so that nodes and other clients need no restart.
+
+use super::etcd::EtcdArgs;
+use super::snapshot::{install, read_folder, set_aside};
+use crate::cli::Folders;
+use crate::folders::Layout;
+use anyhow::{Context, Result, bail, ensure};
+use orlop_etcd::EtcdStore;
+use orlop_raft::{Options, RaftStore};
+use orlop_store::{Detail, Op, Range, Span, Store, Txn, copy};
+use std::fs::{self, File};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// The key that is written last to an etcd, with the revision that was copied.
+const MIGRATED: &str = "/orlop/migrated";
+/// A master that runs writes within this time: it renews Leases.
+const QUIET: Duration = Duration::from_secs(3);
+
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+enum Destination {
+    /// From this master's store. Begin with the master that was stopped last; on the others it only sets the store aside
+    Etcd,
+    /// To a store on this master, which the others then join
+    Orlop,
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct MigrateArgs {
+    /// Where the objects go
+    #[arg(long, requires = "etcd_servers")]
+    to: Destination,
+    #[command(flatten)]
+    etcd: EtcdArgs,
+    #[command(flatten)]
+    folders: Folders,
+}
+
+pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
+    let layout = Layout::existing(&args.folders.data_dir)?;
+    layout.ensure_stopped()?;
+    let (tracker, cancel, work) =
+        (TaskTracker::new(), CancellationToken::new(), tempfile::tempdir_in(layout.data())?);
+    let mut etcd = args.etcd.open(&args.etcd.cluster()?, &tracker, &cancel).await?;
+    let (snapshot, folder) = (work.path().join("snapshot"), work.path().join("store"));
+    let open = || RaftStore::open(&folder, Options::default(), tracker.clone(), cancel.clone());
+    let copied = async {
+        match args.to {
+            Destination::Etcd => {
+                read_folder(&layout, &mut File::create(&snapshot)?)?;
+                orlop_raft::restore(Some(&snapshot), &folder, 0)?;
+                to_etcd(&*open().await?, &mut etcd, &args.etcd.etcd_prefix).await
+            }
+            Destination::Orlop => {
+                ensure!(
+                    layout.external_store().exists(),
+                    "the objects of {} are not in an etcd",
+                    layout.data().display()
+                );
+                orlop_raft::restore(None, &folder, etcd.revision())?;
+                from_etcd(&etcd, &*open().await?).await
+            }
+        }
+    };
+    let copied = copied.await;
+    cancel.cancel();
+    tracker.close();
+    tracker.wait().await;
+    copied?;
+    match args.to {
+        Destination::Etcd => {
+            fs::write(layout.external_store(), "")?;
+            set_aside(&layout)?;
+            println!("do the same on the other masters, then start all with these --etcd-* flags");
+        }
+        Destination::Orlop => {
+            install(&folder, &layout)?;
+            fs::remove_file(layout.external_store())?;
+            println!(
+                "start this master without --etcd-* flags, and have the others join again; etcd keeps its copy"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// How many keys there are, and when one was last written.
+async fn extent(store: &dyn Store) -> Result<(u64, Option<u64>)> {
+    let all = store.range(Range { detail: Detail::Keys, ..Span::all().into() }).await?;
+    Ok((all.count, all.kvs.iter().map(|kv| kv.mod_revision).max()))
+}
+
+async fn to_etcd(own: &RaftStore, etcd: &mut EtcdStore, prefix: &str) -> Result<()> {
+    let (revision, clear) = (own.revision(), format!("`etcdctl del --prefix {prefix}` removes it"));
+    if let Some(done) = etcd.range(Span::single(MIGRATED.into()).into()).await?.kvs.pop() {
+        let copied: u64 = String::from_utf8_lossy(&done.value).parse().unwrap_or(0);
+        ensure!(
+            revision <= copied,
+            "etcd has a copy of revision {copied}, and this master has come to {revision}; {clear}"
+        );
+        println!("etcd has the objects already");
+        return Ok(());
+    }
+    if extent(etcd).await?.0 > 0 {
+        bail!(
+            "etcd holds something below {prefix}; choose another --etcd-prefix, or, where it is of a try that failed: {clear}"
+        );
+    }
+    etcd.shift(revision.cast_signed()).await?;
+    let count = copy(own, etcd)
+        .await
+        .with_context(|| format!("only a part was copied, and this master is as it was; {clear}"))?;
+    etcd.txn(Txn::of([Op::Put { key: MIGRATED.into(), value: revision.to_string().into() }])).await?;
+    println!("copied {count} keys to etcd");
+    Ok(())
+}
+
+async fn from_etcd(etcd: &dyn Store, own: &RaftStore) -> Result<()> {
+    let before = extent(etcd).await?;
+    ensure!(
+        before.0 > 0,
+        "etcd holds nothing there; give the --etcd-servers and the --etcd-prefix of this cluster"
+    );
+    let (count, ()) = tokio::join!(copy(etcd, own), tokio::time::sleep(QUIET));
+    let count = count?;
+    ensure!(extent(etcd).await? == before, "somebody still writes to this cluster; stop all masters first");
+    own.txn(Txn::of([Op::Delete { key: MIGRATED.into() }])).await?;
+    println!("copied {count} keys from etcd");
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Encryption at rest on a master: its file, and what `orlop store encryption` asks.
+
+use super::Tasks;
+use crate::cli::store::StoreArgs;
+use anyhow::{Context, Result};
+use http::Method;
+use orlop_apimachinery::{Reason, Status};
+use orlop_encryption::{Encrypted, Keys};
+use orlop_store::Store;
+use serde_json::Value;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long one request writes objects again; the command asks until all are done.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The file of the flag, as it was at the start.
+pub(super) struct File {
+    path: PathBuf,
+    text: Vec<u8>,
+    keys: Keys,
+}
+
+pub(super) fn read(args: &StoreArgs) -> Result<Option<File>> {
+    let Some(path) = args.encryption_provider_config.clone() else { return Ok(None) };
+    let context = format!("cannot use --encryption-provider-config {}", path.display());
+    let text = std::fs::read(&path).context(context.clone())?;
+    Ok(Some(File { keys: Keys::parse(&text).context(context)?, path, text }))
+}
+
+/// Also without a file, so that what is encrypted is not taken for missing.
+pub(super) fn wrap(below: Arc<dyn Store>, file: Option<File>, tasks: &Tasks) -> Arc<Encrypted> {
+    let Some(File { path, text, keys }) = file else {
+        return Arc::new(Encrypted::new(below, Keys::default(), tasks.tracker.clone()));
+    };
+    let store = Arc::new(Encrypted::new(below, keys, tasks.tracker.clone()));
+    let followed = store.clone();
+    tasks.tracker.spawn(
+        tasks.cancel.clone().run_until_cancelled_owned(async move { followed.follow(&path, text).await }),
+    );
+    store
+}
+
+/// Tells how objects are stored; a POST first writes those again that are stale.
+pub(super) async fn answer(store: &Encrypted, method: &Method) -> Result<Value, Status> {
+    let usage = async {
+        if method == Method::POST {
+            store.rewrite(PATIENCE).await?;
+        }
+        store.usage().await
+    };
+    let usage = usage.await.map_err(|error| Status::failure(Reason::InternalError, error.to_string()))?;
+    serde_json::to_value(usage).map_err(|error| Status::internal(error.to_string()))
+}

@@ -1,0 +1,225 @@
+//! Who keeps a master's objects: its own member of the store, or somebody's etcd.
+
+use super::Tasks;
+use super::joining::Candidate;
+use super::settings::{ClusterSettings, NodeSettings};
+use crate::cli::{Part, ServerArgs};
+use crate::folders::Layout;
+use anyhow::{Context, Result, bail};
+use orlop_etcd::{Cluster, EtcdStore, Server};
+use orlop_pki::Pki;
+use orlop_raft::{Options, PeerTransport, RaftStore, Role};
+use orlop_store::{Detail, Range, Span, Store};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+/// After so long a start says what it waits for.
+const SILENCE: Duration = Duration::from_secs(5);
+
+/// How often a member is asked whether it still serves.
+const LOOK: Duration = Duration::from_millis(500);
+
+/// A listener, and the address at which others reach it.
+type Port = Option<(SocketAddr, TcpListener)>;
+
+/// Those of a master's own member.
+#[derive(Default)]
+pub(super) struct Ports {
+    /// Without it a cluster of one master works, and cannot grow.
+    peers: Port,
+    clients: Port,
+}
+
+impl Ports {
+    pub(super) async fn open(args: &ServerArgs, layout: &Layout, own: IpAddr) -> Result<Self> {
+        if args.store.etcd.is_given() {
+            return Ok(Self::default());
+        }
+        let bind = async |port| {
+            let listener = TcpListener::bind((args.listen.ip(), port)).await?;
+            std::io::Result::Ok((SocketAddr::new(own, listener.local_addr()?.port()), listener))
+        };
+        let port = args.peer_port;
+        let peers = match bind(port).await {
+            Err(error) if args.join.is_none() && ClusterSettings::load(layout)?.is_none() => {
+                tracing::warn!(%error, port, "other masters cannot join this one; choose a free port by --peer-port");
+                None
+            }
+            peers => Some(peers.with_context(|| {
+                format!("cannot listen on port {port} for the other masters; if another process has it, choose one by --peer-port")
+            })?),
+        };
+        if !args.node.runs(Part::EtcdApi) {
+            return Ok(Self { peers, clients: None });
+        }
+        let port = args.store.store_port;
+        let clients = bind(port).await.inspect_err(|error| {
+            tracing::warn!(%error, port, "the store does not speak etcd's API; choose a free port by --store-port");
+        });
+        Ok(Self { peers, clients: clients.ok() })
+    }
+
+    pub(super) fn peer_address(&self) -> Option<SocketAddr> {
+        self.peers.as_ref().map(|(address, _)| *address)
+    }
+}
+
+/// See the module.
+pub(super) enum Keeper {
+    Member(Arc<RaftStore>),
+    Etcd { store: Arc<EtcdStore>, cluster: Arc<Cluster> },
+}
+
+impl Keeper {
+    /// The etcd of the flags, once it answers. `is_new` where the data folder had no keys of a cluster.
+    pub(super) async fn external(
+        args: &ServerArgs,
+        layout: &Layout,
+        is_new: bool,
+        tasks: &Tasks,
+    ) -> Result<Option<Self>> {
+        let etcd = &args.store.etcd;
+        if !etcd.is_given() {
+            return Ok(None);
+        }
+        let cluster = etcd.cluster()?;
+        let store = loop {
+            match etcd.open(&cluster, &tasks.tracker, &tasks.cancel).await {
+                Ok(store) => break Arc::new(store),
+                Err(error) if layout.external_store().exists() => {
+                    tracing::warn!(error = format!("{error:#}"), "waiting for etcd; containers run on");
+                    tokio::time::sleep(SILENCE).await;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        let is_empty = store.range(Range { detail: Detail::Count, ..Span::all().into() }).await?.count == 0;
+        let prefix = &etcd.etcd_prefix;
+        match (is_empty, is_new && args.join.is_none()) {
+            (false, true) => bail!(
+                "etcd holds a cluster below {prefix} already; become one of its masters by --join, or choose another --etcd-prefix"
+            ),
+            (true, false) if layout.external_store().exists() || args.join.is_some() => {
+                bail!(
+                    "etcd holds nothing below {prefix}; give the --etcd-servers and the --etcd-prefix of this cluster"
+                )
+            }
+            _ => std::fs::write(layout.external_store(), "").context("cannot write to the data folder")?,
+        }
+        Ok(Some(Self::Etcd { store, cluster }))
+    }
+
+    /// Opens this master's member, and waits until it serves. Its API is among the first `tasks`, the rest among the others.
+    pub(super) async fn own(
+        args: &ServerArgs,
+        node: &NodeSettings,
+        pki: &Pki,
+        ports: Ports,
+        candidate: Option<&Candidate>,
+        (tasks, store_tasks): (&Tasks, &Tasks),
+    ) -> Result<Self> {
+        let mut options = Options {
+            name: node.name.clone(),
+            join: candidate.and_then(|candidate| candidate.invitation),
+            quota_bytes: args.store.store_quota,
+            client_url: ports
+                .clients
+                .as_ref()
+                .map(|(address, _)| format!("https://{address}"))
+                .unwrap_or_default(),
+            ..Options::default()
+        };
+        if let Some((address, listener)) = ports.peers {
+            let orlop_pki::MastersTls { server, client, server_name } = pki.masters_tls()?;
+            options.address = address.to_string();
+            options.peers = Some(PeerTransport { listener: Arc::new(listener), server, client, server_name });
+        }
+        let store = RaftStore::open(
+            &node.layout.store(),
+            options,
+            store_tasks.tracker.clone(),
+            store_tasks.cancel.clone(),
+        )
+        .await?;
+        // Also without a majority: that is when operators want its status, and a snapshot.
+        if let Some((_, listener)) = ports.clients {
+            let server = Server {
+                store: store.clone(),
+                clients: pki.clients(),
+                tracker: tasks.tracker.clone(),
+                cancel: tasks.cancel.clone(),
+            };
+            tasks.tracker.spawn(server.serve(listener, pki.server_config()?));
+        }
+        if let Some(candidate) = candidate {
+            candidate.admit(node, &store).await?;
+        }
+        loop {
+            match tokio::time::timeout(SILENCE, store.ready()).await {
+                Ok(ready) => break ready.context("the store does not serve")?,
+                Err(_) => tracing::warn!("waiting for a majority of the masters; containers run on"),
+            }
+        }
+        tasks.tracker.spawn(end_with(store.clone(), tasks.clone()));
+        Ok(Self::Member(store))
+    }
+
+    pub(super) fn store(&self) -> Arc<dyn Store> {
+        match self {
+            Self::Member(store) => store.clone(),
+            Self::Etcd { store, .. } => store.clone(),
+        }
+    }
+
+    pub(super) const fn member(&self) -> Option<&Arc<RaftStore>> {
+        match self {
+            Self::Member(store) => Some(store),
+            Self::Etcd { .. } => None,
+        }
+    }
+
+    /// Whether this master does what one would do for all. Beside an etcd none is special, and each does.
+    pub(super) fn leads(&self) -> bool {
+        self.member().is_none_or(|store| store.status().borrow().role == Role::Leader)
+    }
+
+    /// Whether the store knows a leader, or answers.
+    pub(super) fn serving(&self, tasks: &Tasks) -> watch::Receiver<bool> {
+        fn follow<T: Send + Sync + 'static>(
+            mut from: watch::Receiver<T>,
+            is: fn(&T) -> bool,
+            tasks: &Tasks,
+        ) -> watch::Receiver<bool> {
+            let (serves, serving) = watch::channel(is(&from.borrow_and_update()));
+            tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(async move {
+                while from.changed().await.is_ok() {
+                    serves.send_replace(is(&from.borrow_and_update()));
+                }
+            }));
+            serving
+        }
+        match self {
+            Self::Member(store) => follow(store.status(), |status| status.leader.is_some(), tasks),
+            Self::Etcd { cluster, .. } => follow(cluster.trouble(), Option::is_none, tasks),
+        }
+    }
+}
+
+/// Ends the process of a master whose member serves no more. A start mends what a disk has failed to write, or says
+/// what is damaged; clients go to other masters meanwhile.
+async fn end_with(store: Arc<RaftStore>, tasks: Tasks) {
+    while tasks.cancel.run_until_cancelled(tokio::time::sleep(LOOK)).await.is_some() {
+        let failure = store.failure();
+        if store.progress().status.role == Role::Removed {
+            tracing::error!(
+                "this master was removed from its cluster; run `orlop reset` and remove the data folder to use the machine again"
+            );
+            tasks.cancel.cancel();
+        } else if let Some(why) = failure {
+            tasks.fail(format!("the store has stopped: {why}"));
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Work that blocks, taken off the async threads.
+
+use std::io;
+use tokio_util::task::TaskTracker;
+
+/// Where it is done.
+#[derive(Clone)]
+pub(crate) enum Blocking {
+    /// On the runtime's threads for that.
+    Threads(TaskTracker),
+    /// At once: a simulation has no threads, and nothing in it blocks.
+    #[cfg(test)]
+    Simulated,
+}
+
+impl Blocking {
+    /// Fails where `work` panics.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        match self {
+            Self::Threads(tracker) => tracker.spawn_blocking(work).await.map_err(io::Error::other),
+            #[cfg(test)]
+            Self::Simulated => Ok(work()),
+        }
+    }
+
+    /// Lends `state` to `work`, and gives it back.
+    pub(crate) async fn with<S: Send + 'static, T: Send + 'static>(
+        &self,
+        mut state: S,
+        work: impl FnOnce(&mut S) -> T + Send + 'static,
+    ) -> io::Result<(S, T)> {
+        self.run(move || {
+            let result = work(&mut state);
+            (state, result)
+        })
+        .await
+    }
+}

@@ -1,0 +1,65 @@
+//! What members say of themselves, and the alarm that one without room raises for all.
+
+use crate::members::Health;
+use crate::replica::{Leader, Replica};
+use crate::space::Room;
+use crate::types::MemberId;
+use crate::wire::{Answer, Ask};
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// How often the leader asks, and how long anybody waits for an answer.
+const ROUND: Duration = Duration::from_secs(1);
+
+impl Replica {
+    pub(crate) fn health(&self) -> Health {
+        Health {
+            lacks_room: self.published.space.room() != Room::Enough,
+            client_url: self.client_url.clone(),
+        }
+    }
+
+    /// Of this member, and of all others that answer.
+    pub(crate) async fn health_of_all(&self) -> BTreeMap<MemberId, Health> {
+        let membership = self.metrics.borrow().membership_config.clone();
+        let asked = membership.nodes().filter(|(id, _)| **id != self.me.member).map(async |(id, node)| {
+            match tokio::time::timeout(ROUND, self.peers.get(*id, node).control(&Ask::Health)).await {
+                Ok(Ok(Answer::Health(health))) => Some((*id, health)),
+                _ => None,
+            }
+        });
+        let asked: Vec<_> = asked.collect();
+        join_all(asked).await.into_iter().flatten().chain([(self.me.member, self.health())]).collect()
+    }
+}
+
+/// Raises and ends the alarm for as long as it runs.
+pub(crate) async fn watch(replica: Arc<Replica>) {
+    let mut before = Vec::new();
+    loop {
+        tokio::time::sleep(ROUND).await;
+        let all = match replica.leader() {
+            Leader::Me => replica.health_of_all().await,
+            _ => BTreeMap::from([(replica.me.member, replica.health())]),
+        };
+        let lacking: Vec<MemberId> =
+            all.into_iter().filter(|(_, health)| health.lacks_room).map(|(id, _)| id).collect();
+        let others_lack = lacking.iter().any(|id| *id != replica.me.member);
+        replica.published.space.others_lack.store(others_lack, Ordering::Relaxed);
+        if lacking != before {
+            if lacking.is_empty() {
+                tracing::info!("the store has room again");
+            } else {
+                tracing::error!(
+                    members = ?lacking,
+                    "alarm NOSPACE: a disk is nearly full or a quota is reached, and the store refuses writes; delete \
+                     objects or free some space"
+                );
+            }
+            before = lacking;
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! The log on fjall.
+//!
+//! The engine gives back the room of purged entries late, and that of its journals later still. So
+//! every now and then the few entries that are left go into new files, and the old ones are removed
+//! as a whole. A process that is killed meanwhile finds one or the other, whole:
+//!
+//! ```text
+//! log/       what counts, where it exists
+//! log.new/   becomes log/ where that does not exist; else not yet whole, and removed
+//! log.old/   removed
+//! ```
+
+use super::mark::Mark;
+use super::{Bounds, Engine, Job};
+use crate::folder::{Folder, OpenError, corrupt, engine, io};
+use crate::record::{decode_entry, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote};
+use crate::space::Space;
+use crate::types::{LogId, MemberId, TypeConfig};
+use crate::{journal, versions};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
+use openraft::{Entry, Vote};
+use std::fs::File;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+const VOTE: &str = "vote";
+const PURGED: &str = "purged";
+
+/// Bytes that were written before a purge leads to new files; fewer where room is short.
+const RENEW_BYTES: u64 = 32 << 20;
+const RENEW_BYTES_WHEN_SHORT: u64 = 2 << 20;
+
+/// Bytes of entries that are copied to new files at once.
+const COPY_STEP: usize = 1 << 20;
+
+/// A database, and its tables.
+struct Files {
+    db: Database,
+    log: Keyspace,
+    meta: Keyspace,
+}
+
+impl Files {
+    fn open(path: &Path) -> fjall::Result<Self> {
+        let db = Database::builder(path)
+            .cache_size(1 << 20)
+            .worker_threads(1)
+            .max_journaling_size(64 << 20)
+            .manual_journal_persist(true)
+            .open()?;
+        let options =
+            || KeyspaceCreateOptions::default().max_memtable_size(4 << 20).manual_journal_persist(true);
+        Ok(Self { log: db.keyspace("log", options)?, meta: db.keyspace("meta", options)?, db })
+    }
+}
+
+/// The log of a folder.
+pub(crate) struct Disk {
+    /// `None` where new files could not be opened in place of the old ones.
+    files: Option<Files>,
+    mark: Mark,
+    path: PathBuf,
+    space: Arc<Space>,
+    /// Bytes of entries since the files were made.
+    written: u64,
+    _lock: File,
+}
+
+fn remove(folder: &Path) -> std::io::Result<()> {
+    match std::fs::remove_dir_all(folder) {
+        Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
+        _ => Ok(()),
+    }
+}
+
+/// Syncs everything in a folder, and the folder.
+fn sync(folder: &Path) -> std::io::Result<()> {
+    for file in std::fs::read_dir(folder)? {
+        let file = file?;
+        if file.file_type()?.is_dir() {
+            sync(&file.path())?;
+        } else {
+            File::open(file.path())?.sync_all()?;
+        }
+    }
+    File::open(folder)?.sync_all()
+}
+
+/// Ends a change of files that was interrupted.
+fn settle(path: &Path) -> std::io::Result<()> {
+    let new = path.with_extension("new");
+    if !path.exists() && new.exists() {
+        std::fs::rename(&new, path)?;
+    }
+    remove(&new)?;
+    remove(&path.with_extension("old"))
+}
+
+impl Disk {
+    /// Opens the log, and says what it holds.
+    pub(crate) fn open(folder: &Folder, space: &Arc<Space>) -> Result<(Self, Bounds), OpenError> {
+        let path = folder.path.join("log");
+        let (failed, damaged) = (|e| engine(&folder.path, e), |e| corrupt(&folder.path, e));
+        settle(&path).map_err(|e| failed(e.into()))?;
+        versions::check(&folder.path, "log")?;
+        journal::check(&folder.path, "log")?;
+        let files = Files::open(&path).map_err(failed)?;
+        let record = |key| files.meta.get(key).map_err(failed);
+        let vote = record(VOTE)?.map(|record| decode_vote(&record)).transpose().map_err(damaged)?;
+        let purged = record(PURGED)?.map(|record| decode_log_id(&record)).transpose().map_err(damaged)?;
+        let mut last = purged;
+        if let Some(guard) = files.log.last_key_value() {
+            let (_, record) = guard.into_inner().map_err(failed)?;
+            last = last.max(Some(decode_entry(&record).map_err(damaged)?.log_id));
+        }
+        let mark = Mark::open(&path.with_extension("mark")).map_err(io(&folder.path))?;
+        let disk =
+            Self { files: Some(files), mark, path, space: space.clone(), written: 0, _lock: folder.hold()? };
+        Ok((disk, Bounds { purged, last, vote }))
+    }
+
+    /// What the log had on the disk and has no more, in words.
+    pub(crate) fn loss(&self, bounds: &Bounds) -> Option<String> {
+        let (entries, term) =
+            (bounds.last.map_or(0, |id| id.index + 1), bounds.vote.map_or(0, |vote| vote.leader_id.term));
+        match self.mark.entries.saturating_sub(entries) {
+            0 => (self.mark.term > term).then(|| "the log has lost its last vote".to_owned()),
+            lost => Some(format!("the log has lost its last {lost} entries, which were on the disk")),
+        }
+    }
+
+    /// Does jobs until the last one.
+    pub(crate) fn run(mut self, mut work: mpsc::UnboundedReceiver<Job>) {
+        while work.blocking_recv().is_some_and(|job| job.run(&mut self).is_continue()) {}
+        if let Err(error) = self.files().and_then(|files| files.db.persist(PersistMode::SyncAll)) {
+            tracing::warn!(%error, "the log could not be synced at shutdown");
+        }
+    }
+
+    fn files(&self) -> fjall::Result<&Files> {
+        self.files.as_ref().ok_or(fjall::Error::Poisoned)
+    }
+
+    fn write(
+        &self,
+        mode: PersistMode,
+        fill: impl FnOnce(&Files, &mut fjall::OwnedWriteBatch),
+    ) -> io::Result<()> {
+        let files = self.files().map_err(io::Error::other)?;
+        let mut batch = files.db.batch().durability(Some(mode));
+        fill(files, &mut batch);
+        batch.commit().map_err(io::Error::other)
+    }
+
+    fn renew(&mut self) -> fjall::Result<()> {
+        let (new, old) = (self.path.with_extension("new"), self.path.with_extension("old"));
+        remove(&new)?;
+        let copied = self.files().and_then(|files| copy(files, &new));
+        if let Err(error) = copied.and_then(|()| Ok(sync(&new)?)) {
+            remove(&new)?;
+            return Err(error);
+        }
+        // The engine must have let go of its files before they get another name.
+        self.files = None;
+        let moved = remove(&old).and_then(|()| std::fs::rename(&self.path, &old)).and_then(|()| {
+            std::fs::rename(&new, &self.path)?;
+            self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+        });
+        if moved.is_err() && !self.path.exists() {
+            std::fs::rename(&old, &self.path)?;
+        }
+        self.files = Some(Files::open(&self.path)?);
+        moved?;
+        Ok(remove(&old)?)
+    }
+}
+
+impl Engine for Disk {
+    fn append(&mut self, entries: &[Entry<TypeConfig>]) -> io::Result<()> {
+        let mut size = 0;
+        self.write(PersistMode::SyncData, |files, batch| {
+            for entry in entries {
+                let record = encode_entry(entry);
+                size += record.len() as u64;
+                batch.insert(&files.log, entry.log_id.index.to_be_bytes(), record);
+            }
+        })?;
+        self.written += size;
+        entries.last().map_or(Ok(()), |last| self.mark.set(last.log_id.index + 1, self.mark.term))
+    }
+
+    fn save_vote(&mut self, vote: &Vote<MemberId>) -> io::Result<()> {
+        self.write(PersistMode::SyncData, |files, batch| batch.insert(&files.meta, VOTE, encode_vote(vote)))?;
+        self.mark.set(self.mark.entries, vote.leader_id.term)
+    }
+
+    fn remove(&mut self, from: u64, to: u64, purged: Option<&LogId>) -> io::Result<()> {
+        if purged.is_none() {
+            self.mark.set(self.mark.entries.min(from), self.mark.term)?;
+        }
+        self.write(PersistMode::Buffer, |files, batch| {
+            // A snapshot purges entries that never were here.
+            let there = files.log.last_key_value().and_then(|last| last.key().ok()?.as_ref().try_into().ok());
+            for index in from..to.min(there.map_or(0, |last| u64::from_be_bytes(last) + 1)) {
+                batch.remove(&files.log, index.to_be_bytes());
+            }
+            if let Some(purged) = purged {
+                batch.insert(&files.meta, PURGED, encode_log_id(purged));
+            }
+        })
+    }
+
+    fn read(&self, from: u64, to: u64, most: usize) -> io::Result<Vec<Entry<TypeConfig>>> {
+        let (mut entries, mut size) = (Vec::new(), 0);
+        for guard in self.files().map_err(io::Error::other)?.log.range(from.to_be_bytes()..to.to_be_bytes()) {
+            let (_, record) = guard.into_inner().map_err(io::Error::other)?;
+            if size >= most {
+                break;
+            }
+            size += record.len();
+            entries.push(decode_entry(&record).map_err(io::Error::other)?);
+        }
+        Ok(entries)
+    }
+
+    /// Moves what a purge has left to new files, where enough was written to make that worth while.
+    fn tidy(&mut self, left: u64) {
+        // What stays for other members is copied, and they all wait meanwhile: that must be seldom.
+        let enough = RENEW_BYTES + 16 * left;
+        if self.written < enough && (self.written < RENEW_BYTES_WHEN_SHORT || !self.space.is_short()) {
+            return;
+        }
+        if let Err(error) = self.renew() {
+            tracing::warn!(%error, "the log could not be moved to new files");
+        }
+        // Where it failed it is tried again after as much.
+        self.written = 0;
+    }
+}
+
+/// Writes everything in `from` to a new folder.
+fn copy(from: &Files, to: &Path) -> fjall::Result<()> {
+    let to = Files::open(to)?;
+    for (from, into) in [(&from.meta, &to.meta), (&from.log, &to.log)] {
+        let mut batch = to.db.batch();
+        let mut size = 0;
+        for guard in from.iter() {
+            let (key, record) = guard.into_inner()?;
+            size += record.len();
+            batch.insert(into, key, record);
+            if size >= COPY_STEP {
+                size = 0;
+                std::mem::replace(&mut batch, to.db.batch()).commit()?;
+            }
+        }
+        batch.commit()?;
+    }
+    to.db.persist(PersistMode::SyncAll)
+}
