@@ -1,8 +1,10 @@
 //! Chains that find an address among many.
 //!
-//! A chain with more than [`WIDTH`] addresses becomes one that leads to the parts of its network, and so on: a packet passes at
-//! most as many rules for each four bits of its address, and a change rewrites only the chains on one way down.
-//! What they look like follows from the addresses alone, not from the order in which these came.
+//! A chain with more than [`WIDTH`] addresses becomes one that leads to the parts of its network, and so on: the first chain to
+//! networks of 16 bits, of which a cluster has few, and each further one by four bits. A change rewrites only the chains on one
+//! way down. What they look like follows from the addresses alone, not from the order in which these came.
+//!
+//! A tree is at most five chains deep: a packet passes two of them, and nf_tables refuses a way of more than 15 chains.
 
 use crate::ruleset::{Ruleset, chain_name};
 use std::collections::BTreeMap;
@@ -12,7 +14,10 @@ use std::net::Ipv4Addr;
 /// Most addresses of one chain.
 const WIDTH: usize = 16;
 
-/// Bits by which a part is smaller than its whole.
+/// Bits of the largest parts.
+const FIRST_STEP: u8 = 16;
+
+/// Bits by which any other part is smaller than its whole.
 const STEP: u8 = 4;
 
 /// Which address of a packet is looked for.
@@ -46,9 +51,10 @@ impl Network {
         self.first | u32::MAX.checked_shr(self.bits.into()).unwrap_or(0)
     }
 
-    fn parts(self) -> impl Iterator<Item = Self> {
-        let bits = self.bits + STEP;
-        (0..1u32 << STEP).map(move |n| Self { first: self.first | (n << (32 - bits)), bits })
+    /// The part that has `address`.
+    fn part(self, address: u32) -> Self {
+        let bits = FIRST_STEP.max(self.bits + STEP);
+        Self { first: address & (u32::MAX << (32 - bits)), bits }
     }
 }
 
@@ -112,6 +118,14 @@ impl Tree {
         self.entries.range(network.first..=network.last()).next().is_some()
     }
 
+    /// The parts of a network that have an address.
+    fn parts(&self, of: Network) -> Vec<Network> {
+        let from = |first: u32| {
+            self.entries.range(first..).next().filter(|(at, _)| **at <= of.last()).map(|(at, _)| of.part(*at))
+        };
+        std::iter::successors(from(of.first), |part| from(part.last().checked_add(1)?)).collect()
+    }
+
     /// Writes the chains that an address concerns.
     fn update(&mut self, address: u32, rules: &mut Ruleset) {
         let mut here = Network::ALL;
@@ -124,12 +138,10 @@ impl Tree {
                 return;
             }
             if before != Some(true) {
-                here.parts().for_each(|part| self.grow(part, rules));
+                self.parts(here).into_iter().for_each(|part| self.grow(part, rules));
                 return;
             }
-            let Some(part) = here.parts().find(|part| (part.first..=part.last()).contains(&address)) else {
-                return;
-            };
+            let part = here.part(address);
             if !self.has(part) {
                 self.remove_parts(part, rules);
                 if self.chains.remove(&part).is_some() {
@@ -143,8 +155,8 @@ impl Tree {
 
     /// Writes the chain of a network that had none, and all below.
     fn grow(&mut self, network: Network, rules: &mut Ruleset) {
-        if self.has(network) && self.write(network, rules) {
-            network.parts().for_each(|part| self.grow(part, rules));
+        if self.write(network, rules) {
+            self.parts(network).into_iter().for_each(|part| self.grow(part, rules));
         }
     }
 
@@ -164,7 +176,7 @@ impl Tree {
         let splits = within().take(WIDTH + 1).count() > WIDTH;
         let mut text = String::new();
         if splits {
-            for part in network.parts().filter(|part| self.has(*part)) {
+            for part in self.parts(network) {
                 let (within, next) = (rules.spelling.network(part.first.into(), part.bits), self.chain(part));
                 let _ = writeln!(text, "-A {chain} {option} {within} -g {next}");
             }
@@ -206,8 +218,8 @@ mod tests {
         assert_eq!(Network::ALL.last(), u32::MAX);
         assert_eq!(Network { first: 0x0a00_0000, bits: 8 }.last(), 0x0aff_ffff);
         assert_eq!(Network { first: 5, bits: 32 }.last(), 5);
-        let parts: Vec<Network> = Network { first: 0x10, bits: 28 }.parts().collect();
-        assert_eq!((parts.len(), parts[3]), (16, Network { first: 0x13, bits: 32 }));
+        assert_eq!(Network { first: 0x10, bits: 28 }.part(0x13), Network { first: 0x13, bits: 32 });
+        assert_eq!(Network::ALL.part(u32::MAX), Network { first: 0xffff_0000, bits: 16 });
     }
 
     #[test]

@@ -138,6 +138,26 @@ fn each_policy_closes_its_ways_and_no_others() {
     assert_eq!([80, 81].map(|port| world.pods[1].ask_udp(999, address(0, port), 3).is_some()), [false, true]);
 }
 
+/// Full networks of senders and of receivers, behind a block with a named port: the longest way that rules can have.
+#[test]
+fn the_kernel_takes_the_rules_of_many_pods() {
+    let world = World::new();
+    for (net, node) in [(0, "here"), (2, "there")] {
+        for n in 3..100 {
+            let ip = format!("10.88.{net}.{n}");
+            let pod = json!({
+                "metadata": {"name": format!("{node}-{n}"), "namespace": "x", "labels": {"is": "a"}},
+                "spec": {"nodeName": node, "containers": [{"ports": [{"name": "web", "containerPort": 80}]}]},
+                "status": {"podIP": ip, "podIPs": [{"ip": ip}]},
+            });
+            world.api.put(&PODS, pod).unwrap();
+        }
+    }
+    let block = json!({"ipBlock": {"cidr": "10.88.0.0/16", "except": ["10.88.1.0/24"]}});
+    world.allow("Egress", &json!([{"to": [block], "ports": [{"port": "web"}]}]));
+    wait_until("only c's port is open", || world.closed() == "ab80 ab81 ac81");
+}
+
 #[test]
 fn changes_open_no_gap_and_break_no_connection() {
     let world = World::new();
