@@ -22,7 +22,9 @@ fn main() -> Result<()> {
         m.spawn(at, "agent", &["--server", &m.url(0), "--token", &m.token(&[])?, flag])?;
         m.wait_ready(at)?;
     }
-    m.apply(0, &objects(&m).to_string())?;
+    let file = m.dir().join("objects.json");
+    std::fs::write(&file, objects(&m).to_string())?;
+    succeed(m.kubectl_command(0).args(["apply", "-f"]).arg(file))?;
     let _backend = nginx(&m, CLIENT, "server { listen 8080; return 200 ok; }")?;
     let headers = [
         "Connection ''",
@@ -104,7 +106,7 @@ fn nginx(m: &Machines, at: u8, http: &str) -> Result<Running> {
     let file = m.dir().join(format!("nginx{at}"));
     let workers = if at == CLIENT { "1" } else { "auto" };
     let config = format!(
-        "daemon off; worker_processes {workers}; pid {}.pid; events {{}} http {{ access_log off; keepalive_requests 1000000; {http} }}",
+        "daemon off; worker_processes {workers}; pid {}.pid; events {{ worker_connections 4096; }} http {{ access_log off; keepalive_requests 1000000; {http} }}",
         file.display()
     );
     std::fs::write(&file, config)?;
