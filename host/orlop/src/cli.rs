@@ -3,8 +3,11 @@
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod check;
+pub(crate) mod cluster;
+pub(crate) mod dashboard;
 pub(crate) mod disk;
 pub(crate) mod dns;
+pub(crate) mod doctor;
 pub(crate) mod image;
 pub(crate) mod kubeconfig;
 pub(crate) mod master;
@@ -14,7 +17,9 @@ pub(crate) mod reset;
 pub(crate) mod resources;
 pub(crate) mod runtime;
 pub(crate) mod store;
+pub(crate) mod telemetry;
 pub(crate) mod token;
+pub(crate) mod upgrade;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
@@ -41,6 +46,14 @@ pub(crate) enum Command {
     Check(check::CheckArgs),
     /// Add the administrator's context of this master to your kubeconfig
     Kubeconfig(kubeconfig::KubeconfigArgs),
+    /// Open the cluster's dashboard in a browser, with a login that ends soon
+    Dashboard(dashboard::DashboardArgs),
+    /// Look at a sick cluster, and name causes and remedies
+    Doctor(doctor::DoctorArgs),
+    /// Build, change and remove clusters over SSH
+    Cluster(cluster::ClusterArgs),
+    /// Give the machines of a cluster another version, one after the other
+    Upgrade(upgrade::UpgradeArgs),
     /// Tokens with which machines join the cluster
     #[command(subcommand)]
     Token(token::TokenCommand),
@@ -163,6 +176,8 @@ pub(crate) struct NodeArgs {
     pub(crate) resources: resources::ResourceArgs,
     #[command(flatten)]
     pub(crate) runtime: runtime::RuntimeArgs,
+    #[command(flatten)]
+    pub(crate) telemetry: telemetry::TelemetryArgs,
     /// What to log, such as `info` or `info,orlop_scheduler=debug`
     #[arg(long, env = "ORLOP_LOG", default_value = "info,openraft=off,fjall=warn,lsm_tree=warn")]
     pub(crate) log: String,
@@ -240,6 +255,7 @@ pub(crate) enum Part {
     NetworkPolicy,
     LoadBalancer,
     Ingress,
+    Dashboard,
     /// The port at which the store speaks etcd's API
     EtcdApi,
 }

@@ -52,6 +52,10 @@ fn run(args: cli::Args) -> Result<ExitCode> {
             Ok(std::io::Write::write_all(&mut std::io::stdout(), &script)?)
         }
         cli::Command::Man { folder } => Ok(clap_mangen::generate_to(cli::Args::command(), folder)?),
+        cli::Command::Dashboard(args) => cli::dashboard::run(&args),
+        cli::Command::Doctor(args) => return cli::doctor::run(&args),
+        cli::Command::Cluster(args) => cli::cluster::run(&args),
+        cli::Command::Upgrade(args) => cli::upgrade::run(&args),
         cli::Command::Token(command) => cli::token::run(command),
         cli::Command::Master(command) => cli::master::run(command),
         cli::Command::Store(command) => cli::store::run(command),

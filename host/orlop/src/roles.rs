@@ -3,6 +3,8 @@
 
 pub(crate) mod agent;
 mod certificates;
+mod cloud;
+mod dashboard;
 mod dns;
 mod encryption;
 mod joining;
@@ -14,6 +16,7 @@ mod pod_network;
 mod runtime;
 mod settings;
 mod store;
+mod telemetry;
 mod traffic;
 
 use anyhow::Result;

@@ -35,6 +35,9 @@ const TO_TEST: &[Need] = &[
     Need { program: "python3", package: "python3" },
     Need { program: "curl", package: "curl" },
     Need { program: "nsenter", package: "util-linux" },
+    Need { program: "ssh", package: "openssh-client" },
+    Need { program: "/usr/sbin/sshd", package: "openssh-server" },
+    Need { program: "chromium", package: "chromium" },
     // Compilers of plugins in C, Go, Python and JavaScript, and what fetches them.
     Need { program: "clang", package: "clang" },
     Need { program: "wasm-ld", package: "lld" },

@@ -15,6 +15,7 @@ const LAYERS: &[&[&str]] = &[
         "orlop-preflight",
         "orlop-serving",
         "orlop-shared",
+        "orlop-telemetry",
         "orlop-yaml",
     ],
     &["orlop-cel", "orlop-grpc", "orlop-spdy"],
@@ -33,8 +34,9 @@ const LAYERS: &[&[&str]] = &[
         "orlop-network-policy",
         "orlop-node",
     ],
-    &["orlop-etcd", "orlop-plugin-manager"],
-    &["orlop-plugin-tools"],
+    &["orlop-backup", "orlop-cloud", "orlop-doctor", "orlop-etcd", "orlop-machines"],
+    &["orlop-plugin-manager", "orlop-supervisor"],
+    &["orlop-dashboard", "orlop-plugin-tools"],
     &["orlop"],
 ];
 

@@ -33,6 +33,7 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
 }
 
 async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Result<()> {
+    super::telemetry::of_process(settings, tasks)?;
     let (keys, cluster) = member(args, settings).await?;
     let keys = Arc::new(keys);
     let machine = Machine::open(settings, &cluster, None, tasks).await?;

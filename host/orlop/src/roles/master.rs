@@ -6,7 +6,7 @@ use super::node::{Access, Machine};
 use super::settings::{ClusterSettings, NodeSettings};
 use super::store::{Keeper, Ports};
 use super::{Tasks, block_on, certificates, log, traffic, until_signalled};
-use super::{encryption, joining};
+use super::{cloud, dashboard, encryption, joining, telemetry};
 use crate::cli::{Part, ServerArgs};
 use crate::embedded;
 use anyhow::{Context, Result, anyhow, bail};
@@ -31,6 +31,22 @@ struct Settings {
     cluster: ClusterSettings,
     /// The node's podCIDR; `None` where the cluster gives it one.
     pods: Option<Cidr>,
+}
+
+/// A master that is about to serve, for the parts that stand on its API.
+#[allow(dead_code, reason = "each part takes what it needs")]
+pub(super) struct Master<'a> {
+    pub(super) args: &'a ServerArgs,
+    pub(super) node: &'a NodeSettings,
+    pub(super) cluster: &'a ClusterSettings,
+    pub(super) election: LeaderConfig,
+    /// Where clients reach the cluster.
+    pub(super) url: &'a str,
+    pub(super) api: &'a Arc<ApiServer>,
+    pub(super) plugins: &'a PluginSystem,
+    pub(super) keeper: &'a Keeper,
+    pub(super) pki: &'a Pki,
+    pub(super) tasks: &'a Tasks,
 }
 
 /// Runs a master until a signal ends it.
@@ -168,6 +184,7 @@ async fn start(
     store_tasks: &Tasks,
 ) -> Result<()> {
     let layout = settings.node.layout.clone();
+    telemetry::of_process(&settings.node, tasks)?;
     let listen = listener.local_addr()?;
     let reached_at = if listen.ip().is_unspecified() { settings.node.ip } else { listen.ip() };
     let (keys, is_new) = (encryption::read(&settings.args.store)?, !layout.pki().join("ca.key").exists());
@@ -294,6 +311,21 @@ async fn start(
     api.join_authorizer(plugins.authorizer());
     api.join_metrics(plugins.metrics());
     api.set_plugin_streams(plugins.streams());
+    let master = Master {
+        args: &settings.args,
+        node: &settings.node,
+        cluster: &settings.cluster,
+        election: settings.election(),
+        url: &url,
+        api: &api,
+        plugins: &plugins,
+        keeper: &keeper,
+        pki: &pki,
+        tasks,
+    };
+    telemetry::of_master(&master)?;
+    dashboard::of_master(&master)?;
+    cloud::of_master(&master)?;
     tasks.tracker.spawn(api.serve_task(listener, pki.server_config()?));
     pki.write_kubeconfig(&layout.kubeconfig(), &url)?;
     tracing::info!(%url, "serving the API");

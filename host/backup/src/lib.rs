@@ -1,0 +1,1 @@
+//! Backups of a whole cluster, in a folder or a bucket.

@@ -1,0 +1,1 @@
+//! Machines, load balancers, routes and volumes of a provider.

@@ -1,0 +1,1 @@
+//! Causes and remedies of a sick cluster.

@@ -1,0 +1,1 @@
+//! Clusters built, changed and upgraded machine by machine.

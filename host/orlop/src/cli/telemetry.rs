@@ -1,0 +1,4 @@
+//! Flags of metrics and traces.
+
+#[derive(clap::Args, Clone, Debug)]
+pub(crate) struct TelemetryArgs {}

@@ -1,0 +1,8 @@
+//! A master's part in clouds.
+
+use super::master::Master;
+use anyhow::Result;
+
+pub(super) fn of_master(_: &Master<'_>) -> Result<()> {
+    Ok(())
+}

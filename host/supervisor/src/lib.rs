@@ -1,0 +1,1 @@
+//! A machine beside the cluster: logins, the audit log, backups.
