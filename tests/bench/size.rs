@@ -1,0 +1,328 @@
+//! One master under 5,000 simulated nodes and 150,000 pods of two containers, through the HTTPS API: `docs/size.md`.
+//!
+//! Run by `cargo xtask bench size`. `ORLOP_NODES=500` takes fewer nodes, and 30 pods for each.
+
+#[path = "size/churn.rs"]
+mod churn;
+#[path = "size/nodes.rs"]
+mod nodes;
+#[path = "size/objects.rs"]
+mod objects;
+#[path = "size/wire.rs"]
+mod wire;
+
+use anyhow::{Context, Result, ensure};
+use nodes::{Node, TALLY};
+use objects::REPLICAS;
+use orlop_tests::{Cluster, Options, succeed};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+use wire::{Authority, User, Wire, locked};
+
+const PODS_PER_NODE: u32 = 30;
+/// The cost of a pod is measured between these numbers of pods.
+const STEPS: [u32; 6] = [1_000, 3_000, 10_000, 50_000, 100_000, 150_000];
+/// Deployments in a namespace.
+const NEIGHBOURS: u32 = 30;
+/// Of so many Deployments one has a Service.
+const SERVED: usize = 10;
+const CHURN_SECONDS: u32 = 60;
+/// Longest time in which nothing moves.
+const PATIENCE: Duration = Duration::from_secs(180);
+const MIB: f64 = 1024.0 * 1024.0;
+
+/// What the master has used so far.
+#[derive(Clone, Copy)]
+struct Used {
+    at: Instant,
+    cpu: f64,
+    /// Bytes that are resident, those of them that are no files, and the most that ever were.
+    resident: f64,
+    heap: f64,
+    peak: f64,
+}
+
+struct Bench {
+    cluster: Cluster,
+    runtime: Runtime,
+    administrator: User,
+    wire: Wire,
+    nodes: Vec<Arc<Node>>,
+    deployments: u32,
+    /// Cores that the master takes for nodes without pods.
+    idle: f64,
+}
+
+fn main() -> Result<()> {
+    if !orlop_tests::is_wanted("size") {
+        return Ok(());
+    }
+    let nodes = std::env::var("ORLOP_NODES").map_or(Ok(5_000), |text| text.parse()).context("ORLOP_NODES")?;
+    ensure!((100..=8_000).contains(&nodes), "ORLOP_NODES is to be between 100 and 8000");
+    let files = nix::sys::resource::Resource::RLIMIT_NOFILE;
+    let (_, most) = nix::sys::resource::getrlimit(files)?;
+    ensure!(most > u64::from(nodes) + 1_000, "a process may open only {most} files: raise `ulimit -Hn`");
+    nix::sys::resource::setrlimit(files, most, most)?;
+    println!("machine noise: {}", orlop_testkit::noise::noise());
+    let mut bench = Bench::start()?;
+    let ran = bench.run(nodes).with_context(|| bench.cluster.log_tail());
+    let (failures, last) = locked(&TALLY.failures).clone();
+    println!("requests that failed and were repeated: {failures} {last}");
+    ran
+}
+
+fn namespace(deployment: u32) -> String {
+    format!("team-{}", deployment / NEIGHBOURS)
+}
+
+/// Waits until a count is reached, as long as it moves.
+fn until(what: &str, count: &AtomicU32, wanted: u32) -> Result<()> {
+    let mut last = (count.load(Relaxed), Instant::now());
+    loop {
+        let now = count.load(Relaxed);
+        if now >= wanted {
+            return Ok(());
+        }
+        if now != last.0 {
+            last = (now, Instant::now());
+        }
+        ensure!(last.1.elapsed() < PATIENCE, "{now} of {wanted} {what}, and no more");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+impl Bench {
+    fn start() -> Result<Self> {
+        let args = vec!["--cluster-cidr=10.0.0.0/11".to_owned()];
+        let cluster = Cluster::start_with(Options { without_image: true, args, ..Options::default() })?;
+        succeed(cluster.command("ip").args(["route", "add", "local", objects::ADDRESSES, "dev", "lo"]))?;
+        // One thread, so that the master has a core to itself.
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let administrator = authority(&cluster)?.user("administrator", "system:masters")?;
+        let wire = runtime.block_on(administrator.connect())?;
+        Ok(Self { cluster, runtime, administrator, wire, nodes: Vec::new(), deployments: 0, idle: 0.0 })
+    }
+
+    fn run(&mut self, nodes: u32) -> Result<()> {
+        let pods = nodes * PODS_PER_NODE / REPLICAS * REPLICAS;
+        self.join(nodes, pods)?;
+        self.fill(pods)?;
+        self.churn()?;
+        self.broadcast(nodes)?;
+        self.death()?;
+        self.restart(nodes - 1)
+    }
+
+    fn used(&self) -> Result<Used> {
+        let pid = self.cluster.pid().context("the server does not run")?;
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let bytes = |field| -> Result<f64> {
+            let kib = status.lines().find_map(|line| line.strip_prefix(field)).context(field)?;
+            Ok(kib.trim_end_matches("kB").trim().parse::<f64>()? * 1024.0)
+        };
+        let clock = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid.cast_signed()))?;
+        Ok(Used {
+            at: Instant::now(),
+            cpu: Duration::from(clock.now()?).as_secs_f64(),
+            resident: bytes("VmRSS:")?,
+            heap: bytes("RssAnon:")?,
+            peak: bytes("VmHWM:")?,
+        })
+    }
+
+    /// Cores that the master takes while nobody asks anything but the nodes.
+    fn rest(&self) -> Result<f64> {
+        std::thread::sleep(Duration::from_secs(3));
+        let before = self.used()?;
+        std::thread::sleep(Duration::from_secs(10));
+        Ok((self.used()?.cpu - before.cpu) / before.at.elapsed().as_secs_f64())
+    }
+
+    fn call(&self, verb: &'static str, path: &str, body: &Value) -> Result<Vec<u8>> {
+        self.runtime.block_on(self.wire.call(verb, path, body))
+    }
+
+    fn deploy(&mut self) -> Result<()> {
+        let number = self.deployments;
+        self.deployments += 1;
+        let path = format!("/apis/apps/v1/namespaces/{}/deployments", namespace(number));
+        self.call("create", &path, &objects::deployment(&format!("app{number}"), REPLICAS)).map(drop)
+    }
+
+    /// The first node is alone until it is full: it is the one that will die.
+    fn join(&mut self, nodes: u32, pods: u32) -> Result<()> {
+        for number in (0..=pods / REPLICAS).step_by(NEIGHBOURS as usize) {
+            self.call("create", "/api/v1/namespaces", &json!({"metadata": {"name": namespace(number)}}))?;
+        }
+        for number in (0..pods / REPLICAS).step_by(SERVED) {
+            let path = format!("/api/v1/namespaces/{}/services", namespace(number));
+            self.call("create", &path, &objects::service(&format!("app{number}")))?;
+        }
+        let (authority, runtime) = (authority(&self.cluster)?, self.runtime.handle().clone());
+        let start = |number| runtime.block_on(async { Node::start(&authority, number) });
+        self.nodes.push(start(0)?);
+        self.deploy()?;
+        until("pods run", &TALLY.started, REPLICAS)?;
+        let before = self.used()?;
+        for number in 1..nodes {
+            self.nodes.push(start(number)?);
+        }
+        until("nodes are connected", &TALLY.connected, nodes)?;
+        let (joined, count) = (self.used()?, f64::from(nodes));
+        self.idle = self.rest()?;
+        let after = self.used()?;
+        println!(
+            "{nodes} nodes joined in {:.1} s; each cost {:.1} ms and takes {:.0} kB; at rest {:.2} cores, {:.0} MiB resident",
+            (joined.at - before.at).as_secs_f64(),
+            (joined.cpu - before.cpu) / count * 1e3,
+            (after.heap - before.heap) / count / 1e3,
+            self.idle,
+            after.resident / MIB,
+        );
+        Ok(())
+    }
+
+    fn fill(&mut self, pods: u32) -> Result<()> {
+        println!(
+            "    pods | all bound, s | all running, s | ms of the master per pod | kB per pod | MiB resident"
+        );
+        let (mut to_bind, mut to_run) = (Duration::ZERO, Duration::ZERO);
+        for step in STEPS.into_iter().filter(|step| *step < pods).chain([pods]) {
+            let (before, added) = (self.used()?, f64::from(step - self.deployments * REPLICAS));
+            while self.deployments * REPLICAS < step {
+                self.deploy()?;
+            }
+            until("pods are bound", &TALLY.bound, step)?;
+            to_bind += before.at.elapsed();
+            until("pods run", &TALLY.started, step)?;
+            to_run += before.at.elapsed();
+            // What controllers have left to do belongs to these pods.
+            std::thread::sleep(Duration::from_secs(2));
+            let after = self.used()?;
+            let cpu = after.cpu - before.cpu - self.idle * (after.at - before.at).as_secs_f64();
+            println!(
+                "{step:8} | {:12.1} | {:14.1} | {:24.2} | {:10.1} | {:.0}",
+                to_bind.as_secs_f64(),
+                to_run.as_secs_f64(),
+                cpu / added * 1e3,
+                (after.heap - before.heap) / added / 1e3,
+                after.resident / MIB,
+            );
+        }
+        let (cores, used) = (self.rest()?, self.used()?);
+        println!(
+            "at rest: {cores:.2} cores, {:.0} MiB resident, {:.0} of them no files (goal: 2 GB)",
+            used.resident / MIB,
+            used.heap / MIB
+        );
+        Ok(())
+    }
+
+    fn churn(&self) -> Result<()> {
+        let before = self.used()?;
+        let others = self.nodes.get(1..).unwrap_or_default();
+        let times = self.runtime.block_on(churn::churn(others, &self.wire, CHURN_SECONDS));
+        let after = self.used()?;
+        println!(
+            "churn of {CHURN_SECONDS} s: {:.2} cores, {:.0} MiB resident, {:.0} at most so far",
+            (after.cpu - before.cpu) / (after.at - before.at).as_secs_f64(),
+            after.resident / MIB,
+            after.peak / MIB
+        );
+        for (verb, (mut took, failed)) in times {
+            took.sort();
+            let ms = |per_cent: usize| {
+                took.get((took.len() - 1) * per_cent / 100).map_or(0.0, |t| t.as_secs_f64() * 1e3)
+            };
+            let (count, median, high, most) = (took.len(), ms(50), ms(99), ms(100));
+            println!(
+                "{verb:>8}: {count:6} requests, {failed} failed; p50 {median:.1} ms, p99 {high:.1} (goal: 100), at most {most:.0}"
+            );
+        }
+        Ok(())
+    }
+
+    /// What it costs to tell all nodes of one change.
+    fn broadcast(&self, nodes: u32) -> Result<()> {
+        const CHANGES: u32 = 20;
+        std::thread::sleep(Duration::from_secs(3));
+        let (before, told) = (self.used()?, TALLY.told.load(Relaxed));
+        for change in 1..=CHANGES {
+            let patch = json!({"metadata": {"annotations": {"change": format!("{change:02000}")}}});
+            self.call("patch", "/api/v1/namespaces/team-0/services/app0", &patch)?;
+            until("events have arrived", &TALLY.told, told + change * nodes)?;
+        }
+        let (after, took) = (self.used()?, before.at.elapsed());
+        println!(
+            "a change of 3 kB reaches all nodes in {} ms; {:.0} µs of the master for each",
+            (took / CHANGES).as_millis(),
+            (after.cpu - before.cpu - self.idle * took.as_secs_f64()) / f64::from(CHANGES * nodes) * 1e6,
+        );
+        Ok(())
+    }
+
+    fn death(&self) -> Result<()> {
+        let node = self.nodes.first().context("no node")?;
+        let pods = u32::try_from(node.pods())?;
+        let (bound, started) = (TALLY.bound.load(Relaxed), TALLY.started.load(Relaxed));
+        let died = Instant::now();
+        node.life.cancel();
+        let lost = self.runtime.block_on(tokio::time::timeout(PATIENCE, async {
+            let path = format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}&", objects::node_name(0));
+            let mut changes = self.wire.watch(&path, None).await?;
+            while !String::from_utf8_lossy(&changes.next().await?).contains("NodeStatusUnknown") {}
+            anyhow::Ok(Instant::now())
+        }));
+        let lost = lost.context("the node does not count as lost")??;
+        until("pods are bound", &TALLY.bound, bound + pods)?;
+        let placed = lost.elapsed();
+        until("pods run", &TALLY.started, started + pods)?;
+        println!(
+            "a node with {pods} pods dies: it counts as lost after {:.1} s; {:.2} s later all are bound again, after {:.2} s they run",
+            (lost - died).as_secs_f64(),
+            placed.as_secs_f64(),
+            lost.elapsed().as_secs_f64()
+        );
+        Ok(())
+    }
+
+    fn restart(&mut self, nodes: u32) -> Result<()> {
+        let peak = self.used()?.peak;
+        self.cluster.kill()?;
+        orlop_tests::eventually("the nodes to notice", || {
+            Ok((TALLY.connected.load(Relaxed) == 0).then_some(()))
+        })?;
+        let (began, started) = (Instant::now(), TALLY.started.load(Relaxed));
+        self.cluster.restart()?;
+        self.wire = self.runtime.block_on(self.administrator.connect())?;
+        self.deploy()?;
+        let (connected, works) = std::thread::scope(|threads| {
+            let works = threads
+                .spawn(|| until("pods run", &TALLY.started, started + REPLICAS).map(|()| began.elapsed()));
+            let connected = until("nodes are connected", &TALLY.connected, nodes).map(|()| began.elapsed());
+            anyhow::Ok((connected?, works.join().ok().context("a thread died")??))
+        })?;
+        println!(
+            "after kill -9: the API is ready in {:.1} s (goal: 15), all nodes watch again after {:.1} s, a new Deployment runs after {:.1} s",
+            self.cluster.time_to_serve().as_secs_f64(),
+            connected.as_secs_f64(),
+            works.as_secs_f64()
+        );
+        let (cores, used) = (self.rest()?, self.used()?);
+        println!(
+            "then {cores:.2} cores, {:.0} MiB resident; at most {:.0} MiB since, and {:.0} before; {} pods were moved in vain",
+            used.resident / MIB,
+            used.peak / MIB,
+            peak / MIB,
+            TALLY.started.load(Relaxed) - started - REPLICAS
+        );
+        Ok(())
+    }
+}
+
+fn authority(cluster: &Cluster) -> Result<Authority> {
+    Authority::open(&cluster.dir().join("data/pki"), (cluster.netns().address(), 6443).into())
+}

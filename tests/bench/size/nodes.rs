@@ -1,0 +1,350 @@
+//! Nodes that behave: each has its certificate, its connection, its Lease, its watches, and starts and ends its pods.
+
+use crate::objects::{self, Stage};
+use crate::wire::{Authority, User, Wire, is_race, locked};
+use anyhow::{Result, bail};
+use futures::future::{try_join_all, try_join4};
+use rand::seq::IteratorRandom;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::net::Ipv4Addr;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
+const RENEW: Duration = Duration::from_secs(10);
+const REPORT: Duration = Duration::from_secs(300);
+/// A watch that was not refused for so long goes on.
+const TAKEN: Duration = Duration::from_millis(50);
+/// What an agent watches beside its pods and its Node, and what changes seldom.
+const WATCHED: [&str; 6] = [
+    "/api/v1/services?",
+    "/api/v1/namespaces?",
+    "/apis/networking.k8s.io/v1/networkpolicies?",
+    "/apis/networking.k8s.io/v1/servicecidrs?",
+    "/apis/networking.k8s.io/v1/ingresses?",
+    "/apis/networking.k8s.io/v1/ingressclasses?",
+];
+
+/// What all nodes have seen and done.
+pub(crate) struct Tally {
+    /// Nodes whose watches are all up to date.
+    pub(crate) connected: AtomicU32,
+    pub(crate) bound: AtomicU32,
+    pub(crate) started: AtomicU32,
+    /// Changes that watches of [`WATCHED`] told of.
+    pub(crate) told: AtomicU32,
+    /// Requests that failed, and the last reason.
+    pub(crate) failures: Mutex<(u32, String)>,
+    /// Nodes wait for each other: one machine cannot be thousands at the same instant.
+    turns: Semaphore,
+    dials: Semaphore,
+}
+
+pub(crate) static TALLY: Tally = Tally {
+    connected: AtomicU32::new(0),
+    bound: AtomicU32::new(0),
+    started: AtomicU32::new(0),
+    told: AtomicU32::new(0),
+    failures: Mutex::new((0, String::new())),
+    turns: Semaphore::const_new(128),
+    dials: Semaphore::const_new(128),
+};
+
+/// Whether a request is over, well or because somebody else was first.
+pub(crate) fn noted<T>(outcome: Result<T>) -> bool {
+    let Some(error) = outcome.err().filter(|error| !is_race(error)) else { return true };
+    let mut failures = locked(&TALLY.failures);
+    *failures = (failures.0 + 1, format!("{error:#}"));
+    false
+}
+
+#[derive(Deserialize)]
+struct Event<'a> {
+    #[serde(rename = "type")]
+    kind: &'a str,
+    #[serde(borrow)]
+    object: Seen<'a>,
+}
+
+#[derive(Deserialize)]
+struct Seen<'a> {
+    #[serde(borrow)]
+    metadata: Metadata<'a>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata<'a> {
+    namespace: &'a str,
+    name: &'a str,
+    uid: &'a str,
+    resource_version: &'a str,
+    deletion_timestamp: Option<&'a str>,
+}
+
+pub(crate) struct Pod {
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+    uid: String,
+    ip: Ipv4Addr,
+    /// Its stage and its restarts; held while it is worked on.
+    life: tokio::sync::Mutex<(Stage, u32)>,
+}
+
+impl Pod {
+    pub(crate) fn path(&self) -> String {
+        format!("/api/v1/namespaces/{}/pods/{}", self.namespace, self.name)
+    }
+}
+
+pub(crate) struct Node {
+    number: u32,
+    name: String,
+    user: User,
+    wire: Mutex<Option<Wire>>,
+    /// By uid, and whether each was told to end.
+    pods: Mutex<HashMap<String, (Arc<Pod>, bool)>>,
+    /// How far each watch has come.
+    revisions: Mutex<HashMap<String, String>>,
+    addresses: AtomicU32,
+    /// Cancelled, the node says nothing more.
+    pub(crate) life: CancellationToken,
+}
+
+impl Node {
+    pub(crate) fn start(authority: &Authority, number: u32) -> Result<Arc<Self>> {
+        let name = objects::node_name(number);
+        let node = Arc::new(Self {
+            number,
+            user: authority.user(&format!("system:node:{name}"), "system:nodes")?,
+            name,
+            wire: Mutex::default(),
+            pods: Mutex::default(),
+            revisions: Mutex::default(),
+            addresses: AtomicU32::new(0),
+            life: CancellationToken::new(),
+        });
+        tokio::spawn(node.life.clone().run_until_cancelled_owned(node.clone().run()));
+        Ok(node)
+    }
+
+    pub(crate) fn pods(&self) -> usize {
+        locked(&self.pods).len()
+    }
+
+    pub(crate) fn any_pod(&self) -> Option<Arc<Pod>> {
+        let pods = locked(&self.pods);
+        pods.values().filter(|(_, ends)| !ends).choose(&mut rand::rng()).map(|(pod, _)| pod.clone())
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut is_registered = false;
+        loop {
+            // A master that is away is no failure of a request.
+            if let Err(error) = self.session(&mut is_registered).await
+                && !is_registered
+            {
+                noted::<()>(Err(error));
+            }
+            locked(&self.wire).take();
+            sleep(Duration::from_millis(rand::random_range(500..3_000))).await;
+        }
+    }
+
+    /// The life of one connection.
+    async fn session(self: &Arc<Self>, is_registered: &mut bool) -> Result<()> {
+        let turn = TALLY.dials.acquire().await?;
+        let wire = self.user.connect().await?;
+        if *is_registered {
+            wire.call("patch", &format!("{LEASES}/{}", self.name), &objects::lease(&self.name)).await?;
+        } else {
+            for (path, object) in
+                [("/api/v1/nodes", objects::node(self.number)), (LEASES, objects::lease(&self.name))]
+            {
+                wire.call("create", path, &object)
+                    .await
+                    .map(drop)
+                    .or_else(|e| if is_race(&e) { Ok(()) } else { Err(e) })?;
+            }
+            *is_registered = true;
+        }
+        *locked(&self.wire) = Some(wire.clone());
+        let own = [
+            format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}&", self.name),
+            format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}&", self.name),
+        ];
+        let paths: Vec<&str> = own.iter().map(String::as_str).chain(WATCHED).collect();
+        let synced = Semaphore::new(0);
+        let watches = try_join_all(paths.iter().map(|path| self.follow(&wire, path, &synced)));
+        let counted = async {
+            synced.acquire_many(u32::try_from(paths.len())?).await?.forget();
+            drop(turn);
+            let _counted = Connected::new();
+            std::future::pending::<Result<()>>().await
+        };
+        let leases = self.every(RENEW, format!("{LEASES}/{}", self.name), || objects::lease(&self.name));
+        let reports = self.every(REPORT, format!("/api/v1/nodes/{}/status", self.name), objects::heartbeat);
+        try_join4(watches, counted, leases, reports).await.map(drop)
+    }
+
+    async fn every(&self, period: Duration, path: String, patch: impl Fn() -> Value) -> Result<()> {
+        let mut due = Instant::now() + period.mul_f64(rand::random());
+        loop {
+            tokio::time::sleep_until(due).await;
+            noted(self.call("patch", &path, &patch()).await);
+            due = Instant::now().max(due + period);
+        }
+    }
+
+    /// An informer: goes on where it was, and begins anew where the server no longer knows that revision.
+    async fn follow(self: &Arc<Self>, wire: &Wire, path: &str, synced: &Semaphore) -> Result<()> {
+        let mut from = locked(&self.revisions).get(path).cloned();
+        let mut unsynced = Some(synced);
+        loop {
+            let mut lines = wire.watch(path, from.as_deref()).await?;
+            let mut is_listed = from.take().is_some();
+            loop {
+                let mut next = std::pin::pin!(lines.next());
+                // A refusal of the revision comes at once: silence says that it was taken.
+                let line = match unsynced.filter(|_| is_listed) {
+                    None => next.await?,
+                    Some(synced) => match tokio::time::timeout(TAKEN, &mut next).await {
+                        Ok(line) => line?,
+                        Err(_) => {
+                            synced.add_permits(1);
+                            unsynced = None;
+                            next.await?
+                        }
+                    },
+                };
+                let of_pods = path.starts_with("/api/v1/pods");
+                if line.starts_with(b"{\"type\":\"ERROR\"") {
+                    break;
+                }
+                if !is_listed && !of_pods && line.starts_with(b"{\"type\":\"ADDED\"") {
+                    continue;
+                }
+                let event: Event<'_> = serde_json::from_slice(&line)?;
+                if event.kind == "BOOKMARK" {
+                    is_listed = true;
+                    unsynced.take().inspect(|synced| synced.add_permits(1));
+                } else if of_pods {
+                    self.saw(&event);
+                } else if WATCHED.contains(&path) {
+                    TALLY.told.fetch_add(1, Relaxed);
+                }
+                if is_listed {
+                    locked(&self.revisions)
+                        .insert(path.to_owned(), event.object.metadata.resource_version.to_owned());
+                }
+            }
+        }
+    }
+
+    fn saw(self: &Arc<Self>, event: &Event<'_>) {
+        let seen = &event.object.metadata;
+        let mut pods = locked(&self.pods);
+        if event.kind == "DELETED" {
+            pods.remove(seen.uid);
+            return;
+        }
+        let (pod, ends) = pods.entry(seen.uid.to_owned()).or_insert_with(|| {
+            TALLY.bound.fetch_add(1, Relaxed);
+            let host = 2 + self.addresses.fetch_add(1, Relaxed) % 250;
+            let pod = Arc::new(Pod {
+                namespace: seen.namespace.to_owned(),
+                name: seen.name.to_owned(),
+                uid: seen.uid.to_owned(),
+                ip: Ipv4Addr::from_bits((10 << 24) + ((self.number + 1) << 8) + host),
+                life: tokio::sync::Mutex::new((Stage::Creating, 0)),
+            });
+            self.work(&pod, Stage::Running);
+            (pod, false)
+        });
+        if seen.deletion_timestamp.is_some() && !std::mem::replace(ends, true) {
+            self.work(pod, Stage::Stopped);
+        }
+    }
+
+    async fn call(&self, verb: &'static str, path: &str, body: &Value) -> Result<Vec<u8>> {
+        let Some(wire) = locked(&self.wire).clone() else { bail!("{} has no connection", self.name) };
+        wire.call(verb, path, body).await
+    }
+
+    async fn insist(&self, verb: &'static str, path: &str, body: &Value) {
+        while !noted(self.call(verb, path, body).await) {
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Takes a pod to a stage, and tells the API what a real node would.
+    pub(crate) fn work(self: &Arc<Self>, pod: &Arc<Pod>, goal: Stage) {
+        let (node, pod) = (self.clone(), pod.clone());
+        tokio::spawn(self.life.clone().run_until_cancelled_owned(async move {
+            let mut life = pod.life.lock().await;
+            let _turn = TALLY.turns.acquire().await;
+            Box::pin(node.reach(&pod, &mut life, goal)).await;
+        }));
+    }
+
+    async fn reach(&self, pod: &Pod, (stage, restarts): &mut (Stage, u32), goal: Stage) {
+        let (namespace, status) = (&pod.namespace, format!("{}/status", pod.path()));
+        let tell = async |stage, restarts| {
+            self.insist("patch", &status, &objects::status(self.number, pod.ip, stage, restarts)).await;
+        };
+        match (*stage, goal) {
+            (Stage::Creating, Stage::Running) => {
+                tell(Stage::Creating, 0).await;
+                let bound = json!({"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid});
+                let request = json!({"spec": {"expirationSeconds": 3607, "boundObjectRef": bound}});
+                let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/default/token");
+                self.insist("create", &path, &request).await;
+                tell(Stage::Running, 0).await;
+                TALLY.started.fetch_add(1, Relaxed);
+                *stage = goal;
+            }
+            (Stage::Running, Stage::Crashed) => {
+                tell(Stage::Crashed, *restarts).await;
+                let event = objects::event(&self.name, namespace, &pod.name, &pod.uid);
+                self.insist("create", &format!("/api/v1/namespaces/{namespace}/events"), &event).await;
+                *restarts += 1;
+                tell(Stage::Running, *restarts).await;
+            }
+            (Stage::Running, Stage::Failed) => {
+                tell(goal, *restarts).await;
+                *stage = goal;
+            }
+            (_, Stage::Stopped) => {
+                if *stage != Stage::Failed {
+                    tell(goal, *restarts).await;
+                }
+                let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod.uid}});
+                self.insist("delete", &pod.path(), &options).await;
+                *stage = goal;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Counts a node as connected while it lives.
+struct Connected;
+
+impl Connected {
+    fn new() -> Self {
+        TALLY.connected.fetch_add(1, Relaxed);
+        Self
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        TALLY.connected.fetch_sub(1, Relaxed);
+    }
+}
