@@ -270,6 +270,33 @@ impl Class {
         None
     }
 
+    /// At most `count` nodes that no other beats, the best first. Looks only into the blocks that have one.
+    pub(crate) fn best(&self, count: usize) -> Vec<Slot> {
+        let mut best: Vec<(i64, Slot)> = Vec::with_capacity(count + 1);
+        let top = self.blocks.iter().filter(|(_, n)| *n > 0).map(|(total, _)| *total).max();
+        let mut bar = i64::MIN;
+        // Those with the highest total first: where many nodes are alike, one block is all that is read.
+        for is_top in [true, false] {
+            for (block, (highest, _)) in (0_u32..).zip(&self.blocks) {
+                if (Some(*highest) == top) != is_top {
+                    continue;
+                }
+                let mut word = self.feasible.get(block as usize).copied().unwrap_or(0);
+                while word != 0 && *highest > bar {
+                    let slot = block * 64 + word.trailing_zeros();
+                    word &= word - 1;
+                    let total = self.totals.get(slot as usize).copied().unwrap_or(0);
+                    if total > bar {
+                        best.insert(best.partition_point(|(other, _)| *other >= total), (total, slot));
+                        best.truncate(count);
+                        bar = best.last().filter(|_| best.len() == count).map_or(bar, |(last, _)| *last);
+                    }
+                }
+            }
+        }
+        best.into_iter().map(|(_, slot)| slot).collect()
+    }
+
     /// The nodes that fit, as a packed bit set over slots.
     #[must_use]
     pub fn feasible(&self) -> &[u64] {

@@ -7,6 +7,7 @@
 //! about `spec.nodeName` wins over what was assumed.
 
 mod cycle;
+mod explaining;
 mod hints;
 mod objects;
 mod placing;
@@ -17,6 +18,7 @@ mod siblings;
 
 use crate::action::Key;
 pub use crate::action::{Action, BindResult, PodRef};
+use crate::decisions::Decisions;
 use crate::disruption::Budgets;
 use crate::framework::EventSet;
 use crate::nominated::Nominated;
@@ -114,6 +116,7 @@ pub struct Engine {
     seed: u64,
     in_flight: usize,
     actions: Vec<Action>,
+    decisions: Decisions,
 }
 
 impl Engine {
@@ -140,6 +143,7 @@ impl Engine {
             seed,
             in_flight: 0,
             actions: Vec::new(),
+            decisions: Decisions::default(),
         };
         this.read_what_profiles_read();
         this

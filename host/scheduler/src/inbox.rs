@@ -3,6 +3,7 @@
 //! Changes of one object coalesce, so the inbox never holds more than the cluster has objects; it
 //! never blocks whoever puts something in.
 
+use crate::decisions::Asked;
 use crate::engine::BindResult;
 use crate::objects::WatchKey;
 use crate::plan::Plan;
@@ -63,6 +64,8 @@ pub(crate) struct Batch {
     pub(crate) reports: Vec<Report>,
     /// The profiles to be put to work.
     pub(crate) profiles: Option<(Vec<Plan>, Backoff)>,
+    /// Of users; they take turns.
+    pub(crate) questions: Vec<Asked>,
     /// Nothing more is wanted.
     pub(crate) stop: bool,
 }
@@ -76,6 +79,7 @@ impl Batch {
             && self.begun.is_empty()
             && self.reports.is_empty()
             && self.profiles.is_none()
+            && self.questions.is_empty()
             && !self.stop
     }
 
@@ -152,6 +156,10 @@ impl Inbox {
             }
             b.profiles = Some((plans, backoff));
         });
+    }
+
+    pub(crate) fn ask(&self, asked: Asked) {
+        self.put(|b| b.questions.push(asked));
     }
 
     pub(crate) fn stop(&self) {

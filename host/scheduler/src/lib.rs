@@ -14,6 +14,7 @@ mod binding;
 pub mod class;
 pub mod columns;
 pub mod config;
+pub mod decisions;
 mod disruption;
 pub mod engine;
 mod events;
@@ -36,6 +37,7 @@ pub mod surroundings;
 pub mod table;
 
 pub use config::{ConfigError, SchedulerConfig};
+pub use decisions::Decisions;
 pub use engine::Engine;
 pub use scheduler::{Clients, Scheduler, SchedulerError, SchedulerOptions};
 pub use sources::InForce;

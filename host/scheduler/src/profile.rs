@@ -13,8 +13,10 @@ mod gates;
 mod hooks;
 mod loaded;
 mod overlay;
+mod verdicts;
 
 use crate::class::Class;
+use crate::decisions::Judges;
 use crate::framework::{EventSet, Hooks, Reason, SchedulerPlugin};
 use crate::objects::WatchKey;
 use crate::projection::Projection;
@@ -66,6 +68,7 @@ pub struct Failed {
 pub struct Profile {
     name: String,
     plugins: Vec<Loaded>,
+    judges: Judges,
     /// The order at hooks where it is another one.
     orders: Vec<(Hooks, Vec<usize>)>,
     /// All fields that any plugin reads.
@@ -101,6 +104,7 @@ impl Profile {
         Self {
             name,
             projection: Projection::new(fields),
+            judges: plugins.iter().map(|p| p.judges().then(|| p.descriptor.name.as_str().into())).collect(),
             plugins,
             orders: Vec::new(),
             by_key: HashMap::new(),

@@ -2,6 +2,7 @@
 
 use crate::binding::{Executor, NODES, PODS};
 use crate::config::{ConfigError, Overlays, SchedulerConfig};
+use crate::decisions::Decisions;
 use crate::engine::{Action, Engine};
 use crate::events::Recorder;
 use crate::framework::{PluginError, PluginFactory};
@@ -97,6 +98,7 @@ pub struct Scheduler {
     /// What was last found good; whoever changes the configuration holds it meanwhile.
     sources: Arc<Mutex<Sources>>,
     in_force: watch::Sender<InForce>,
+    decisions: Decisions,
 }
 
 impl Scheduler {
@@ -109,7 +111,14 @@ impl Scheduler {
         let (config, in_force) = sources.resolve(options.plugins.as_ref(), Faults::Bear, Faults::Bear)?;
         let (sources, in_force) = (Arc::new(Mutex::new(sources)), watch::Sender::new(in_force));
         let config = Arc::new(Mutex::new(config));
-        Ok(Self { options, config, installed: Arc::default(), running: Arc::default(), sources, in_force })
+        let (installed, running, decisions) = Default::default();
+        Ok(Self { options, config, installed, running, sources, in_force, decisions })
+    }
+
+    /// The same scheduler, which writes its decisions into this book and answers its questions.
+    #[must_use]
+    pub fn explaining_to(self, decisions: Decisions) -> Self {
+        Self { decisions, ..self }
     }
 
     /// Follows what is in force.
@@ -233,7 +242,10 @@ impl Scheduler {
             // What came while the caches were synced.
             let newest = self.config.lock().clone();
             self.put_to_work(newest, Faults::Bear)?;
-            self.work(engine, inbox, &tracker, &cancel, &inner).await?;
+            self.decisions.answer_by(Some(inbox.clone()));
+            let worked = self.work(engine, inbox, &tracker, &cancel, &inner).await;
+            self.decisions.answer_by(None);
+            worked?;
             *self.running.lock() = None;
         }
         inner.cancel();
@@ -250,7 +262,8 @@ impl Scheduler {
             prepare(&config, self.options.plugins.as_ref(), &InstalledPlugins::default(), Faults::Bear)?;
         *installed = prepared.installed.clone();
         tracing::info!(profiles = installed.summary(), "scheduler profiles put to work");
-        let engine = Engine::new(prepared.into_profiles(), config.backoff, self.options.seed);
+        let mut engine = Engine::new(prepared.into_profiles(), config.backoff, self.options.seed);
+        engine.explain_to(self.decisions.clone());
         Ok((engine, installed.watches()))
     }
 
@@ -424,5 +437,8 @@ fn take_in(engine: &mut Engine, mut batch: Batch) {
             Report::Written(uid, ticket, result) => engine.written(&uid, ticket, result, now),
             Report::NotEvicted(victim, by) => engine.eviction_failed(&victim, &by, now),
         }
+    }
+    for (question, answer) in batch.questions.into_iter().filter(|(_, answer)| !answer.is_closed()) {
+        _ = answer.send(engine.answer(&question, now));
     }
 }

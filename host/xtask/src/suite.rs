@@ -103,7 +103,7 @@ pub(crate) fn bench(names: &[String]) -> Result<()> {
     let mut command = cargo();
     command.args(["bench", "--workspace"]);
     command.args(
-        ["cluster", "machines", "network", "policies", "services", "store", "traffic"]
+        ["cluster", "machines", "network", "policies", "services", "size", "store", "traffic"]
             .map(|name| format!("--bench={name}")),
     );
     command.arg("--").args(names);

@@ -73,6 +73,11 @@ impl Answers {
         Opinion { passes: bit(&self.mask, at), score }
     }
 
+    /// What counts of the plugin for a row, from 0 to 100, before its weight.
+    pub(crate) fn score(&self, slot: Slot) -> u8 {
+        if self.everywhere != 0 { 100 } else { self.bytes.get(slot as usize).copied().unwrap_or(0) }
+    }
+
     /// Takes in what was said of other rows like these.
     pub(crate) fn repeat(&mut self, rows: &[Slot], opinions: &[Opinion]) {
         if self.filters {

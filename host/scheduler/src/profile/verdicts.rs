@@ -1,0 +1,111 @@
+//! What each plugin said of single nodes, read out of an evaluated class.
+
+use super::{Failed, Profile};
+use crate::class::{Class, MAX_NODE_SCORE, bit};
+use crate::decisions::{Question, REJECTS, Verdicts, Voice};
+use crate::table::{NodeTable, Slot};
+use std::cmp::Reverse;
+use std::time::Instant;
+
+/// Up to so many nodes a decision keeps all.
+const ALL_UP_TO: u32 = 16;
+/// Else so many of the best, and of those that each plugin rejects.
+const BEST: usize = 8;
+const REJECTED: usize = 2;
+
+/// The slots of a packed bit set.
+fn slots(words: impl Iterator<Item = u64>) -> impl Iterator<Item = Slot> {
+    (0_u32..).zip(words).flat_map(|(block, word)| {
+        let rest = std::iter::successors(Some(word), |word| Some(word & word.wrapping_sub(1)));
+        rest.take_while(|word| *word != 0).map(move |word| block * 64 + word.trailing_zeros())
+    })
+}
+
+fn total(class: &Class, slot: Slot) -> Option<i64> {
+    bit(class.feasible(), slot as usize).then(|| class.total(slot))
+}
+
+impl Profile {
+    /// The verdicts about the node that was chosen, its rivals, and some that are out. No plugin is called.
+    pub(crate) fn sample(&self, id: u32, chosen: Option<Slot>, table: &NodeTable) -> Verdicts {
+        let Some(class) = self.classes.get(&id) else { return Verdicts::default() };
+        let mut rows: Vec<Slot> = Vec::with_capacity(ALL_UP_TO as usize);
+        rows.extend(chosen);
+        let mut add = |slot: Slot| {
+            if !rows.contains(&slot) {
+                rows.push(slot);
+            }
+        };
+        if table.nodes() <= ALL_UP_TO {
+            slots(table.live().iter().copied()).for_each(add);
+        } else {
+            class.best(BEST).into_iter().for_each(&mut add);
+            for answers in class.answers.iter().filter(|answers| answers.filters) {
+                let out = table.live().iter().zip(&answers.mask).map(|(live, mask)| live & !mask);
+                slots(out).take(REJECTED).for_each(&mut add);
+            }
+        }
+        self.verdicts(class, &rows, table)
+    }
+
+    /// The verdicts about the nodes of a question, with the reasons of those that reject them.
+    ///
+    /// # Errors
+    /// [`Failed`] where a plugin could not say.
+    pub(crate) fn answer(
+        &mut self,
+        id: u32,
+        question: &Question,
+        table: &NodeTable,
+        now: Instant,
+    ) -> Result<Verdicts, Failed> {
+        let Some(class) = self.classes.get(&id) else { return Ok(Verdicts::default()) };
+        let is_meant =
+            |slot: &Slot| table.name(*slot).is_some_and(|name| name.contains(&question.containing));
+        let mut rows: Vec<Slot> = slots(table.live().iter().copied()).filter(is_meant).collect();
+        let matching = rows.len();
+        rows.sort_by_cached_key(|slot| (Reverse(total(class, *slot)), table.name(*slot)));
+        let rows: Vec<Slot> = rows.into_iter().skip(question.offset).take(question.limit).collect();
+        let mut verdicts = Verdicts { matching: Some(matching), ..self.verdicts(class, &rows, table) };
+        let pairs = rows.iter().flat_map(|slot| verdicts.voices.iter().map(|voice| (*slot, voice.plugin)));
+        let cells = pairs.zip(0..).zip(&verdicts.cells).filter(|(_, cell)| **cell & REJECTS != 0);
+        let mut rejected: Vec<((Slot, usize), usize)> = cells.map(|(place, _)| place).collect();
+        rejected.sort_unstable();
+        let (asked, places): (Vec<(Slot, usize)>, Vec<usize>) = rejected.into_iter().unzip();
+        for (place, reasons) in places.into_iter().zip(self.reasons_of(id, &asked, table, now)?) {
+            let texts: Vec<String> = reasons.into_iter().map(|reason| reason.text).collect();
+            verdicts.reasons.push((place, texts.join(", ")));
+        }
+        Ok(verdicts)
+    }
+
+    fn verdicts(&self, class: &Class, rows: &[Slot], table: &NodeTable) -> Verdicts {
+        let mut verdicts =
+            Verdicts { judges: self.judges.clone(), nodes: table.nodes(), ..Verdicts::default() };
+        if let Some((plugin, reason)) = class.rejection() {
+            verdicts.refusal = Some((plugin, reason.text.clone()));
+            return verdicts;
+        }
+        verdicts.feasible = class.feasible().iter().map(|word| word.count_ones()).sum();
+        let all_fit = verdicts.feasible == verdicts.nodes;
+        let heard =
+            || class.answers.iter().enumerate().filter(|(_, a)| a.are_asked_for() || a.everywhere != 0);
+        verdicts.voices.reserve_exact(heard().count());
+        verdicts.voices.extend(heard().map(|(plugin, answers)| {
+            let out = table.live().iter().zip(&answers.mask).map(|(live, mask)| (live & !mask).count_ones());
+            let rejects = answers.filters.then(|| if all_fit { 0 } else { out.sum() });
+            Voice { plugin, rejects, weight: answers.weight + answers.everywhere / MAX_NODE_SCORE }
+        }));
+        let row = |slot: &Slot| (table.name(*slot).cloned().unwrap_or_default(), total(class, *slot));
+        verdicts.rows = rows.iter().map(row).collect();
+        verdicts.cells.reserve_exact(rows.len() * verdicts.voices.len());
+        for slot in rows {
+            let answers = verdicts.voices.iter().filter_map(|voice| class.answers.get(voice.plugin));
+            verdicts.cells.extend(answers.map(|answers| {
+                let is_out = answers.filters && !bit(&answers.mask, *slot as usize);
+                answers.score(*slot) | if is_out { REJECTS } else { 0 }
+            }));
+        }
+        verdicts
+    }
+}
