@@ -270,12 +270,13 @@ impl Bench {
         let (bound, started) = (TALLY.bound.load(Relaxed), TALLY.started.load(Relaxed));
         let died = Instant::now();
         node.life.cancel();
-        let lost = self.runtime.block_on(tokio::time::timeout(PATIENCE, async {
+        let lost = async {
             let path = format!("/api/v1/nodes?fieldSelector=metadata.name%3D{}&", objects::node_name(0));
             let mut changes = self.wire.watch(&path, None).await?;
             while !String::from_utf8_lossy(&changes.next().await?).contains("NodeStatusUnknown") {}
             anyhow::Ok(Instant::now())
-        }));
+        };
+        let lost = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, lost).await });
         let lost = lost.context("the node does not count as lost")??;
         until("pods are bound", &TALLY.bound, bound + pods)?;
         let placed = lost.elapsed();

@@ -1,0 +1,235 @@
+//! A month of the main figures, in one file of a fixed size.
+//!
+//! The file has four rings of 720 records, from one for every 15 seconds to one for every hour. A record says of which time
+//! it is and has a checksum, so that what is old, torn or foreign reads as a gap. It is never synced.
+
+mod figures;
+
+use crate::metrics::Snapshot;
+use figures::{FIGURES, Kind, Sampler};
+use serde::Serialize;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio_util::sync::CancellationToken;
+
+/// Seconds that a record of each ring stands for.
+const STEPS: [u64; 4] = [15, 120, 900, 3_600];
+const RECORDS: u64 = 720;
+/// Figures that a record has room for.
+const ROOM: usize = 32;
+/// Its time, a value and a number of samples for each figure, a checksum.
+const RECORD: usize = 8 + ROOM * 5 + 4;
+const _: () = assert!(FIGURES.len() <= ROOM);
+
+/// How far back the figures go.
+pub const LONGEST: Duration = Duration::from_secs(RECORDS * STEPS[3]);
+
+static KEPT: OnceLock<History> = OnceLock::new();
+
+/// Figures over time, as they are served.
+#[derive(Debug, Serialize)]
+pub struct Figures {
+    /// The time of the first values, in seconds since 1970.
+    pub start: u64,
+    /// Seconds from one value to the next.
+    pub step: u64,
+    /// One for each figure.
+    pub series: Vec<Series>,
+}
+
+/// One figure over time.
+#[derive(Debug, Serialize)]
+pub struct Series {
+    /// By which it is asked for.
+    pub name: &'static str,
+    /// For readers.
+    pub title: &'static str,
+    /// `count`, `per_second`, `seconds`, `bytes` or `cores`
+    pub unit: &'static str,
+    /// The newest comes last. `None` where nothing was measured.
+    pub values: Vec<Option<f32>>,
+}
+
+/// Of each figure its value, and of how many samples that is made.
+type Record = [(f32, u8); ROOM];
+
+fn encode(time: u64, record: &Record) -> Vec<u8> {
+    let mut bytes = time.to_le_bytes().to_vec();
+    for (value, samples) in record {
+        bytes.extend(value.to_le_bytes());
+        bytes.push(*samples);
+    }
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    bytes
+}
+
+/// `None` unless the bytes are a record of this time.
+fn decode(time: u64, bytes: &[u8]) -> Option<Record> {
+    let (checked, sum) = bytes.split_last_chunk()?;
+    let (own, values) = checked.split_first_chunk()?;
+    if u64::from_le_bytes(*own) != time || u32::from_le_bytes(*sum) != crc32fast::hash(checked) {
+        return None;
+    }
+    let values =
+        values.as_chunks().0.iter().map(|&[a, b, c, d, samples]| (f32::from_le_bytes([a, b, c, d]), samples));
+    values.collect::<Vec<_>>().try_into().ok()
+}
+
+struct History(File);
+
+impl History {
+    fn open(path: &Path) -> io::Result<Self> {
+        let file =
+            File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        file.set_len(STEPS.len() as u64 * RECORDS * RECORD as u64)?;
+        Ok(Self(file))
+    }
+
+    /// Where the record of a time is in a ring.
+    const fn place(ring: usize, step: u64, time: u64) -> u64 {
+        (ring as u64 * RECORDS + time / step % RECORDS) * RECORD as u64
+    }
+
+    fn record(&self, ring: usize, step: u64, time: u64) -> io::Result<Record> {
+        let mut bytes = [0; RECORD];
+        self.0.read_exact_at(&mut bytes, Self::place(ring, step, time))?;
+        Ok(decode(time, &bytes).unwrap_or_default())
+    }
+
+    /// Takes one sample of each figure into all rings.
+    fn add(&self, now: u64, sample: &[Option<f64>]) -> io::Result<()> {
+        for (ring, step) in STEPS.into_iter().enumerate() {
+            let time = now - now % step;
+            let mut record = self.record(ring, step, time)?;
+            for ((kept, samples), (figure, value)) in record.iter_mut().zip(FIGURES.iter().zip(sample)) {
+                let Some(value) = value.map(|value| value as f32).filter(|value| value.is_finite()) else {
+                    continue;
+                };
+                *samples = samples.saturating_add(1);
+                *kept = match figure.kind {
+                    // A mean of percentiles would hide the bad minute.
+                    Kind::Percentile => kept.max(value),
+                    Kind::Level | Kind::Rate => *kept + (value - *kept) / f32::from(*samples),
+                };
+            }
+            self.0.write_all_at(&encode(time, &record), Self::place(ring, step, time))?;
+        }
+        Ok(())
+    }
+
+    /// From the finest ring that reaches back so far.
+    fn read(&self, now: u64, range: Duration) -> io::Result<Figures> {
+        let range = range.min(LONGEST).as_secs();
+        let ring = STEPS.into_iter().enumerate().find(|(_, step)| step * RECORDS >= range);
+        let (ring, step) = ring.unwrap_or((0, STEPS[0]));
+        let count = range.div_ceil(step).max(1);
+        let start = (now - now % step).saturating_sub((count - 1) * step);
+        let records: Vec<Record> =
+            (0..count).map(|at| self.record(ring, step, start + at * step)).collect::<io::Result<_>>()?;
+        let series = FIGURES.iter().enumerate().map(|(at, figure)| {
+            let value =
+                |record: &Record| record.get(at).filter(|(_, samples)| *samples > 0).map(|(value, _)| *value);
+            Series {
+                name: figure.name,
+                title: figure.title,
+                unit: figure.unit,
+                values: records.iter().map(value).collect(),
+            }
+        });
+        Ok(Figures { start, step, series: series.collect() })
+    }
+}
+
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Opens the file. What is returned samples the metrics of the process into it until `cancel`.
+///
+/// # Errors
+/// Where the file cannot be opened.
+pub fn keep(path: &Path, cancel: CancellationToken) -> io::Result<impl Future<Output = ()> + use<>> {
+    let opened = History::open(path)?;
+    let history = KEPT.get_or_init(|| opened);
+    Ok(async move {
+        let (mut sampler, mut has_failed) = (Sampler::default(), false);
+        loop {
+            let added = tokio::task::spawn_blocking(move || {
+                let sample = sampler.sample(&Snapshot::take());
+                (sampler, history.add(now().as_secs(), &sample))
+            });
+            let Ok((again, added)) = added.await else { return };
+            if let (Err(error), false) = (&added, has_failed) {
+                tracing::warn!(%error, "the history of figures is not written");
+            }
+            (sampler, has_failed) = (again, added.is_err());
+            // Just after the beginning of the next record.
+            let rest = Duration::from_secs(STEPS[0] - now().as_secs() % STEPS[0]);
+            if cancel.run_until_cancelled(tokio::time::sleep(rest)).await.is_none() {
+                return;
+            }
+        }
+    })
+}
+
+/// The figures of the last `range`, at most [`LONGEST`]; `None` where this process keeps none. Reads a file.
+#[must_use]
+pub fn read(range: Duration) -> Option<io::Result<Figures>> {
+    KEPT.get().map(|history| history.read(now().as_secs(), range))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    const BEGIN: u64 = 1_800_000_000;
+    const DAY: u64 = 86_400;
+
+    fn values(history: &History, now: u64, range: u64, name: &str) -> Vec<Option<f32>> {
+        let figures = history.read(now, Duration::from_secs(range)).unwrap();
+        figures.series.into_iter().find(|series| series.name == name).unwrap().values
+    }
+
+    #[test]
+    fn a_month_is_kept_across_restarts_in_a_file_that_does_not_grow() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("history");
+        for day in (0..40).filter(|day| *day != 35) {
+            let history = History::open(&path).unwrap();
+            for half in 0..48 {
+                let value = (day * 10 + half % 2 * 2) as f64;
+                history.add(BEGIN + day * DAY + half * 1_800, &[Some(value); FIGURES.len()]).unwrap();
+            }
+        }
+        let (history, now) = (History::open(&path).unwrap(), BEGIN + 40 * DAY - 1);
+        let month = values(&history, now, 90 * DAY, "pods");
+        assert_eq!((month.len(), month[0], month[719]), (720, Some(101.0), Some(391.0)));
+        assert_eq!(month.iter().filter(|value| value.is_none()).count(), 24, "the day on which it was off");
+        assert_eq!(values(&history, now, 30 * DAY, "api_latency_p99")[719], Some(392.0), "the worst");
+        let hour = values(&history, now, 3_600, "pods");
+        assert_eq!((hour.len(), hour.iter().flatten().copied().collect()), (240, vec![390.0, 392.0]));
+        assert!(std::fs::metadata(&path).unwrap().len() < 512 << 10);
+    }
+
+    proptest! {
+        #[test]
+        fn damage_is_a_gap(at in 0..RECORD as u64, damage in proptest::collection::vec(1..=255_u8, 1..40), now in 0..u64::from(u32::MAX)) {
+            let folder = tempfile::tempdir().unwrap();
+            let history = History::open(&folder.path().join("history")).unwrap();
+            history.add(now, &[Some(5.0)]).unwrap();
+            let place = History::place(0, STEPS[0], now) + at;
+            let mut bytes = vec![0; damage.len()];
+            history.0.read_exact_at(&mut bytes, place).unwrap();
+            bytes.iter_mut().zip(&damage).for_each(|(byte, damage)| *byte ^= damage);
+            history.0.write_all_at(&bytes, place).unwrap();
+            prop_assert_eq!(values(&history, now, 0, "nodes"), [None]);
+            history.add(now, &[Some(7.0)]).unwrap();
+            prop_assert_eq!(values(&history, now, 0, "nodes"), [Some(7.0)]);
+        }
+    }
+}

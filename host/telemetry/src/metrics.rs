@@ -1,0 +1,159 @@
+//! The metrics of the process. A part keeps its own in statics, which are registered when they are first used.
+//!
+//! Invariant: no label has values that a client chooses freely.
+
+mod process;
+
+pub use process::measure_process;
+pub use prometheus::{Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec};
+
+use parking_lot::Mutex;
+use prometheus::core::Collector;
+use prometheus::proto::{Metric, MetricFamily, MetricType};
+use prometheus::{HistogramOpts, Opts, TextEncoder};
+use std::sync::LazyLock;
+
+/// What is served with the text.
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The store's, whose own crate has no other use for metrics.
+pub static WAL_FSYNC: LazyLock<Histogram> = LazyLock::new(|| {
+    let help = "How long it took to get entries of the store's log onto the disk.";
+    histogram("etcd_disk_wal_fsync_duration_seconds", help, &exponential(0.001, 2.0, 14))
+});
+
+/// Brings gauges up to date; `false` when it is not wanted any more.
+type Refresh = Box<dyn Fn() -> bool + Send>;
+
+static REFRESHES: Mutex<Vec<Refresh>> = Mutex::new(Vec::new());
+
+#[expect(clippy::expect_used, reason = "names, labels and buckets are constants of the program")]
+fn registered<M: Collector + Clone + 'static>(metric: prometheus::Result<M>) -> M {
+    let metric = metric.expect("a metric is well-formed");
+    if let Err(error) = prometheus::register(Box::new(metric.clone())) {
+        tracing::error!(%error, "a metric is not shown");
+    }
+    metric
+}
+
+/// A counter without labels.
+#[must_use]
+pub fn counter(name: &str, help: &str) -> IntCounter {
+    registered(IntCounter::new(name, help))
+}
+
+/// Counters by labels.
+#[must_use]
+pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    registered(IntCounterVec::new(Opts::new(name, help), labels))
+}
+
+/// A gauge without labels.
+#[must_use]
+pub fn gauge(name: &str, help: &str) -> Gauge {
+    registered(Gauge::new(name, help))
+}
+
+/// Gauges by labels.
+#[must_use]
+pub fn gauges(name: &str, help: &str, labels: &[&str]) -> GaugeVec {
+    registered(GaugeVec::new(Opts::new(name, help), labels))
+}
+
+/// A histogram without labels.
+#[must_use]
+pub fn histogram(name: &str, help: &str, buckets: &[f64]) -> Histogram {
+    registered(Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec())))
+}
+
+/// Histograms by labels.
+#[must_use]
+pub fn histograms(name: &str, help: &str, labels: &[&str], buckets: &[f64]) -> HistogramVec {
+    registered(HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets.to_vec()), labels))
+}
+
+/// Bounds of buckets, each `factor` times the one before.
+#[must_use]
+pub fn exponential(first: f64, factor: f64, count: usize) -> Vec<f64> {
+    std::iter::successors(Some(first), |bound| Some(bound * factor)).take(count).collect()
+}
+
+/// Has `refresh` called before metrics are read, until it returns `false`. It must be quick.
+pub fn before_reading(refresh: impl Fn() -> bool + Send + 'static) {
+    REFRESHES.lock().push(Box::new(refresh));
+}
+
+/// Which of the two servers of a process is asked. A master has both, and each figure is to be counted once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Server {
+    /// The API server: also scheduler, controllers and store.
+    Api,
+    /// The node's own.
+    Node,
+}
+
+/// All metrics at one moment.
+pub struct Snapshot(Vec<MetricFamily>);
+
+/// Labels that series must have, each with a test of its value.
+pub(crate) type Wanted<'a> = &'a [(&'a str, fn(&str) -> bool)];
+
+impl Snapshot {
+    /// Reads them all.
+    #[must_use]
+    pub fn take() -> Self {
+        REFRESHES.lock().retain(|refresh| refresh());
+        Self(prometheus::gather())
+    }
+
+    /// Prometheus' text format.
+    #[must_use]
+    pub fn text(mut self, server: Server) -> String {
+        self.0.retain(|family| {
+            let is = |prefixes: &[&str]| prefixes.iter().any(|prefix| family.name().starts_with(prefix));
+            is(&["process_", "rest_client_", "kubernetes_", "orlop_traces_"])
+                || is(&["kubelet_", "kubeproxy_"]) == (server == Server::Node)
+        });
+        TextEncoder::new().encode_to_string(&self.0).unwrap_or_default()
+    }
+
+    fn series<'a>(
+        &'a self,
+        name: &str,
+        wanted: Wanted<'a>,
+    ) -> Option<(MetricType, impl Iterator<Item = &'a Metric>)> {
+        let family = self.0.iter().find(|family| family.name() == name)?;
+        let has = |metric: &Metric, (label, holds): &(&str, fn(&str) -> bool)| {
+            metric.get_label().iter().any(|pair| pair.name() == *label && holds(pair.value()))
+        };
+        let found = family.get_metric().iter().filter(move |metric| wanted.iter().all(|w| has(metric, w)));
+        Some((family.get_field_type(), found))
+    }
+
+    /// The sum of counters or gauges; `None` where the process has none of that name.
+    pub(crate) fn sum(&self, name: &str, wanted: Wanted<'_>) -> Option<f64> {
+        let (kind, series) = self.series(name, wanted)?;
+        Some(series.fold(0.0, |sum, metric| match kind {
+            MetricType::COUNTER => sum + metric.get_counter().get_value(),
+            _ => sum + metric.get_gauge().get_value(),
+        }))
+    }
+
+    /// Bounds with the number of observations up to each, over histograms. The last bound is infinite.
+    pub(crate) fn buckets(&self, name: &str, wanted: Wanted<'_>) -> Vec<(f64, u64)> {
+        let mut all: Vec<(f64, u64)> = Vec::new();
+        for metric in self.series(name, wanted).into_iter().flat_map(|(_, series)| series) {
+            let histogram = metric.get_histogram();
+            let finite = histogram.get_bucket().iter().map(|b| (b.upper_bound(), b.cumulative_count()));
+            for (at, (bound, count)) in
+                finite.chain([(f64::INFINITY, histogram.get_sample_count())]).enumerate()
+            {
+                match all.get_mut(at) {
+                    Some((_, sum)) => *sum += count,
+                    None => all.push((bound, count)),
+                }
+            }
+        }
+        all
+    }
+}

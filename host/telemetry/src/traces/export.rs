@@ -1,0 +1,248 @@
+//! Sends spans in batches: OTLP over HTTP, as protobuf.
+
+use super::otlp::{self, KeyValue};
+use crate::metrics::{IntCounterVec, counters};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, Uri, header};
+use http_body_util::Full;
+use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use prost::Message;
+use rustls::pki_types::ServerName;
+use std::error::Error;
+use std::str::FromStr;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tokio_util::sync::CancellationToken;
+
+const BATCH: usize = 1_024;
+/// How long spans are gathered.
+const GATHER: Duration = Duration::from_secs(1);
+const PATIENCE: Duration = Duration::from_secs(10);
+/// Seconds before each further try of a batch.
+const PAUSES: [u64; 3] = [1, 2, 4];
+/// How long the last spans may hold up the end of the process.
+const FAREWELL: Duration = Duration::from_secs(2);
+
+pub(super) fn count(result: &str, spans: usize) {
+    static SPANS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+        counters("orlop_traces_spans_total", "Spans that were sent, or dropped.", &["result"])
+    });
+    SPANS.with_label_values(&[result]).inc_by(spans as u64);
+}
+
+/// Where a receiver of OTLP over HTTP is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    is_secure: bool,
+    authority: String,
+    host: String,
+    port: u16,
+    path: String,
+}
+
+impl FromStr for Endpoint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        const FORM: &str =
+            "give a URL of OTLP over HTTP, such as http://collector:4318; gRPC is not supported";
+        let uri: Uri = text.parse().map_err(|_| FORM)?;
+        let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
+            return Err(FORM.to_owned());
+        };
+        if authority.as_str().contains('@') || uri.query().is_some() {
+            return Err(
+                "the URL may have no user and no query; put credentials into OTEL_EXPORTER_OTLP_HEADERS"
+                    .to_owned(),
+            );
+        }
+        let is_secure = scheme == "https";
+        let port = match authority.port_u16() {
+            Some(port) => port,
+            None if authority.as_str() != authority.host() => return Err(FORM.to_owned()),
+            None if is_secure => 443,
+            None => 80,
+        };
+        let host =
+            Some(authority.host().trim_matches(['[', ']'])).filter(|host| !host.is_empty()).ok_or(FORM)?;
+        let base = uri.path().trim_end_matches('/').trim_end_matches("/v1/traces");
+        Ok(Self {
+            is_secure,
+            authority: authority.to_string(),
+            host: host.to_owned(),
+            port,
+            path: format!("{base}/v1/traces"),
+        })
+    }
+}
+
+/// What is traced, and for whom.
+pub struct Settings {
+    /// The receiver.
+    pub endpoint: Endpoint,
+    /// Sent with each batch: `name=value,name=value`, with percent escapes. They may be secret.
+    pub headers: String,
+    /// The share of requests without a `traceparent` that are traced.
+    pub requests: f64,
+    /// The share of pods.
+    pub pods: f64,
+    /// What all spans say of the process.
+    pub resource: Vec<(&'static str, String)>,
+}
+
+fn headers(text: &str) -> Option<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for pair in text.split(',').filter(|pair| !pair.trim().is_empty()) {
+        let (name, value) = pair.split_once('=')?;
+        let mut value = HeaderValue::try_from(percent_decode_str(value.trim()).collect::<Vec<u8>>()).ok()?;
+        value.set_sensitive(true);
+        headers.try_insert(HeaderName::try_from(name.trim()).ok()?, value).ok()?;
+    }
+    Some(headers)
+}
+
+pub(super) struct Exporter {
+    endpoint: Endpoint,
+    headers: HeaderMap,
+    tls: Option<TlsConnector>,
+    resource: otlp::Resource,
+}
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+impl Exporter {
+    pub(super) fn new(settings: Settings) -> Result<Self, String> {
+        let headers =
+            headers(&settings.headers).ok_or("OTEL_EXPORTER_OTLP_HEADERS is not name=value,name=value")?;
+        let tls = settings.endpoint.is_secure.then(|| {
+            let mut roots = rustls::RootCertStore::empty();
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            Arc::new(rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+                .into()
+        });
+        let attributes =
+            settings.resource.into_iter().map(|(key, value)| KeyValue::text(key, value)).collect();
+        Ok(Self { endpoint: settings.endpoint, headers, tls, resource: otlp::Resource { attributes } })
+    }
+
+    pub(super) async fn run(self, mut waiting: mpsc::Receiver<Box<otlp::Span>>, cancel: CancellationToken) {
+        ["sent", "dropped"].into_iter().for_each(|result| count(result, 0));
+        let (mut batch, mut has_failed) = (Vec::new(), false);
+        while cancel.run_until_cancelled(waiting.recv_many(&mut batch, BATCH)).await.is_some() {
+            if batch.len() < BATCH {
+                cancel.run_until_cancelled(sleep(GATHER)).await;
+            }
+            batch.extend(std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH));
+            let (spans, body) = (batch.len(), self.encode(batch.drain(..)));
+            let farewell = async {
+                cancel.cancelled().await;
+                sleep(FAREWELL).await;
+            };
+            let sent = tokio::select! {
+                sent = self.insist(body) => sent,
+                () = farewell => return,
+            };
+            count(if sent.is_ok() { "sent" } else { "dropped" }, spans);
+            if let (Err(error), false) = (&sent, has_failed) {
+                tracing::warn!(receiver = self.endpoint.authority, %error, "spans are dropped until the receiver of traces takes them");
+            }
+            has_failed = sent.is_err();
+        }
+        if !waiting.is_empty() {
+            let rest = self.encode(std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH));
+            let _ = timeout(FAREWELL, self.post(rest)).await;
+        }
+    }
+
+    fn encode(&self, spans: impl Iterator<Item = Box<otlp::Span>>) -> Bytes {
+        let scope = Some(otlp::InstrumentationScope { name: "orlop".to_owned() });
+        let scope_spans = vec![otlp::ScopeSpans { scope, spans: spans.map(|span| *span).collect() }];
+        let resource_spans = vec![otlp::ResourceSpans { resource: Some(self.resource.clone()), scope_spans }];
+        otlp::ExportTraceServiceRequest { resource_spans }.encode_to_vec().into()
+    }
+
+    /// Tries again where the protocol says that it may help.
+    async fn insist(&self, body: Bytes) -> Result<(), Failure> {
+        let mut pauses = PAUSES.into_iter();
+        loop {
+            let failure = match timeout(PATIENCE, self.post(body.clone()))
+                .await
+                .unwrap_or_else(|late| Err(late.into()))
+            {
+                Ok(status) if status.is_success() => return Ok(()),
+                Ok(status) if matches!(status.as_u16(), 429 | 502..=504) => {
+                    format!("it answered {status}").into()
+                }
+                Ok(status) => return Err(format!("it answered {status}").into()),
+                Err(failure) => failure,
+            };
+            sleep(Duration::from_secs(pauses.next().ok_or(failure)?)).await;
+        }
+    }
+
+    async fn post(&self, body: Bytes) -> Result<StatusCode, Failure> {
+        let Endpoint { authority, host, port, path, .. } = &self.endpoint;
+        let request = Request::post(path).header(header::HOST, authority);
+        let mut request =
+            request.header(header::CONTENT_TYPE, "application/x-protobuf").body(Full::new(body))?;
+        request.headers_mut().extend(self.headers.clone());
+        let stream = TcpStream::connect((host.as_str(), *port)).await?;
+        match &self.tls {
+            Some(tls) => {
+                exchange(tls.connect(ServerName::try_from(host.clone())?, stream).await?, request).await
+            }
+            None => exchange(stream, request).await,
+        }
+    }
+}
+
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Full<Bytes>>,
+) -> Result<StatusCode, Failure> {
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    // The connection ends when the sender and the answer are gone.
+    let status = async move { sender.send_request(request).await.map(|answer| answer.status()) };
+    Ok(tokio::join!(status, connection).0?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_are_urls_and_headers_are_pairs() {
+        let parse = |text: &str| text.parse::<Endpoint>().map(|e| (e.host, e.port, e.path));
+        assert_eq!(parse("http://[::1]:4318"), Ok(("::1".into(), 4318, "/v1/traces".into())));
+        assert_eq!(
+            parse("https://a.example/otlp/v1/traces"),
+            Ok(("a.example".into(), 443, "/otlp/v1/traces".into()))
+        );
+        for bad in [
+            "",
+            "collector:4317",
+            "grpc://a",
+            "http://a:99999",
+            "http://:1",
+            "http://me:secret@a",
+            "http://a?key=1",
+        ] {
+            assert!(parse(bad).is_err(), "{bad}");
+        }
+        assert_eq!(headers("a=b=, Authorization = Bearer%20x").unwrap()["authorization"], "Bearer x");
+        assert_eq!((headers("a"), headers("a=%0a")), (None, None));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_setting_is_taken_or_refused(text in "(https?://)?[ -~ü]{0,30}") {
+            let _ = (text.parse::<Endpoint>(), headers(&text));
+        }
+    }
+}
