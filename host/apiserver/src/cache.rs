@@ -82,6 +82,7 @@ impl WatchCache {
             drafts: Drafts::default(),
             store,
         };
+        crate::metrics::follow(&cache);
         cache.definitions = find(GROUP, "v1", RESOURCE).and_then(|row| cache.cacher(row));
         cache
     }
@@ -168,7 +169,8 @@ impl WatchCache {
         let all = self.store.range(Range { start, end, ..Range::default() }).await?;
         self.load_definitions(&all.kvs, all.revision);
         let mut loads: HashMap<*const Cacher, Vec<Keyed>> = HashMap::new();
-        for kv in &all.kvs {
+        // Each value goes as its entry comes: there is no room for all of them twice.
+        for kv in all.kvs {
             let Some((cacher, key)) = self.locate(&kv.key) else { continue };
             match Entry::decode(&kv.value, kv.mod_revision) {
                 Ok(entry) => {

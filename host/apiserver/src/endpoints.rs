@@ -2,12 +2,13 @@
 //!
 //! Each master keeps a Lease with its address and renews it while there are others, so that a lone one writes nothing. A master
 //! adds itself to the endpoints and removes those whose Lease has not changed for a while; nobody adds others, so that two
-//! views never fight. Clocks are not compared.
+//! views never fight. Clocks are not compared. One that stops takes itself out, and says so in its Lease.
 //!
 //! Source: `pkg/controlplane/reconcilers/lease.go`.
 
+use crate::server::ApiServer;
 use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Status};
+use orlop_apimachinery::{Gvr, Status, UserInfo};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -25,6 +26,7 @@ static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 const NAMESPACE: &str = "kube-system";
 const LABEL: &str = "apiserver.kubernetes.io/identity";
 const ADDRESS: &str = "orlop.dev/address";
+const LEAVING: &str = "orlop.dev/leaving";
 /// How often a master looks after its Lease and the others'.
 const PERIOD: Duration = Duration::from_secs(5);
 /// A Lease that has not changed for so long is that of a dead master.
@@ -37,6 +39,7 @@ struct Known {
     name: String,
     address: Option<IpAddr>,
     silent: Duration,
+    is_leaving: bool,
 }
 
 /// Keeps one master among the endpoints.
@@ -46,11 +49,18 @@ pub(crate) struct Masters {
     port: u16,
     /// When each Lease was last seen to change, by name, with its version of then.
     seen: HashMap<String, (String, Instant)>,
+    /// Whether what an earlier process said in this master's Lease was taken back.
+    has_arrived: bool,
 }
 
 impl Masters {
     pub(crate) fn new(client: Arc<dyn ApiClient>, own: IpAddr, port: u16) -> Self {
-        Self { client, own, port, seen: HashMap::new() }
+        Self { client, own, port, seen: HashMap::new(), has_arrived: false }
+    }
+
+    fn lease(&self) -> String {
+        let digest = hex::encode(Sha256::digest(self.own.to_string()));
+        format!("apiserver-{}", digest.get(..26).unwrap_or_default())
     }
 
     async fn look(&mut self) -> Result<Vec<Known>, ApiError> {
@@ -70,7 +80,8 @@ impl Masters {
                 *seen = (version, Instant::now());
             }
             let address = object["metadata"]["annotations"][ADDRESS].as_str().and_then(|a| a.parse().ok());
-            known.push(Known { name, address, silent: seen.1.elapsed() });
+            let is_leaving = object["metadata"]["annotations"][LEAVING].is_string();
+            known.push(Known { name, address, silent: seen.1.elapsed(), is_leaving });
         }
         self.seen.retain(|name, _| known.iter().any(|k| k.name == *name));
         Ok(known)
@@ -91,9 +102,15 @@ impl Masters {
 
     /// Renews this master's Lease where somebody looks at it, and corrects the endpoints.
     pub(crate) async fn turn(&mut self) -> Result<(), ApiError> {
-        let digest = hex::encode(Sha256::digest(self.own.to_string()));
-        let name = format!("apiserver-{}", digest.get(..26).unwrap_or_default());
+        let name = self.lease();
         let known = self.look().await?;
+        if known.iter().any(|k| k.name == name && k.is_leaving) {
+            if self.has_arrived {
+                return Ok(());
+            }
+            self.say_leaving(Value::Null).await?;
+        }
+        self.has_arrived = true;
         if known.len() > 1 || !known.iter().any(|k| k.name == name) {
             let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string();
             let lease = json!({
@@ -113,26 +130,41 @@ impl Masters {
                 _ => {}
             }
         }
-        let alive = known.iter().filter(|k| k.silent < DEAD).filter_map(|k| k.address).collect();
+        let alive =
+            known.iter().filter(|k| k.silent < DEAD && !k.is_leaving).filter_map(|k| k.address).collect();
         self.endpoints(&alive).await
+    }
+
+    async fn say_leaving(&self, word: Value) -> Result<(), ApiError> {
+        let patch = Bytes::from(json!({"metadata": {"annotations": {LEAVING: word}}}).to_string());
+        let name = self.lease();
+        let at = ResourceRef::new(&LEASES, NAMESPACE, &name);
+        self.client.patch(at, PatchType::Merge, patch, &WriteOptions::default()).await.map(drop)
+    }
+
+    async fn slice(&self) -> Result<Value, ApiError> {
+        match self.client.get(ResourceRef::new(&SLICES, "default", "kubernetes")).await {
+            Ok(slice) => Ok(slice.to_value()),
+            Err(error) if error.is_not_found() => Ok(Value::Null),
+            Err(error) => Err(error),
+        }
     }
 
     /// Writes the endpoints where they are wrong: those that are there and live, and this master.
     async fn endpoints(&self, alive: &BTreeSet<IpAddr>) -> Result<(), ApiError> {
-        let at = ResourceRef::new(&SLICES, "default", "kubernetes");
-        let slice = match self.client.get(at).await {
-            Ok(slice) => slice.to_value(),
-            Err(error) if error.is_not_found() => Value::Null,
-            Err(error) => return Err(error),
-        };
+        let slice = self.slice().await?;
         let listed: BTreeSet<IpAddr> = addresses(&slice).collect();
         let mut masters: BTreeSet<IpAddr> = listed.intersection(alive).copied().collect();
         masters.insert(self.own);
         masters.retain(|ip| ip.is_ipv4() == self.own.is_ipv4());
-        let port = json!([{"name": "https", "port": self.port, "protocol": "TCP"}]);
         if listed == masters && slice["ports"][0]["port"] == self.port {
             return Ok(());
         }
+        self.write(&masters).await
+    }
+
+    async fn write(&self, masters: &BTreeSet<IpAddr>) -> Result<(), ApiError> {
+        let port = json!([{"name": "https", "port": self.port, "protocol": "TCP"}]);
         let ips: Vec<Value> = masters.iter().map(|ip| json!({"ip": ip.to_string()})).collect();
         let endpoints = json!({
             "apiVersion": "v1", "kind": "Endpoints",
@@ -174,6 +206,25 @@ impl Masters {
                 Err(_) => {}
             }
         }
+    }
+}
+
+impl ApiServer {
+    /// Takes this master out of the endpoints until its next start, unless it is the only one. Returns whether there are
+    /// others.
+    ///
+    /// # Errors
+    /// [`ApiError`]
+    pub async fn withdraw(&self) -> Result<bool, ApiError> {
+        let (config, client) = (&self.core.config, self.loopback(UserInfo::master("system:apiserver")));
+        let masters = Masters::new(client, config.advertise_address, config.secure_port);
+        let others: BTreeSet<IpAddr> =
+            addresses(&masters.slice().await?).filter(|ip| *ip != masters.own).collect();
+        if others.is_empty() {
+            return Ok(false);
+        }
+        masters.say_leaving("true".into()).await?;
+        masters.write(&others).await.map(|()| true)
     }
 }
 

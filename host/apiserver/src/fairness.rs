@@ -162,14 +162,24 @@ impl Fairness {
             return (Judged::default(), Ok(None));
         };
         let judged = Judged { schema: schema.uid.clone(), level: schema.level_uid.clone() };
+        let began = std::time::Instant::now();
         if schema.is_exempt {
+            crate::metrics::seated(&schema.name, &schema.level_name, None, began);
             return (judged, Ok(None));
         }
         let mut flow = DefaultHasher::new();
         schema.name.hash(&mut flow);
         schema.distinguisher(user, asked).hash(&mut flow);
         let seat = Level::enter(&schema.level, flow.finish(), width(), self.patience).await;
+        crate::metrics::seated(&schema.name, &schema.level_name, seat.as_ref().err(), began);
         (judged, seat.map(Some))
+    }
+
+    /// The seats of each level: its own, those that it has, that are taken, and that are waited for.
+    pub(crate) fn seats(&self) -> Vec<(String, [usize; 4])> {
+        let seats =
+            |level: &Level| level.with(|state| [state.nominal, state.limit, state.taken, state.waiting]);
+        self.now.load().levels.iter().map(|(name, level)| (name.clone(), seats(level))).collect()
     }
 
     /// Lends seats that nobody wants to levels that need them.

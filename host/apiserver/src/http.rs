@@ -4,6 +4,7 @@
 //! `axum::Router` (see [`info`]). The dispatcher stands before the router, not behind a fallback route of it: objects are
 //! sent from where they are cached, as a [`Chain`] of buffers, while axum's bodies are made of one buffer at a time.
 
+mod door;
 mod gate;
 
 use crate::audit::{self, Record};
@@ -11,9 +12,9 @@ use crate::authn::Certificate;
 use crate::body::{self, Chain, ResponseBody};
 use crate::core::Core;
 use crate::info;
-use crate::metrics::Series;
+use crate::metrics::{self, Measured};
 use crate::negotiate;
-use crate::path::{self, ResourcePath, Route};
+use crate::path::{self, Route};
 use crate::proxy::encode_path;
 use crate::query::{Query, percent_decode};
 use crate::render;
@@ -129,18 +130,32 @@ impl HttpRequest {
 
 /// Serves connections until the server is cancelled.
 pub(crate) async fn serve(core: Arc<Core>, listener: TcpListener, tls: Arc<rustls::ServerConfig>) {
+    let door = door::Door::of(&core);
+    serve_by(core, listener, tls, door).await;
+}
+
+async fn serve_by(
+    core: Arc<Core>,
+    listener: TcpListener,
+    tls: Arc<rustls::ServerConfig>,
+    door: Arc<door::Door>,
+) {
     if let Ok(address) = listener.local_addr() {
         core.aggregation.listening.get_or_init(|| address);
     }
-    let (tasks, cancel) = (core.tracker.clone(), core.cancel.clone());
+    let (tasks, cancel) = (door.connections.clone(), door.closed.clone());
     let others = TowerToHyperService::new(info::router(core.clone()));
     let service = move |peer: &Arc<orlop_serving::Peer>| {
         let client = Client {
             certificate: Arc::new(core.authenticator.certificate(&peer.certificates)),
             address: peer.address,
+            door: door.clone(),
+            certificate_end: metrics::certificate_end(&peer.certificates),
         };
+        peer.stays_while(client.certificate.shown.guard());
         let (core, others) = (core.clone(), others.clone());
-        service_fn(move |request| answer(core.clone(), others.clone(), client.clone(), request))
+        // A stream of HTTP/2 keeps the room of this future for as long as its body lasts, and that of a watch lasts.
+        service_fn(move |request| Box::pin(answer(core.clone(), others.clone(), client.clone(), request)))
     };
     orlop_serving::serve(listener, tls, Limits::default(), tasks, cancel, service).await;
 }
@@ -150,6 +165,8 @@ pub(crate) async fn serve(core: Arc<Core>, listener: TcpListener, tls: Arc<rustl
 struct Client {
     certificate: Arc<Certificate>,
     address: Option<IpAddr>,
+    certificate_end: Option<i64>,
+    door: Arc<door::Door>,
 }
 
 /// What answers requests that are for no resource.
@@ -162,17 +179,22 @@ async fn answer(
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, Infallible> {
     let began = Instant::now();
+    let version = request.version();
     let mut request = HttpRequest::new(request, client.address, core.config.max_body);
     let id = audit::id(&mut request.headers);
     let slot = request.body.clone();
     let accept = request.headers.get(header::ACCEPT).cloned();
     let route = path::route(&request.path);
     let watching = request.query.flag("watch") || matches!(&route, Route::Resource(r) if r.watch_prefix);
-    let (verb, series) = describe(&core, &request, &route, watching);
+    let verb = verb(&request, &route, watching);
+    let mut measured = Measured::begin(&core, &mut request, &route, verb, began);
     let stream = watching || is_stream(&request, &route);
+    let endless = watching || stream && request.path.ends_with("/log");
     let record = core.audit.as_ref().map(|auditor| auditor.receive(&id, &request, &route, stream));
     request.audit.clone_from(&record);
-    let outcome = gate::pass(&core, &others, &client.certificate, request, route, verb, stream).await;
+    let outcome = measured
+        .around(std::pin::pin!(gate::pass(&core, &others, &client.certificate, request, route, verb, stream)))
+        .await;
     let mut response = match outcome {
         Ok(response) => response,
         Err(status) => status_response(&status),
@@ -199,11 +221,12 @@ async fn answer(
         .headers_mut()
         .entry(header::CACHE_CONTROL)
         .or_insert(HeaderValue::from_static("no-cache, private"));
+    client.door.pass(&mut response, version, endless);
     let code = response.status().as_u16();
     if code >= 500 {
         tracing::warn!(request_id = id, verb, code, "request failed");
     }
-    core.metrics.observe(series, code, began.elapsed());
+    measured.end(response.status(), &id, client.certificate_end);
     Ok(match record {
         Some(record) => audit::attach(record, response),
         None => response,
@@ -224,36 +247,20 @@ async fn drain(mut body: Incoming) {
     let _ = tokio::time::timeout(DRAIN, read).await;
 }
 
-fn describe(core: &Core, request: &HttpRequest, route: &Route, watching: bool) -> (&'static str, Series) {
-    let (verb, path) = match route {
-        Route::Resource(path) => (path::verb(&request.method, path, watching), path.clone()),
-        Route::Other => (
-            match request.method {
-                Method::GET => "get",
-                Method::POST => "post",
-                Method::PUT => "put",
-                Method::PATCH => "patch",
-                Method::DELETE => "delete",
-                Method::HEAD => "head",
-                Method::OPTIONS => "options",
-                _ => "",
-            },
-            ResourcePath::default(),
-        ),
-    };
-    // Names that nobody serves must not make series without end.
-    let known = core.cache.resources.find(&path.group, &path.version, &path.resource);
-    let series = Series {
-        verb,
-        group: known.as_ref().map_or_else(String::new, |r| r.gvr.group.to_string()),
-        version: known.as_ref().map_or_else(String::new, |r| r.gvr.version.to_string()),
-        resource: known.as_ref().map_or_else(String::new, |r| r.gvr.resource.to_string()),
-        subresource: known
-            .as_ref()
-            .and_then(|r| r.subresource(&path.subresource))
-            .map_or_else(String::new, |s| s.name.to_owned()),
-    };
-    (verb, series)
+fn verb(request: &HttpRequest, route: &Route, watching: bool) -> &'static str {
+    match route {
+        Route::Resource(path) => path::verb(&request.method, path, watching),
+        Route::Other => match request.method {
+            Method::GET => "get",
+            Method::POST => "post",
+            Method::PUT => "put",
+            Method::PATCH => "patch",
+            Method::DELETE => "delete",
+            Method::HEAD => "head",
+            Method::OPTIONS => "options",
+            _ => "",
+        },
+    }
 }
 
 /// Whether a request may last as long as it likes.

@@ -66,7 +66,8 @@ pub(crate) fn router(core: Arc<Core>) -> Router {
         .route("/openapi/v2", get(openapi_v2))
         .route("/openapi/v3", get(openapi_index))
         .route("/openapi/v3/{*document}", get(openapi_v3))
-        .route("/metrics", get(metrics));
+        .route("/metrics", get(metrics))
+        .route("/metrics/history", get(history));
     for which in ["healthz", "livez", "readyz"] {
         let all = move |core, query| health(core, query, which, None);
         let one = move |core, Path(check): Path<String>, query| health(core, query, which, Some(check));
@@ -260,15 +261,14 @@ fn root_paths(served: &Served) -> Vec<String> {
 // === how the server does ===
 
 async fn metrics(State(core): State<Arc<Core>>) -> Response {
-    let mut objects = Vec::new();
-    let mut watches = Vec::new();
-    for cacher in core.cache.cachers() {
-        let name = cacher.row().gvr.group_resource();
-        objects.push((name.clone(), cacher.len()));
-        watches.push((name, cacher.watches()));
-    }
-    let text = core.metrics.render(&objects, &watches, core.cache.revision());
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+    ([(header::CONTENT_TYPE, orlop_telemetry::metrics::CONTENT_TYPE)], crate::metrics::render(&core))
+        .into_response()
+}
+
+async fn history(query: Query) -> Answer {
+    let figures = serde_json::to_vec(&crate::metrics::history(&query).await?)
+        .map_err(|e| Status::internal(e.to_string()))?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], figures).into_response())
 }
 
 /// The checks of health, in upstream's words where it has them; `only` asks for one.

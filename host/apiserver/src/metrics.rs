@@ -1,39 +1,30 @@
-//! Counters of the server, in Prometheus' text format under upstream's names.
+//! What the server tells of itself, under upstream's names: `/metrics`, `/metrics/history`, and the spans of requests and pods.
 
+mod census;
+mod requests;
+mod ways;
+
+pub(crate) use census::follow;
+pub(crate) use requests::{Measured, certificate_end, seated, stored, webhook};
+pub(crate) use ways::WAYS;
+
+use crate::core::Core;
+use crate::query::Query;
+use crate::status;
+use orlop_apimachinery::Status;
+use orlop_telemetry::history::{self, Figures};
+use orlop_telemetry::metrics::{Server, Snapshot};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
-use std::fmt::Write;
+use std::fmt::{Display, Write};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
-
-/// Upper bounds of the latency buckets, in seconds; upstream's, thinned.
-const BUCKETS: [f64; 12] = [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 1.0, 2.0, 5.0, 15.0, 60.0];
-
-/// Labels of one series.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Series {
-    pub(crate) verb: &'static str,
-    pub(crate) group: String,
-    pub(crate) version: String,
-    pub(crate) resource: String,
-    pub(crate) subresource: String,
-}
-
-#[derive(Default)]
-struct Latency {
-    buckets: [u64; BUCKETS.len()],
-    count: u64,
-    sum: f64,
-    codes: BTreeMap<u16, u64>,
-}
 
 /// Renders metrics of another part of the process.
 type Source = Box<dyn Fn() -> String + Send + Sync>;
 
-/// All counters.
+/// What belongs to one server, and not to its process.
 #[derive(Default)]
 pub(crate) struct Metrics {
-    requests: Mutex<BTreeMap<Series, Latency>>,
     pub(crate) reading: AtomicI64,
     pub(crate) mutating: AtomicI64,
     pub(crate) rejected: AtomicU64,
@@ -46,87 +37,114 @@ impl Metrics {
     pub(crate) fn join(&self, source: Source) {
         self.sources.lock().push(source);
     }
+}
 
-    /// Counts a finished request.
-    pub(crate) fn observe(&self, series: Series, code: u16, took: Duration) {
-        let seconds = took.as_secs_f64();
-        let mut requests = self.requests.lock();
-        let latency = requests.entry(series).or_default();
-        *latency.codes.entry(code).or_default() += 1;
-        latency.count += 1;
-        latency.sum += seconds;
-        for (bucket, bound) in latency.buckets.iter_mut().zip(BUCKETS) {
-            if seconds <= bound {
-                *bucket += 1;
-            }
-        }
-    }
-
-    /// The text format; `objects` and `watches` are per resource.
-    pub(crate) fn render(
-        &self,
-        objects: &[(String, usize)],
-        watches: &[(String, usize)],
-        revision: u64,
-    ) -> String {
-        let mut out = String::new();
-        let requests = self.requests.lock();
-        out.push_str("# HELP apiserver_request_total Counter of apiserver requests broken out for each verb, group, version, resource and HTTP response code.\n# TYPE apiserver_request_total counter\n");
-        for (s, latency) in requests.iter() {
-            for (code, count) in &latency.codes {
-                let _ = writeln!(out, "apiserver_request_total{{code=\"{code}\",{}}} {count}", labels(s));
-            }
-        }
-        out.push_str("# HELP apiserver_request_duration_seconds Response latency distribution in seconds.\n# TYPE apiserver_request_duration_seconds histogram\n");
-        for (s, latency) in requests.iter() {
-            let labels = labels(s);
-            for (count, bound) in latency.buckets.iter().zip(BUCKETS) {
-                let _ = writeln!(
-                    out,
-                    "apiserver_request_duration_seconds_bucket{{{labels},le=\"{bound}\"}} {count}"
-                );
-            }
-            let _ = writeln!(
-                out,
-                "apiserver_request_duration_seconds_bucket{{{labels},le=\"+Inf\"}} {}",
-                latency.count
-            );
-            let _ = writeln!(out, "apiserver_request_duration_seconds_sum{{{labels}}} {}", latency.sum);
-            let _ = writeln!(out, "apiserver_request_duration_seconds_count{{{labels}}} {}", latency.count);
-        }
-        drop(requests);
-        out.push_str("# TYPE apiserver_current_inflight_requests gauge\n");
-        let reading = self.reading.load(Ordering::Relaxed);
-        let mutating = self.mutating.load(Ordering::Relaxed);
-        let _ = writeln!(out, "apiserver_current_inflight_requests{{request_kind=\"readOnly\"}} {reading}");
-        let _ = writeln!(out, "apiserver_current_inflight_requests{{request_kind=\"mutating\"}} {mutating}");
-        out.push_str("# TYPE apiserver_dropped_requests_total counter\n");
-        let _ = writeln!(out, "apiserver_dropped_requests_total {}", self.rejected.load(Ordering::Relaxed));
-        out.push_str("# TYPE apiserver_watch_events_total counter\n");
-        let _ = writeln!(out, "apiserver_watch_events_total {}", self.watch_events.load(Ordering::Relaxed));
-        out.push_str("# TYPE apiserver_storage_objects gauge\n");
-        for (resource, count) in objects {
-            let _ = writeln!(out, "apiserver_storage_objects{{resource=\"{resource}\"}} {count}");
-        }
-        out.push_str("# TYPE apiserver_longrunning_requests gauge\n");
-        for (resource, count) in watches {
-            let _ = writeln!(
-                out,
-                "apiserver_longrunning_requests{{resource=\"{resource}\",verb=\"WATCH\"}} {count}"
-            );
-        }
-        out.push_str("# TYPE orlop_apiserver_cache_revision gauge\n");
-        let _ = writeln!(out, "orlop_apiserver_cache_revision {revision}");
-        for source in self.sources.lock().iter() {
-            out.push_str(&source());
-        }
-        out
+/// Writes samples, each with its labels. These are names of the API, which need no escapes.
+fn family<V: Display>(
+    out: &mut String,
+    name: &str,
+    help: &str,
+    samples: impl IntoIterator<Item = (String, V)>,
+) {
+    let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    for (labels, value) in samples {
+        let _ = if labels.is_empty() {
+            writeln!(out, "{name} {value}")
+        } else {
+            writeln!(out, "{name}{{{labels}}} {value}")
+        };
     }
 }
 
-fn labels(s: &Series) -> String {
-    format!(
-        "group=\"{}\",resource=\"{}\",subresource=\"{}\",verb=\"{}\",version=\"{}\"",
-        s.group, s.resource, s.subresource, s.verb, s.version
-    )
+/// Prometheus' text format.
+pub(crate) fn render(core: &Core) -> String {
+    let (own, cachers) = (&core.metrics, core.cache.cachers());
+    let mut text = Snapshot::take().text(Server::Api);
+    let out = &mut text;
+    let in_flight = [("readOnly", &own.reading), ("mutating", &own.mutating)]
+        .map(|(kind, count)| (format!("request_kind=\"{kind}\""), count.load(Ordering::Relaxed)));
+    family(out, "apiserver_current_inflight_requests", "Requests that are worked on.", in_flight);
+    for (name, help, value) in [
+        (
+            "apiserver_dropped_requests_total",
+            "Requests that found no seat.",
+            own.rejected.load(Ordering::Relaxed),
+        ),
+        (
+            "apiserver_watch_events_total",
+            "Events that watches were sent.",
+            own.watch_events.load(Ordering::Relaxed),
+        ),
+        ("orlop_apiserver_cache_revision", "The newest revision that readers see.", core.cache.revision()),
+    ] {
+        family(out, name, help, [(String::new(), value)]);
+    }
+    let objects = cachers.iter().map(|c| (format!("resource=\"{}\"", c.row().gvr.group_resource()), c.len()));
+    family(out, "apiserver_storage_objects", "Objects that are stored.", objects);
+    let watches = cachers.iter().map(|cacher| {
+        let gvr = &cacher.row().gvr;
+        let labels = format!(
+            "component=\"apiserver\",group=\"{}\",resource=\"{}\",verb=\"WATCH\"",
+            gvr.group, gvr.resource
+        );
+        (labels, cacher.watches())
+    });
+    family(out, "apiserver_longrunning_requests", "Watches that are open.", watches);
+    let services =
+        cachers.iter().filter(|cacher| cacher.row().storage().is_some() && cacher.row().kind == "APIService");
+    let services = services
+        .filter(|cacher| cacher.row().custom.is_none())
+        .flat_map(|cacher| cacher.all())
+        .map(|entry| {
+            let is_available = census::condition(entry.object(), "Available").is_some_and(census::is_true);
+            (format!("name={:?}", entry.object().name()), u8::from(!is_available))
+        });
+    family(out, "aggregator_unavailable_apiservice", "1 for an APIService that does not answer.", services);
+    let levels = core.fairness.seats();
+    for (at, (name, help)) in [
+        ("apiserver_flowcontrol_nominal_limit_seats", "Seats that are a priority level's own."),
+        ("apiserver_flowcontrol_current_limit_seats", "Seats that it has, with those lent and borrowed."),
+        ("apiserver_flowcontrol_current_executing_seats", "Seats that are taken."),
+        ("apiserver_flowcontrol_current_inqueue_seats", "Seats that are waited for."),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let seats = levels
+            .iter()
+            .filter_map(|(level, seats)| Some((format!("priority_level={level:?}"), seats.get(at)?)));
+        family(out, name, help, seats);
+    }
+    own.sources.lock().iter().for_each(|source| out.push_str(&source()));
+    text
+}
+
+/// The figures that the query asks for by `range` and `name`.
+pub(crate) async fn history(query: &Query) -> Result<Figures, Status> {
+    let text = Some(query.get("range")).filter(|text| !text.is_empty()).unwrap_or("1h");
+    let range = range(text)
+        .ok_or_else(|| Status::bad_request(format!("range {text:?} is no time such as 90m, 24h or 30d")))?;
+    let read = tokio::task::spawn_blocking(move || history::read(range)).await.ok().flatten();
+    let mut figures = read
+        .ok_or_else(status::no_such_path)?
+        .map_err(|e| Status::internal(format!("the history cannot be read: {e}")))?;
+    let names: Vec<&str> = query.get("name").split(',').filter(|name| !name.is_empty()).collect();
+    let known: Vec<&str> = figures.series.iter().map(|series| series.name).collect();
+    if let Some(name) = names.iter().find(|name| !known.contains(name)) {
+        return Err(Status::bad_request(format!(
+            "no figure is called {name:?}; there are {}",
+            known.join(", ")
+        )));
+    }
+    figures.series.retain(|series| names.is_empty() || names.contains(&series.name));
+    Ok(figures)
+}
+
+fn range(text: &str) -> Option<Duration> {
+    let range = match text.strip_suffix('d') {
+        Some(days) => Duration::from_hours(24 * u64::from(days.parse::<u32>().ok()?)),
+        None => Duration::from_nanos(orlop_cel::parse_duration(text)?.try_into().ok()?),
+    };
+    (!range.is_zero()).then_some(range)
 }

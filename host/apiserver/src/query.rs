@@ -104,6 +104,8 @@ pub(crate) struct ListQuery {
     pub(crate) bookmarks: bool,
     pub(crate) send_initial_events: Option<bool>,
     pub(crate) timeout_seconds: Option<u64>,
+    /// `orlop.dev/changed`: the paths that a watcher minds.
+    pub(crate) changed: Option<std::sync::Arc<str>>,
 }
 
 impl ListQuery {
@@ -116,6 +118,9 @@ impl ListQuery {
             field_selector: query.get("fieldSelector").to_owned(),
             resource_version: resource_version(query.get("resourceVersion"))?,
             matching: None,
+            changed: Some(query.get("orlop.dev/changed"))
+                .filter(|paths| (1..=256).contains(&paths.len()))
+                .map(Into::into),
             limit: usize::try_from(limit).unwrap_or(0),
             continue_token: query.get("continue").to_owned(),
             watch: query.flag("watch"),

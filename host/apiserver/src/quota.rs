@@ -155,8 +155,10 @@ impl Core {
         Ok(writes)
     }
 
-    async fn run(&self, txn: Txn, is_urgent: bool) -> Result<TxnResult, Status> {
+    async fn run(&self, target: &Target<'_>, txn: Txn, is_urgent: bool) -> Result<TxnResult, Status> {
+        let ended = crate::metrics::stored(target, &txn);
         let done = if is_urgent { self.store.urgent_txn(txn).await } else { self.store.txn(txn).await };
+        ended(done.is_err());
         done.map_err(|e| status::from_store(&e))
     }
 
@@ -171,7 +173,7 @@ impl Core {
         txn: Txn,
         is_urgent: bool,
     ) -> Result<TxnResult, Status> {
-        let Some(consumption) = consumption else { return self.run(txn, is_urgent).await };
+        let Some(consumption) = consumption else { return self.run(target, txn, is_urgent).await };
         let mut turn = self.quotas_turn(target.namespace).await?;
         for _ in 0..ATTEMPTS {
             let writes = self.charge(target, consumption)?;
@@ -181,7 +183,7 @@ impl Core {
                 charged.success.push(Op::Put { key: key.clone(), value: value.clone() });
                 charged.failure.push(Op::Get { key: key.clone() });
             }
-            let mut result = self.run(charged, is_urgent).await?;
+            let mut result = self.run(target, charged, is_urgent).await?;
             if result.succeeded {
                 if !writes.is_empty() {
                     *turn = result.revision;

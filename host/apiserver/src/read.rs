@@ -92,6 +92,7 @@ impl Core {
 
     /// Waits until the cache may answer: unset is linearizable, 0 is anything, else at least so new.
     async fn wait_for_read(&self, resource_version: Option<u64>) -> Result<(), Status> {
+        let _span = orlop_telemetry::traces::Span::child("Wait for the cache");
         match resource_version {
             Some(0) => Ok(()),
             None => self.cache.wait_current().await.map(|_| ()).map_err(|e| status::from_store(&e)),
@@ -278,7 +279,9 @@ impl Core {
 
     /// GET with `watch`.
     pub(crate) async fn watch(&self, target: &Target<'_>, query: &ListQuery) -> Result<Watching, Status> {
-        let (filter, late) = self.selection(target, query)?;
+        let (mut filter, late) = self.selection(target, query)?;
+        // Paths are compared in the objects as they are stored.
+        filter.fields.changed = query.changed.clone().filter(|_| late.is_none() && !target.row.converts);
         let cacher = self.cacher(target.row)?;
         let from_state = match query.send_initial_events {
             Some(initial) => initial,

@@ -19,6 +19,8 @@ enum Field {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FieldFilter {
     requirements: Vec<(Field, Box<str>, bool)>,
+    /// A watcher need not be told of changes that are not at these paths. It selects nothing.
+    pub(crate) changed: Option<std::sync::Arc<str>>,
 }
 
 impl FieldFilter {
@@ -45,12 +47,15 @@ impl FieldFilter {
             };
             requirements.push((field, r.value.clone(), r.negated));
         }
-        Ok(Self { requirements })
+        Ok(Self { requirements, changed: None })
     }
 
     /// Selects the objects that have this value in a field; `None` where the type declares no such field.
     pub(crate) fn equal(row: &Resource, field: &str, value: &str) -> Option<Self> {
-        Some(Self { requirements: vec![(Field::Declared(declared(row, row, field)?), value.into(), false)] })
+        Some(Self {
+            requirements: vec![(Field::Declared(declared(row, row, field)?), value.into(), false)],
+            changed: None,
+        })
     }
 
     /// Whether everything is selected.
@@ -104,7 +109,7 @@ impl FieldFilter {
     /// Those requirements that hold in whatever version.
     fn of_every_version(&self) -> Self {
         let holds = |(field, _, _): &&(Field, Box<str>, bool)| !matches!(field, Field::Declared(_));
-        Self { requirements: self.requirements.iter().filter(holds).cloned().collect() }
+        Self { requirements: self.requirements.iter().filter(holds).cloned().collect(), changed: None }
     }
 }
 

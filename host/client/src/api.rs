@@ -93,6 +93,9 @@ pub struct WatchOptions {
     pub resource_version: Option<u64>,
     /// Watch-list: the current state as `Added`, then a bookmark with `initial_events_end`.
     pub send_initial_events: bool,
+    /// Dotted paths with commas between them: changes of nothing but other fields need not be told. Only Orlop's own server
+    /// takes the hint, and only over HTTPS.
+    pub changed: &'static str,
 }
 
 /// Options of create, update and patch.

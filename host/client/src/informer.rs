@@ -70,6 +70,7 @@ pub struct Informer {
     options: ListOptions,
     index_fns: Vec<(&'static str, IndexFn)>,
     handlers: Vec<Handler>,
+    changed: &'static str,
 }
 
 fn key_of(object: &Object) -> Key {
@@ -80,7 +81,14 @@ impl Informer {
     /// An informer of all objects of `gvr` that match `options` (its `resource_version` is ignored).
     #[must_use]
     pub fn new(client: Arc<dyn ApiClient>, gvr: Gvr, options: ListOptions) -> Self {
-        Self { client, gvr, options, index_fns: Vec::new(), handlers: Vec::new() }
+        Self { client, gvr, options, index_fns: Vec::new(), handlers: Vec::new(), changed: "" }
+    }
+
+    /// Only these fields of the cached objects have to be current; see [`crate::WatchOptions::changed`].
+    #[must_use]
+    pub const fn minding(mut self, paths: &'static str) -> Self {
+        self.changed = paths;
+        self
     }
 
     /// Adds an index, read by [`Cache::by_index`].
@@ -110,7 +118,7 @@ impl Informer {
         let cache =
             Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::new(self.index_fns), revision };
         let writer = Writer { cache: cache.clone(), handlers: self.handlers, revision: revision_tx };
-        (cache, Reflector::new(self.client, self.gvr, self.options, writer).run(cancel))
+        (cache, Reflector::new(self.client, self.gvr, self.options, self.changed, writer).run(cancel))
     }
 }
 

@@ -169,6 +169,7 @@ impl LeaderElector {
             let jitter = rand::random_range(1.0..2.2);
             tokio::time::sleep(self.config.retry_period.mul_f64(jitter)).await;
         }
+        crate::metrics::leads(&self.config.name, true);
         tracing::info!(name = %self.config.name, identity = %self.config.identity, "became leader");
         loop {
             tokio::time::sleep(self.config.retry_period).await;
@@ -189,6 +190,7 @@ impl LeaderElector {
     }
 
     fn step_down(&self) {
+        crate::metrics::leads(&self.config.name, false);
         *self.valid_until.lock() = None;
         let holder = self.observed.as_ref().map(|(o, _)| holder(&o.to_value())).unwrap_or_default();
         let holder = if holder == self.config.identity { String::new() } else { holder };

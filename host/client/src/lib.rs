@@ -12,6 +12,7 @@ pub mod events;
 pub mod https;
 pub mod informer;
 pub mod lease;
+mod metrics;
 pub mod plugin_streams;
 pub mod workqueue;
 pub mod write;

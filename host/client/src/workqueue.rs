@@ -11,9 +11,12 @@
 //! Nothing runs in the background: delayed keys become ready inside [`WorkQueue::get`], which
 //! sleeps until the first of them is due. An idle queue costs nothing.
 
+mod measures;
+
+use measures::Measures;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap, HashSet, VecDeque};
+use std::collections::{BinaryHeap, HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,10 +68,10 @@ struct State<K> {
     limits: RateLimits,
     /// Ready keys that no worker holds, in order. A subset of `dirty`.
     queue: VecDeque<K>,
-    /// Keys that must be worked on.
-    dirty: HashSet<K>,
-    /// Keys that a worker holds.
-    processing: HashSet<K>,
+    /// Keys that must be worked on, and since when.
+    dirty: HashMap<K, Instant>,
+    /// Keys that a worker holds, and since when.
+    processing: HashMap<K, Instant>,
     /// Delayed keys by due time; stale where `due` says otherwise.
     heap: BinaryHeap<Reverse<(Instant, u64)>>,
     delayed: HashMap<u64, K>,
@@ -78,6 +81,7 @@ struct State<K> {
     tokens: f64,
     refilled: Instant,
     closed: bool,
+    measures: Option<Measures>,
 }
 
 impl<K: Clone + Eq + Hash> Default for WorkQueue<K> {
@@ -93,8 +97,8 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         let state = State {
             limits,
             queue: VecDeque::new(),
-            dirty: HashSet::new(),
-            processing: HashSet::new(),
+            dirty: HashMap::new(),
+            processing: HashMap::new(),
             heap: BinaryHeap::new(),
             delayed: HashMap::new(),
             due: HashMap::new(),
@@ -103,8 +107,27 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
             tokens: limits.burst,
             refilled: Instant::now(),
             closed: false,
+            measures: None,
         };
         Self { shared: Arc::new(Shared { state: Mutex::new(state), wake: Notify::new() }) }
+    }
+
+    /// An empty queue that metrics know by this name.
+    #[must_use]
+    pub fn named(name: &str) -> Self
+    where
+        K: Send + 'static,
+    {
+        let queue = Self::default();
+        queue.shared.state.lock().measures = Some(Measures::new(name));
+        let shared = Arc::downgrade(&queue.shared);
+        orlop_telemetry::metrics::before_reading(move || {
+            let Some(shared) = shared.upgrade() else { return false };
+            let state = shared.state.lock();
+            state.measures.as_ref().inspect(|m| m.show(state.queue.len(), state.processing.values()));
+            true
+        });
+        queue
     }
 
     /// Adds a key now.
@@ -189,8 +212,10 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
     pub fn done(&self, key: &K) {
         let ready = {
             let mut state = self.shared.state.lock();
-            state.processing.remove(key);
-            if state.dirty.contains(key) && !state.closed {
+            if let (Some(since), Some(measures)) = (state.processing.remove(key), &state.measures) {
+                measures.worked.observe(since.elapsed().as_secs_f64());
+            }
+            if state.dirty.contains_key(key) && !state.closed {
                 state.queue.push_back(key.clone());
                 true
             } else {
@@ -231,10 +256,12 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
 impl<K: Clone + Eq + Hash> State<K> {
     /// Whether a worker must be woken.
     fn add(&mut self, key: K) -> bool {
-        if self.closed || !self.dirty.insert(key.clone()) {
+        if self.closed || self.dirty.contains_key(&key) {
             return false;
         }
-        if self.processing.contains(&key) {
+        self.dirty.insert(key.clone(), Instant::now());
+        self.measures.as_ref().inspect(|measures| measures.adds.inc());
+        if self.processing.contains_key(&key) {
             return false;
         }
         self.queue.push_back(key);
@@ -274,12 +301,16 @@ impl<K: Clone + Eq + Hash> State<K> {
 
     fn take(&mut self) -> Option<K> {
         let key = self.queue.pop_front()?;
-        self.dirty.remove(&key);
-        self.processing.insert(key.clone());
+        let now = Instant::now();
+        if let (Some(since), Some(measures)) = (self.dirty.remove(&key), &self.measures) {
+            measures.waited.observe((now - since).as_secs_f64());
+        }
+        self.processing.insert(key.clone(), now);
         Some(key)
     }
 
     fn penalty(&mut self, key: &K) -> Duration {
+        self.measures.as_ref().inspect(|measures| measures.retries.inc());
         let failures = self.failures.entry(key.clone()).or_insert(0);
         let factor = 1u32.checked_shl((*failures).min(31)).unwrap_or(u32::MAX);
         *failures = failures.saturating_add(1);

@@ -68,6 +68,8 @@ impl RouteController {
             which.field_selector = format!("metadata.name={}", self.node);
         }
         let informer = Informer::new(self.client.clone(), NODES, which)
+            // Every node watches all others: their heartbeats would grow with the square of the cluster.
+            .minding("spec.podCIDR,spec.podCIDRs,status.addresses")
             .with_handler(Box::new(move |delta| note(delta, &own, &changes, &changed)));
         let (nodes, run) = informer.start(cancel.clone());
         let tracker = TaskTracker::new();

@@ -10,6 +10,7 @@ mod chains;
 mod dispatch;
 mod health;
 mod iptables;
+mod metrics;
 pub mod model;
 mod nftables;
 mod outside;

@@ -2,6 +2,7 @@
 
 use crate::applied::{Applied, Mode};
 use crate::health::{self, Health};
+use crate::metrics::METRICS;
 use crate::model::{self, Family, Service, ServiceKey, Slice};
 use crate::outside::{Announced, Outside};
 use crate::render::{Fragment, Settings, render};
@@ -135,6 +136,7 @@ struct RawTaint {
 
 impl Shared {
     fn service(&self, delta: &Delta) {
+        METRICS.service_changes.inc();
         let Some(object) = delta.latest() else { return };
         let key: ServiceKey = (object.namespace().into(), object.name().into());
         let service = delta.new.as_deref().and_then(model::service);
@@ -153,6 +155,7 @@ impl Shared {
     }
 
     fn slice(&self, delta: &Delta, node: &str) {
+        METRICS.endpoint_changes.inc();
         let old = delta.old.as_deref().and_then(|o| Some((model::service_of(o)?, o.name())));
         let new = delta.new.as_deref().and_then(|o| Some((model::service_of(o)?, o)));
         let mut state = self.state.lock();
@@ -364,6 +367,7 @@ impl Proxy {
             match self.sync(&mut families, &mut outside, full).await {
                 Ok(()) => {
                     self.shared.health.done();
+                    METRICS.synced(started.elapsed());
                     failures = 0;
                     pending = false;
                     if full {
@@ -374,6 +378,7 @@ impl Proxy {
                 }
                 Err(error) => {
                     tracing::error!(error = %ErrorChain(&error), "the Services' rules could not be applied, trying again");
+                    METRICS.failed(self.config.mode);
                     failures += 1;
                     pending = true;
                     let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(7));

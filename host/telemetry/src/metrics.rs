@@ -131,6 +131,11 @@ impl Snapshot {
     }
 
     /// The sum of counters or gauges; `None` where the process has none of that name.
+    #[must_use]
+    pub fn total(&self, name: &str) -> Option<f64> {
+        self.sum(name, &[])
+    }
+
     pub(crate) fn sum(&self, name: &str, wanted: Wanted<'_>) -> Option<f64> {
         let (kind, series) = self.series(name, wanted)?;
         Some(series.fold(0.0, |sum, metric| match kind {

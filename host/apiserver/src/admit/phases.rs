@@ -7,6 +7,7 @@ use crate::query::WriteQuery;
 use crate::webhooks::{Hooks, Mend, Rounds};
 use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
+use orlop_telemetry::traces::Span;
 use serde_json::Value;
 
 /// What policies and webhooks leave for their second round.
@@ -102,6 +103,7 @@ impl Core {
         if !self.admits(target, request.operation) {
             return Ok(false);
         }
+        let _span = Span::child("Mutating admission plugins");
         let verdicts = self.admission.get().mutate(std::slice::from_mut(request)).await;
         let changed = judge(cx, verdicts)?.changed;
         if let Some(object) = request.object.as_mut().filter(|_| changed) {
@@ -119,6 +121,7 @@ impl Core {
         request: &AdmissionRequest,
     ) -> Result<(), Status> {
         if self.admits(target, request.operation) {
+            let _span = Span::child("Validating admission plugins");
             let verdicts = self.admission.get().validate(std::slice::from_ref(request)).await;
             judge(cx, verdicts)?;
         }

@@ -74,6 +74,10 @@ impl Draft {
         &self.value
     }
 
+    pub(crate) const fn meta(&self) -> &ObjectMeta {
+        &self.meta
+    }
+
     /// Whether deletion has begun.
     pub(crate) const fn is_being_deleted(&self) -> bool {
         self.meta.deletion_timestamp.is_some()

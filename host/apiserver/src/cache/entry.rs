@@ -3,7 +3,7 @@
 use super::watcher::EventType;
 use crate::storage::{self, StorageError};
 use bytes::Bytes;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{Object, raw};
 use orlop_registry::{Row, SelectableField};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -69,7 +69,7 @@ impl Entry {
             if declared.is_empty() {
                 return Box::default();
             }
-            field_values(declared, &self.object.to_value())
+            field_values(declared, &without_lists(self.object.bytes()))
         })
     }
 
@@ -79,6 +79,18 @@ impl Entry {
             Ok(object) => Arc::new(object),
             Err(_) => self.object.clone(),
         }
+    }
+}
+
+/// No selectable field lies in a list, and lists are most of an object.
+fn without_lists(text: &[u8]) -> Value {
+    match text.first() {
+        Some(b'[') => Value::Null,
+        // A name with an escape is parsed with all beside it.
+        Some(b'{') if raw::members(text).all(|(key, _)| !key.contains(&b'\\')) => raw::members(text)
+            .map(|(key, value)| (String::from_utf8_lossy(key), without_lists(value)))
+            .collect(),
+        _ => serde_json::from_slice(text).unwrap_or_default(),
     }
 }
 
@@ -109,6 +121,17 @@ impl Change {
         new: Option<Arc<Entry>>,
     ) -> Self {
         Self { key, revision, old, new, gone: OnceLock::new() }
+    }
+
+    /// Whether the object came or went, or differs at one of the dotted paths, which have commas between them.
+    pub(super) fn touches(&self, paths: &str) -> bool {
+        fn at<'e>(entry: &'e Entry, path: &str) -> Option<&'e [u8]> {
+            let mut names = path.split('.');
+            let first = entry.object().part(names.next()?)?;
+            names.try_fold(first, raw::member)
+        }
+        let (Some(old), Some(new)) = (&self.old, &self.new) else { return true };
+        paths.split(',').any(|path| at(old, path) != at(new, path))
     }
 
     /// Size of the state that the change brought, or took away.

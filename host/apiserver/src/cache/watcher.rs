@@ -18,6 +18,9 @@ pub(crate) const QUEUE: usize = super::cacher::MOST;
 /// How long a watcher that was too slow may go on reading.
 const GRACE: Duration = Duration::from_secs(30);
 
+/// Different lists of paths that watchers mind. Each is looked at for every change.
+const MOST_NARROWED: usize = 4;
+
 /// How a change looks to one watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EventType {
@@ -127,6 +130,8 @@ enum Slot {
     Key(Box<str>),
     /// Index of the selectable field and the value it must have.
     Field(usize, Box<str>),
+    /// Everything, as far as it changes at these paths.
+    Changed(Arc<str>),
 }
 
 /// The watchers of one cacher, filed so that a change meets only those whom it may concern.
@@ -135,6 +140,8 @@ pub(crate) struct Watchers {
     slots: HashMap<Slot, Vec<Watcher>>,
     /// How many watchers are filed under each selectable field.
     fields: HashMap<usize, usize>,
+    /// The paths of each [`Slot::Changed`].
+    narrowed: Vec<Arc<str>>,
     /// What those have left to read that were too slow, and since when.
     late: Vec<(Instant, Weak<Waiting>)>,
 }
@@ -149,12 +156,26 @@ impl Watchers {
                 Slot::Field(field, value.into())
             }
             (Scope::Namespace(ns), None) => Slot::Namespace(ns.clone()),
-            (Scope::All, None) => Slot::All,
+            (Scope::All, None) => self.narrow(&filter).map_or(Slot::All, Slot::Changed),
         };
         let changes = Changes(Arc::new(Mutex::new(Some(changes))));
         let watcher = Watcher { queue: queue.clone(), changes: Arc::downgrade(&changes.0), filter, after };
         self.slots.entry(slot).or_default().push(watcher);
         (queue, Subscription { changes })
+    }
+
+    /// The paths that a watcher of everything minds, where his hint is taken.
+    fn narrow(&mut self, filter: &Filter) -> Option<Arc<str>> {
+        let paths = filter
+            .fields
+            .changed
+            .as_ref()
+            .filter(|_| filter.labels.is_everything() && filter.fields.is_everything())?;
+        self.narrowed.retain(|known| self.slots.contains_key(&Slot::Changed(known.clone())));
+        if !self.narrowed.contains(paths) && self.narrowed.len() < MOST_NARROWED {
+            self.narrowed.push(paths.clone());
+        }
+        self.narrowed.contains(paths).then(|| paths.clone())
     }
 
     /// Hands a change to everyone whom it concerns; drops those who are gone or too slow.
@@ -163,6 +184,9 @@ impl Watchers {
             return;
         }
         self.send(&Slot::All, change, declared);
+        for paths in self.narrowed.clone().into_iter().filter(|paths| change.touches(paths)) {
+            self.send(&Slot::Changed(paths), change, declared);
+        }
         let namespace = namespace_of(&change.key);
         if !namespace.is_empty() {
             self.send(&Slot::Namespace(namespace.into()), change, declared);

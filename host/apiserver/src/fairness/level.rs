@@ -33,7 +33,7 @@ pub(super) struct State {
     pub(super) limit: usize,
     pub(super) taken: usize,
     /// Seats that are waited for.
-    waiting: usize,
+    pub(super) waiting: usize,
     /// The most that were taken and waited for since the last look.
     pub(super) demand: usize,
     queues: Vec<Queue>,

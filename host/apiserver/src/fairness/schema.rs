@@ -16,6 +16,7 @@ pub(super) struct Schema {
     pub(super) uid: Option<HeaderValue>,
     pub(super) precedence: i64,
     pub(super) level: Arc<Level>,
+    pub(super) level_name: String,
     pub(super) level_uid: Option<HeaderValue>,
     /// Whether its level has no limits.
     pub(super) is_exempt: bool,
@@ -77,7 +78,8 @@ impl Schema {
     /// A schema whose level is missing counts as one of the last.
     pub(super) fn read(object: &Value, levels: &BTreeMap<String, Arc<Level>>) -> Option<Self> {
         let level = text(object, &["spec", "priorityLevelConfiguration", "name"]);
-        let level = levels.get(&level).or_else(|| levels.get("catch-all"))?;
+        let (level_name, level) =
+            levels.get_key_value(&level).or_else(|| levels.get_key_value("catch-all"))?;
         Some(Self {
             name: text(object, &["metadata", "name"]),
             uid: HeaderValue::from_str(&text(object, &["metadata", "uid"]))
@@ -85,6 +87,7 @@ impl Schema {
                 .filter(|uid| !uid.is_empty()),
             precedence: at(object, &["spec", "matchingPrecedence"]).and_then(Value::as_i64).unwrap_or(1000),
             level: level.clone(),
+            level_name: level_name.clone(),
             level_uid: level.uid(),
             is_exempt: level.is_exempt(),
             distinguisher: match text(object, &["spec", "distinguisherMethod", "type"]).as_str() {

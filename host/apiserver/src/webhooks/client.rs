@@ -112,8 +112,11 @@ impl HookClient {
         limit: Duration,
     ) -> Result<Exchange, String> {
         let target = self.target(limit);
+        let traceparent = orlop_telemetry::traces::Context::current().map(|span| span.traceparent());
         let request = || {
-            Request::post(&target)
+            traceparent
+                .iter()
+                .fold(Request::post(&target), |request, value| request.header("traceparent", value))
                 .header(header::HOST, &self.authority)
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(header::ACCEPT, "application/json, */*")

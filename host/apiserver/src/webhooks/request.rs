@@ -11,6 +11,7 @@ use orlop_apimachinery::status::{Cause, Details};
 use orlop_apimachinery::{Gvk, Status};
 use orlop_client::admission::AdmissionRequest;
 use orlop_registry::{NodeStream, Row, SubresourceKind, set_dotted};
+use orlop_telemetry::traces::{self, Span};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::time::Duration;
@@ -152,9 +153,14 @@ impl Core {
         };
         let body = question.to_json(version).map_err(|e| Failure::Calling(e.to_string()))?;
         let limit = hook.timeout.min(self.time_left(cx));
-        let answer = client.post(self, Bytes::from(body), limit).await;
-        let answer = answer.map_err(|why| Failure::Calling(format!("failed to call webhook: {why}")))?;
-        let answer = review::read(version, &uid, is_mutating, &answer).map_err(Failure::Calling)?;
+        let (began, mut span) = (std::time::Instant::now(), Span::child("Webhook"));
+        span.set("webhook.name", &hook.name);
+        let answer = traces::within(span.context(), client.post(self, Bytes::from(body), limit)).await;
+        let answer = answer.map_err(|why| format!("failed to call webhook: {why}"));
+        let answer = answer.and_then(|answer| review::read(version, &uid, is_mutating, &answer));
+        let is_rejected = !answer.as_ref().is_ok_and(|answer| answer.is_allowed);
+        crate::metrics::webhook(&hook.name, request.operation.as_str(), is_mutating, is_rejected, began);
+        let answer = answer.inspect_err(|why| span.fail(why)).map_err(Failure::Calling)?;
         for (key, value) in &answer.annotations {
             cx.annotate(&format!("{}/{key}", hook.name), value);
         }

@@ -3,6 +3,7 @@
 use crate::alloc::Claims;
 use crate::cache::{Draft, Entry};
 use crate::core::{Core, Target};
+use crate::metrics::WAYS;
 use crate::status;
 use crate::storage;
 use orlop_apimachinery::{Object, Status};
@@ -53,6 +54,8 @@ impl Core {
         let row = target.row;
         let prefix = row.storage().ok_or_else(status::method_not_allowed)?;
         let key = storage::key(prefix, if row.namespaced { target.namespace } else { "" }, target.name);
+        let is_new_pod = revision == 0 && prefix == "pods";
+        let creation = is_new_pod.then(|| WAYS.begin(draft.meta())).flatten();
         let announced = self.cache.announce(key.clone(), draft);
         let claiming = !claims.compares.is_empty();
         let mut txn = Txn {
@@ -65,6 +68,7 @@ impl Core {
         let is_urgent = row.strategy.is_vital() || announced.draft().is_being_deleted();
         let result = self.transact(target, claims.consumption.as_ref(), txn, is_urgent).await?;
         if result.succeeded {
+            creation.into_iter().for_each(|creation| creation.done());
             return Ok(Commit::Done(
                 announced.draft().at(result.revision).map_err(|e| status::from_storage(&e))?,
             ));

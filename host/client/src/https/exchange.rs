@@ -119,7 +119,10 @@ impl Shared {
             Failure::Refused(Status::bad_request(format!("the request cannot be sent: {e}")), None)
         })?;
         let begun = Instant::now();
-        let mut response = match timeout(self.deadline, connection.send(message)).await {
+        let answer = timeout(self.deadline, connection.send(message)).await;
+        let code = answer.as_ref().ok().and_then(|answer| answer.as_ref().ok()).map(Response::status);
+        crate::metrics::requested(&request.method, &connection.address.to_string(), code, begun.elapsed());
+        let mut response = match answer {
             Ok(Ok(response)) => response,
             Ok(Err(error)) if is_unsent(&error) => return Err(Failure::Unsent(said(&connection, &error))),
             Ok(Err(error)) => return Err(Failure::Lost(said(&connection, &error))),

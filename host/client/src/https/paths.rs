@@ -77,6 +77,7 @@ impl Target {
             .with("timeoutSeconds", &lifetime.as_secs().to_string())
             .with("labelSelector", &options.label_selector)
             .with("fieldSelector", &options.field_selector)
+            .with("orlop.dev/changed", options.changed)
             .with("resourceVersion", &version);
         if options.send_initial_events {
             target.with("sendInitialEvents", "true").with("resourceVersionMatch", "NotOlderThan")

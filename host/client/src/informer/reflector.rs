@@ -23,6 +23,7 @@ pub(super) struct Reflector {
     client: Arc<dyn ApiClient>,
     gvr: Gvr,
     options: ListOptions,
+    changed: &'static str,
     writer: Writer,
     /// What the cache has seen; `None` where the objects have to be read anew.
     revision: Option<u64>,
@@ -35,10 +36,16 @@ pub(super) struct Reflector {
 type Initial = BTreeMap<Key, Arc<Object>>;
 
 impl Reflector {
-    pub(super) fn new(client: Arc<dyn ApiClient>, gvr: Gvr, options: ListOptions, writer: Writer) -> Self {
+    pub(super) fn new(
+        client: Arc<dyn ApiClient>,
+        gvr: Gvr,
+        options: ListOptions,
+        changed: &'static str,
+        writer: Writer,
+    ) -> Self {
         let watch_list = client.prefers_watch_list();
         let backoff = Backoff { step: 0 };
-        Self { client, gvr, options, writer, revision: None, watch_list, fruitless: 0, backoff }
+        Self { client, gvr, options, changed, writer, revision: None, watch_list, fruitless: 0, backoff }
     }
 
     pub(super) async fn run(mut self, cancel: CancellationToken) {
@@ -106,6 +113,7 @@ impl Reflector {
             field_selector: self.options.field_selector.clone(),
             resource_version: revision,
             send_initial_events: revision.is_none(),
+            changed: self.changed,
         };
         let mut stream = match self.client.watch(&self.gvr, &options).await {
             Ok(stream) => stream,

@@ -25,12 +25,14 @@ use tokio_util::sync::CancellationToken;
 
 mod begin;
 mod handle;
+mod measures;
 mod outcome;
 mod pace;
 mod resize;
 mod seed;
 
 pub(crate) use handle::{ApiSide, Failure, Handle, Published, PublishedContainer, Update};
+use measures::Starting;
 use pace::Pace;
 pub(crate) use seed::Seed;
 
@@ -56,11 +58,14 @@ pub(crate) struct Worker {
     refreshing: bool,
     deletion_grace: Option<i64>,
     volume_tries: u32,
+    starting: Starting,
 }
 
 impl Worker {
     pub(crate) fn new(shared: Arc<Shared>, handle: Arc<Handle>, update: Update, seed: Seed) -> Self {
         let model = PodModel::new(&handle.uid, update.pod.clone());
+        let ran = !seed.is_empty();
+        let starting = if ran { Starting::default() } else { Starting::new(&handle.uid, handle.is_static) };
         let mut worker = Self {
             shared,
             handle,
@@ -77,8 +82,8 @@ impl Worker {
             refreshing: false,
             deletion_grace: None,
             volume_tries: 0,
+            starting,
         };
-        let ran = !seed.is_empty();
         worker.adopt(seed);
         if ran {
             worker.recall_resources();
@@ -349,6 +354,7 @@ impl Worker {
     /// Tells others, and writes the API's status where it differs. Returns when to try again.
     fn publish(&mut self, now: Timestamp) -> Option<Timestamp> {
         let status = Arc::new(self.compute(now));
+        self.starting.see(&status);
         self.tell(status.clone());
         let remarkable = remarkable(&status) || self.model.stop.is_some();
         self.last_status = Some(status.clone());

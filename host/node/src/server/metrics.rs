@@ -5,6 +5,7 @@ use super::exposition::{Exposition, labels};
 use crate::pod::worker::Published;
 use crate::volumes::space;
 use axum::extract::State;
+use orlop_telemetry::metrics::{Server as Which, Snapshot};
 
 /// With their fields in `/stats/summary`.
 const VOLUME_STATS: [(&str, &str); 6] = [
@@ -35,7 +36,7 @@ pub(super) async fn metrics(State(server): State<Server>) -> String {
         out.add("kubelet_evictions", &labels(&[("eviction_signal", signal)]), count);
     }
     let more = server.shared.config.server.as_ref().map(|own| (own.metrics)()).unwrap_or_default();
-    text(&server.shared.config.node_name, &all) + &out.text() + &more
+    text(&server.shared.config.node_name, &all) + &out.text() + &more + &Snapshot::take().text(Which::Node)
 }
 
 fn text(node: &str, pods: &[Published]) -> String {

@@ -1,12 +1,126 @@
-//! Metrics and traces of this process.
+//! Metrics and traces of this process, and those figures of a master that no single part has.
 
+use super::Tasks;
 use super::master::Master;
-use anyhow::Result;
+use super::settings::NodeSettings;
+use anyhow::{Context, Result};
+use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::{Gvr, Object, UserInfo};
+use orlop_client::{ApiClient, ListOptions};
+use orlop_raft::{RaftStore, Role};
+use orlop_store::Store;
+use orlop_telemetry::metrics::{self, gauge};
+use orlop_telemetry::{history, traces};
+use std::sync::Arc;
+use std::time::Duration;
 
-pub(super) fn of_master(_: &Master<'_>) -> Result<()> {
+/// The nodes are asked what they use so often, unless they are many: each adds to the pause.
+const USAGE: Duration = Duration::from_secs(30);
+const USAGE_PER_NODE: Duration = Duration::from_millis(200);
+
+pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
+    metrics::measure_process();
+    let version = concat!("v1.36.0+orlop.", env!("CARGO_PKG_VERSION"));
+    metrics::gauges("kubernetes_build_info", "1, with the version.", &["git_commit", "git_version"])
+        .with_label_values(&[env!("ORLOP_GIT_COMMIT"), version])
+        .set(1.0);
+    let flags = &node.args.telemetry;
+    let Some(endpoint) = flags.tracing_endpoint.clone() else { return Ok(()) };
+    let settings = traces::Settings {
+        endpoint,
+        headers: std::env::var("OTEL_EXPORTER_OTLP_HEADERS").unwrap_or_default(),
+        requests: flags.tracing_requests,
+        pods: flags.tracing_pods,
+        resource: vec![
+            ("service.name", "orlop".to_owned()),
+            ("service.version", env!("CARGO_PKG_VERSION").to_owned()),
+            ("service.instance.id", node.name.clone()),
+        ],
+    };
+    tasks.tracker.spawn(traces::start(settings, tasks.cancel.clone()).map_err(anyhow::Error::msg)?);
     Ok(())
 }
 
-pub(super) fn of_process(_: &super::settings::NodeSettings, _: &super::Tasks) -> Result<()> {
+pub(super) fn of_master(master: &Master<'_>) -> Result<()> {
+    let Tasks { tracker, cancel, .. } = master.tasks;
+    if let Some(store) = master.keeper.member() {
+        of_store(store, master.args.store.store_quota);
+    }
+    let client = master.api.loopback(UserInfo::master("system:history"));
+    tracker.spawn(cancel.clone().run_until_cancelled_owned(usage(client)));
+    let file = master.node.layout.data().join("history");
+    tracker.spawn(
+        history::keep(&file, cancel.clone()).with_context(|| format!("cannot open {}", file.display()))?,
+    );
     Ok(())
+}
+
+/// Under etcd's names.
+fn of_store(store: &Arc<RaftStore>, quota: u64) {
+    type Read = fn(&RaftStore) -> u64;
+    let levels: [(&str, &str, Read); 6] = [
+        ("etcd_server_has_leader", "1 where this member knows of a leader.", |s| {
+            s.progress().status.leader.is_some().into()
+        }),
+        ("etcd_server_is_leader", "1 where this member leads.", |s| {
+            (s.progress().status.role == Role::Leader).into()
+        }),
+        ("etcd_server_proposals_pending", "Entries of the log that are not applied here.", |s| {
+            let progress = s.progress();
+            progress.last_log.saturating_sub(progress.applied)
+        }),
+        ("etcd_mvcc_db_total_size_in_bytes", "The size of the store.", RaftStore::size),
+        ("etcd_debugging_mvcc_current_revision", "The revision of the store.", Store::revision),
+        ("orlop_store_lacks_room", "1 where the disk is nearly full, or the quota is reached.", |s| {
+            s.lacks_room().into()
+        }),
+    ];
+    let levels = levels.map(|(name, help, read)| (gauge(name, help), read));
+    if quota > 0 {
+        gauge("etcd_server_quota_backend_bytes", "The most that the store may hold.").set(quota as f64);
+    }
+    let applied =
+        metrics::counter("etcd_server_proposals_applied_total", "Entries of the log that were applied.");
+    let terms = metrics::counter(
+        "etcd_server_leader_changes_seen_total",
+        "Terms that began since this member started.",
+    );
+    // The store is closed when the master ends, whoever has looked at it.
+    let (first_term, store) = (store.term(), Arc::downgrade(store));
+    metrics::before_reading(move || {
+        let Some(store) = store.upgrade() else { return false };
+        levels.iter().for_each(|(gauge, read)| gauge.set(read(&store) as f64));
+        applied.inc_by(store.progress().applied.saturating_sub(applied.get()));
+        terms.inc_by(store.term().saturating_sub(first_term + terms.get()));
+        true
+    });
+}
+
+/// Keeps the sum of what the nodes use, of those that answer.
+async fn usage(client: Arc<dyn ApiClient>) {
+    static NODES: Gvr = Gvr::new("metrics.k8s.io", "v1beta1", "nodes");
+    let sums = [
+        ("cpu", gauge("orlop_nodes_cpu_usage_cores", "Processors that all nodes use.")),
+        ("memory", gauge("orlop_nodes_memory_usage_bytes", "Memory that all nodes use.")),
+    ];
+    let mut nodes = Vec::new();
+    loop {
+        for (resource, gauge) in &sums {
+            let used = |node: &Arc<Object>| {
+                Quantity::parse(node.to_value().get("usage")?.get(resource)?.as_str()?).ok()
+            };
+            gauge.set(
+                nodes
+                    .iter()
+                    .filter_map(used)
+                    .map(Quantity::approximate)
+                    .reduce(|a, b| a + b)
+                    .unwrap_or(f64::NAN),
+            );
+        }
+        drop(nodes);
+        let count = metrics::Snapshot::take().total("orlop_nodes").unwrap_or_default();
+        tokio::time::sleep(USAGE.max(USAGE_PER_NODE.mul_f64(count.max(0.0)))).await;
+        nodes = client.list(&NODES, &ListOptions::default()).await.map(|list| list.items).unwrap_or_default();
+    }
 }

@@ -15,13 +15,13 @@ impl Worker {
             Action::MountVolumes => {
                 self.model.volumes = Volumes::Busy;
                 let facts = shared.facts(Vec::new());
-                self.ops.push(Box::pin(async move {
+                self.measure("Mount volumes", None, async move {
                     Outcome::Volumes(shared.volumes.mount(&pod, &uid, &facts).await)
-                }));
+                });
             }
             Action::CreateSandbox { attempt } => {
                 self.model.sandbox_op = Some(SandboxOp::Creating);
-                self.ops.push(Box::pin(actions::create_sandbox(shared, pod, uid, *attempt)));
+                self.measure("Create sandbox", None, actions::create_sandbox(shared, pod, uid, *attempt));
             }
             Action::EnsureImage { at } => return self.ensure_image(*at, now),
             Action::Start { at, attempt } => return self.start(*at, *attempt, now),
@@ -39,9 +39,9 @@ impl Worker {
                     shared.event(&pod, &uid, None, Severity::Normal, "SandboxChanged", message);
                 }
                 self.model.sandbox_op = Some(SandboxOp::Stopping);
-                self.ops.push(Box::pin(async move {
+                self.measure("Stop sandbox", None, async move {
                     Outcome::SandboxStopped(shared.runtime.stop_pod_sandbox(&id).await)
-                }));
+                });
             }
             Action::RemoveSandbox { id } => {
                 for (dead, busy) in &mut self.model.dead_sandboxes {
@@ -61,7 +61,11 @@ impl Worker {
                 for (dead, busy) in &mut c.dead {
                     *busy |= dead == id;
                 }
-                self.ops.push(Box::pin(actions::remove_container(shared, uid, *at, id.clone())));
+                self.measure(
+                    "Remove container",
+                    Some(*at),
+                    actions::remove_container(shared, uid, *at, id.clone()),
+                );
             }
             // It would bring back what is taken away.
             Action::UnmountVolumes if self.refreshing => return false,
@@ -104,7 +108,8 @@ impl Worker {
             _ => None,
         };
         c.image = Image::Busy(last);
-        self.ops.push(Box::pin(actions::ensure_image(shared, pod, uid, at, c.role, spec)));
+        let work = actions::ensure_image(shared, pod, uid, at, c.role, spec);
+        self.measure("Get image", Some(at), work);
         true
     }
 
@@ -134,7 +139,7 @@ impl Worker {
         }
         c.op = Some(Op::Starting);
         let (shared, pod, uid) = (self.shared.clone(), self.model.pod.clone(), self.model.uid.clone());
-        self.ops.push(Box::pin(actions::start(shared, pod, uid, inputs)));
+        self.measure("Start container", Some(at), actions::start(shared, pod, uid, inputs));
         true
     }
 
@@ -168,7 +173,7 @@ impl Worker {
             hook: first,
         };
         c.op = Some(Op::Killing { deadline });
-        self.ops.push(Box::pin(actions::kill(shared, pod, uid, inputs)));
+        self.measure("Stop container", Some(at), actions::kill(shared, pod, uid, inputs));
         true
     }
 

@@ -1,0 +1,271 @@
+//! One request over HTTPS as metrics count it and a trace shows it, with what it waits for: a seat, webhooks, the store.
+
+use crate::core::{Core, Target};
+use crate::fairness::Refused;
+use crate::http::HttpRequest;
+use crate::path::Route;
+use http::{HeaderValue, Method, StatusCode, header};
+use orlop_registry::Row;
+use orlop_store::{Compare, Op, Txn};
+use orlop_telemetry::metrics::{Histogram, HistogramVec, IntCounterVec, counters, histogram, histograms};
+use orlop_telemetry::traces::{self, Span};
+use rustls::pki_types::CertificateDer;
+use std::cell::Cell;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+const TRACEPARENT: &str = "traceparent";
+
+/// Upstream's, on which its rules of recording rely.
+const BUCKETS: [f64; 23] = [
+    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0,
+    20.0, 30.0, 45.0, 60.0,
+];
+
+struct Metrics {
+    count: IntCounterVec,
+    took: HistogramVec,
+    own: HistogramVec,
+    expiry: Histogram,
+    dispatched: IntCounterVec,
+    rejected: IntCounterVec,
+    waited: HistogramVec,
+    webhooks: HistogramVec,
+    store: HistogramVec,
+    store_errors: IntCounterVec,
+}
+
+static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
+    let all =
+        ["code", "dry_run", "component", "group", "resource", "scope", "subresource", "verb", "version"];
+    let [_, timed @ ..] = &all;
+    let [_, own @ ..] = timed;
+    let days =
+        [0.0, 1.0 / 48.0, 1.0 / 24.0, 1.0 / 12.0, 0.25, 0.5, 1.0, 2.0, 4.0, 7.0, 30.0, 90.0, 180.0, 360.0];
+    let stored = &["group", "operation", "resource"];
+    Metrics {
+        count: counters("apiserver_request_total", "Requests that were answered.", &all),
+        took: histograms("apiserver_request_duration_seconds", "How long requests took.", timed, &BUCKETS),
+        own: histograms(
+            "apiserver_request_sli_duration_seconds",
+            "The same without the wait for seats and webhooks.",
+            own,
+            &BUCKETS,
+        ),
+        expiry: histogram(
+            "apiserver_client_certificate_expiration_seconds",
+            "How long the certificates of requests will last.",
+            &days.map(|days: f64| (days * 86_400.0).round()),
+        ),
+        dispatched: counters(
+            "apiserver_flowcontrol_dispatched_requests_total",
+            "Requests that got a seat.",
+            &["flow_schema", "priority_level"],
+        ),
+        rejected: counters(
+            "apiserver_flowcontrol_rejected_requests_total",
+            "Requests that got none.",
+            &["flow_schema", "priority_level", "reason"],
+        ),
+        waited: histograms(
+            "apiserver_flowcontrol_request_wait_duration_seconds",
+            "How long requests waited for a seat.",
+            &["execute", "flow_schema", "priority_level"],
+            &[0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0],
+        ),
+        webhooks: histograms(
+            "apiserver_admission_webhook_admission_duration_seconds",
+            "How long webhooks took.",
+            &["name", "operation", "rejected", "type"],
+            &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0],
+        ),
+        store: histograms(
+            "etcd_request_duration_seconds",
+            "How long the store took for writes.",
+            stored,
+            &BUCKETS,
+        ),
+        store_errors: counters("etcd_request_errors_total", "Writes at which the store failed.", stored),
+    }
+});
+
+tokio::task_local! {
+    /// Time of the request for which this server is not to blame, and when the last part of it ended.
+    static EXCUSED: Cell<(Duration, Option<Instant>)>;
+}
+
+/// The request of this task has waited for somebody else since `began`. What overlaps counts once.
+fn excuse(began: Instant) {
+    let _ = EXCUSED.try_with(|excused| {
+        let (sum, until) = excused.get();
+        excused.set((sum + until.map_or(began, |until| until.max(began)).elapsed(), Some(Instant::now())));
+    });
+}
+
+/// A request that is under way.
+pub(crate) struct Measured {
+    began: Instant,
+    verb: &'static str,
+    scope: &'static str,
+    subresource: &'static str,
+    is_dry: bool,
+    /// Names that nobody serves must not make series without end.
+    row: Option<Row>,
+    excused: Duration,
+    span: Span,
+}
+
+impl Measured {
+    /// `verb` is that of authorization. Servers to which the request is passed on are told of its span.
+    pub(crate) fn begin(
+        core: &Core,
+        request: &mut HttpRequest,
+        route: &Route,
+        verb: &str,
+        began: Instant,
+    ) -> Self {
+        let path = match route {
+            Route::Resource(path) => Some(path),
+            Route::Other => None,
+        };
+        let row = path.and_then(|path| core.cache.resources.find(&path.group, &path.version, &path.resource));
+        let subresource = row.as_ref().zip(path).and_then(|(row, path)| row.subresource(&path.subresource));
+        let subresource = subresource.map_or("", |subresource| subresource.name);
+        let is_apply =
+            || request.header(header::CONTENT_TYPE).is_some_and(|kind| kind.contains("apply-patch"));
+        let label = match (verb, &request.method) {
+            _ if matches!(subresource, "exec" | "attach" | "portforward" | "proxy" | "log") => "CONNECT",
+            ("list", _) => "LIST",
+            ("watch", _) => "WATCH",
+            (_, &Method::GET | &Method::HEAD) => "GET",
+            (_, &Method::POST) => "POST",
+            (_, &Method::PUT) => "PUT",
+            (_, &Method::PATCH) if is_apply() => "APPLY",
+            (_, &Method::PATCH) => "PATCH",
+            (_, &Method::DELETE) => "DELETE",
+            _ => "other",
+        };
+        let scope = match path {
+            None => "",
+            Some(path) if !path.name.is_empty() || verb == "create" => "resource",
+            Some(path) if !path.namespace.is_empty() => "namespace",
+            Some(_) => "cluster",
+        };
+        let mut span = Span::request(|| request.headers.get(TRACEPARENT)?.to_str().ok());
+        if let Some(own) = span.context() {
+            let resource = row.as_ref().map(|row| row.gvr.group_resource()).unwrap_or_default();
+            span.rename(format!("{label} {resource}/{subresource}").trim_end_matches([' ', '/']));
+            span.set("http.request.method", &request.method);
+            // What lies deeper in other paths may be a secret, such as a link of the dashboard.
+            let depth = if path.is_some() { usize::MAX } else { 3 };
+            span.set("url.path", request.path.split('/').take(depth).collect::<Vec<_>>().join("/"));
+            span.set("user_agent.original", request.header(header::USER_AGENT).unwrap_or_default());
+            request.peer.inspect(|peer| span.set("client.address", peer));
+            request.headers.extend(
+                HeaderValue::try_from(own.traceparent())
+                    .map(|own| (header::HeaderName::from_static(TRACEPARENT), own)),
+            );
+        }
+        let is_dry = !request.query.get("dryRun").is_empty();
+        Self { began, verb: label, scope, subresource, is_dry, row, excused: Duration::ZERO, span }
+    }
+
+    /// Does the work of the request.
+    pub(crate) async fn around<T>(&mut self, work: std::pin::Pin<&mut impl Future<Output = T>>) -> T {
+        let work = async { (work.await, EXCUSED.with(|excused| excused.get().0)) };
+        let done;
+        (done, self.excused) =
+            traces::within(self.span.context(), EXCUSED.scope(Cell::default(), work)).await;
+        done
+    }
+
+    /// `certificate` is when that of the client ends, in seconds since 1970.
+    pub(crate) fn end(mut self, code: StatusCode, id: &str, certificate: Option<i64>) {
+        let took = self.began.elapsed();
+        let gvr = self.row.as_ref().map(|row| &row.gvr);
+        let [group, resource, version] =
+            gvr.map_or([""; 3], |gvr| [&*gvr.group, &*gvr.resource, &*gvr.version]);
+        let dry = if self.is_dry { "All" } else { "" };
+        let all = [
+            code.as_str(),
+            dry,
+            "apiserver",
+            group,
+            resource,
+            self.scope,
+            self.subresource,
+            self.verb,
+            version,
+        ];
+        METRICS.count.with_label_values(&all).inc();
+        if !matches!(self.verb, "WATCH" | "CONNECT") {
+            let [_, timed @ ..] = &all;
+            let [_, own @ ..] = timed;
+            METRICS.took.with_label_values(timed).observe(took.as_secs_f64());
+            METRICS.own.with_label_values(own).observe(took.saturating_sub(self.excused).as_secs_f64());
+        }
+        if let Some(end) = certificate {
+            METRICS.expiry.observe((end - jiff::Timestamp::now().as_second()) as f64);
+        }
+        self.span.set("audit-id", id);
+        self.span.set_number("http.response.status_code", code.as_u16().into());
+        match code.as_u16() {
+            // Strangers do not fill the receiver of traces.
+            401 | 403 => self.span.discard(),
+            500.. => self.span.fail(code),
+            _ => {}
+        }
+    }
+}
+
+/// When the first of a client's certificates ends.
+pub(crate) fn certificate_end(shown: &[CertificateDer<'_>]) -> Option<i64> {
+    let (_, certificate) = x509_parser::parse_x509_certificate(shown.first()?).ok()?;
+    Some(certificate.validity().not_after.timestamp())
+}
+
+/// A request that has asked for a seat since `began` has got one, or not.
+pub(crate) fn seated(schema: &str, level: &str, refused: Option<&Refused>, began: Instant) {
+    excuse(began);
+    let reason = refused.map(|refused| match refused {
+        Refused::ConcurrencyLimit => "concurrency-limit",
+        Refused::QueueFull => "queue-full",
+        Refused::TimeOut => "time-out",
+    });
+    match reason {
+        Some(reason) => METRICS.rejected.with_label_values(&[schema, level, reason]).inc(),
+        None => METRICS.dispatched.with_label_values(&[schema, level]).inc(),
+    }
+    let executes = if reason.is_none() { "true" } else { "false" };
+    METRICS.waited.with_label_values(&[executes, schema, level]).observe(began.elapsed().as_secs_f64());
+}
+
+/// A webhook that was asked at `began` has answered, or never will.
+pub(crate) fn webhook(name: &str, operation: &str, is_mutating: bool, is_rejected: bool, began: Instant) {
+    excuse(began);
+    let (rejected, kind) =
+        (if is_rejected { "true" } else { "false" }, if is_mutating { "admit" } else { "validating" });
+    METRICS
+        .webhooks
+        .with_label_values(&[name, operation, rejected, kind])
+        .observe(began.elapsed().as_secs_f64());
+}
+
+/// A write begins. What is returned is told whether the store failed.
+pub(crate) fn stored<'t>(target: &Target<'t>, txn: &Txn) -> impl FnOnce(bool) + use<'t> {
+    let operation = match (txn.compares.first(), txn.success.first()) {
+        (_, Some(Op::Delete { .. })) => "delete",
+        (Some(Compare::ModRevision { revision: 0, .. }), _) => "create",
+        _ => "update",
+    };
+    let (gvr, began, mut span) = (&target.row.gvr, Instant::now(), Span::child("Store"));
+    move |has_failed| {
+        let labels = [&*gvr.group, operation, &*gvr.resource];
+        METRICS.store.with_label_values(&labels).observe(began.elapsed().as_secs_f64());
+        span.set("db.operation.name", operation);
+        if has_failed {
+            METRICS.store_errors.with_label_values(&labels).inc();
+            span.fail("the store did not take it");
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! `workqueue_*` of a queue that has a name.
+
+use orlop_telemetry::metrics::{
+    Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, counters, exponential, gauges,
+    histograms,
+};
+use std::sync::LazyLock;
+use tokio::time::Instant;
+
+struct Families {
+    adds: IntCounterVec,
+    retries: IntCounterVec,
+    waited: HistogramVec,
+    worked: HistogramVec,
+    depth: GaugeVec,
+    unfinished: GaugeVec,
+    longest: GaugeVec,
+}
+
+static ALL: LazyLock<Families> = LazyLock::new(|| {
+    let (name, buckets) = (&["name"], &exponential(1e-4, 10.0, 8));
+    Families {
+        adds: counters("workqueue_adds_total", "Keys that were added.", name),
+        retries: counters("workqueue_retries_total", "Keys that were added again after a failure.", name),
+        waited: histograms("workqueue_queue_duration_seconds", "How long keys waited.", name, buckets),
+        worked: histograms("workqueue_work_duration_seconds", "How long keys were worked on.", name, buckets),
+        depth: gauges("workqueue_depth", "Keys that wait.", name),
+        unfinished: gauges("workqueue_unfinished_work_seconds", "The age of all work that goes on.", name),
+        longest: gauges(
+            "workqueue_longest_running_processor_seconds",
+            "The age of the oldest work that goes on.",
+            name,
+        ),
+    }
+});
+
+pub(super) struct Measures {
+    pub(super) adds: IntCounter,
+    pub(super) retries: IntCounter,
+    pub(super) waited: Histogram,
+    pub(super) worked: Histogram,
+    levels: [Gauge; 3],
+}
+
+impl Measures {
+    pub(super) fn new(name: &str) -> Self {
+        let name = &[name];
+        Self {
+            adds: ALL.adds.with_label_values(name),
+            retries: ALL.retries.with_label_values(name),
+            waited: ALL.waited.with_label_values(name),
+            worked: ALL.worked.with_label_values(name),
+            levels: [&ALL.depth, &ALL.unfinished, &ALL.longest].map(|all| all.with_label_values(name)),
+        }
+    }
+
+    /// `held` says since when each key is worked on.
+    pub(super) fn show<'a>(&self, depth: usize, held: impl Iterator<Item = &'a Instant>) {
+        let ages = held.map(|since| since.elapsed().as_secs_f64());
+        let (sum, most) = ages.fold((0.0, 0.0), |(sum, most), age| (sum + age, age.max(most)));
+        self.levels.iter().zip([depth as f64, sum, most]).for_each(|(gauge, value)| gauge.set(value));
+    }
+}
+
+impl Drop for Measures {
+    fn drop(&mut self) {
+        self.show(0, std::iter::empty());
+    }
+}
