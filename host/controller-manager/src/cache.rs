@@ -7,6 +7,7 @@ use crate::names::{self, Name};
 use crate::paths;
 use crate::served::Served;
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::selector::Operator;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
 use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
@@ -22,6 +23,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+
+/// Labels by which the objects of one resource are indexed for the sake of selectors.
+const MOST_LABELS: usize = 8;
 
 /// What an index finds objects by.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +66,8 @@ impl IndexKind {
     }
 }
 
-type Index = HashMap<String, BTreeSet<ObjectKey>>;
+/// All indexes that an object enters at once share its key.
+type Index = HashMap<String, BTreeSet<Arc<ObjectKey>>>;
 type Selectors = HashMap<ObjectKey, (u64, Arc<Selector>)>;
 type Subscriber = Arc<dyn Fn(&Delta) + Send + Sync>;
 
@@ -80,13 +85,13 @@ struct Hub {
 impl Hub {
     fn change(&self, delta: &Delta) {
         let Some(latest) = delta.latest() else { return };
-        let key = object_key(latest);
+        let key = Arc::new(object_key(latest));
         for (kind, index) in self.indexes.write().iter_mut() {
             reindex(kind, index, &key, delta.old.as_deref(), delta.new.as_deref());
         }
         if delta.new.is_none() {
             for known in self.selectors.lock().values_mut() {
-                known.remove(&key);
+                known.remove(&*key);
             }
             if let (Some(gone), Some(owner)) = (self.gone.lock().as_mut(), latest.controller_ref()) {
                 gone.add(latest.uid().into(), owner.clone());
@@ -100,7 +105,13 @@ impl Hub {
     }
 }
 
-fn reindex(kind: &IndexKind, index: &mut Index, key: &ObjectKey, old: Option<&Object>, new: Option<&Object>) {
+fn reindex(
+    kind: &IndexKind,
+    index: &mut Index,
+    key: &Arc<ObjectKey>,
+    old: Option<&Object>,
+    new: Option<&Object>,
+) {
     if let (IndexKind::Field { path, .. }, Some(old), Some(new)) = (kind, old, new)
         && names::is_plain(path)
         && paths::written(old, path) == paths::written(new, path)
@@ -157,7 +168,7 @@ impl Shared {
         }
         let mut index = Index::new();
         for object in self.cache.list() {
-            reindex(kind, &mut index, &object_key(&object), None, Some(&object));
+            reindex(kind, &mut index, &Arc::new(object_key(&object)), None, Some(&object));
         }
         indexes.push((kind.clone(), index));
     }
@@ -182,12 +193,49 @@ impl Shared {
 
     /// The objects that an index finds; empty where the index was never asked for.
     pub(crate) fn by_index(&self, kind: &IndexKind, value: &str) -> Vec<Arc<Object>> {
-        let keys: Vec<ObjectKey> = {
+        let keys: Vec<Arc<ObjectKey>> = {
             let indexes = self.hub.indexes.read();
             let index = indexes.iter().find(|(k, _)| k == kind).map(|(_, i)| i);
             index.and_then(|i| i.get(value)).into_iter().flatten().cloned().collect()
         };
-        keys.iter().filter_map(|(namespace, name)| self.cache.get(namespace, name)).collect()
+        keys.iter().filter_map(|key| self.cache.get(&key.0, &key.1)).collect()
+    }
+
+    /// The objects of a namespace that a selector selects. Where it asks for the value of a label, only those with that value
+    /// are looked at.
+    pub(crate) fn selected(&self, namespace: &str, selector: &Selector) -> Vec<Arc<Object>> {
+        if selector.is_nothing() {
+            return Vec::new();
+        }
+        let exact =
+            selector.requirements().iter().filter_map(|wanted| match (wanted.operator, &*wanted.values) {
+                (Operator::Equals | Operator::In, [value]) => {
+                    Some((IndexKind::Label(wanted.key.to_string()), format!("{namespace}/{value}")))
+                }
+                _ => None,
+            });
+        let narrowest = exact
+            .filter(|(kind, _)| self.indexes_label(kind))
+            .min_by_key(|(kind, value)| self.count(kind, value))
+            .unwrap_or_else(|| (IndexKind::Namespace, namespace.to_owned()));
+        let mut found = self.by_index(&narrowest.0, &narrowest.1);
+        found.retain(|object| selector.matches(&object.meta().labels));
+        found
+    }
+
+    /// Whether there is this index of a label; it is made where there is room for one more.
+    fn indexes_label(&self, kind: &IndexKind) -> bool {
+        let indexes = self.hub.indexes.read();
+        if indexes.iter().any(|(known, _)| known == kind) {
+            return true;
+        }
+        let has_room =
+            indexes.iter().filter(|(known, _)| matches!(known, IndexKind::Label(_))).count() < MOST_LABELS;
+        drop(indexes);
+        if has_room {
+            self.ensure_index(kind);
+        }
+        has_room
     }
 
     /// The object of this name, whether the resource has namespaces or not.

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -29,6 +30,13 @@ const REQUEST: usize = 4 << 20;
 const PATIENCE: u32 = 3;
 /// Longest pause between two calls of a plugin that fails.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+
+/// A key with inputs of more bytes than this is not looked at again at once, so that its next look covers several changes:
+/// each look at a workload reads all its pods.
+const LARGE: usize = 32 << 10;
+/// How long it rests for each byte, and at most.
+const REST_PER_BYTE: Duration = Duration::from_micros(1);
+const LONGEST_REST: Duration = Duration::from_millis(500);
 
 /// How long events are still written once the controller ends.
 const LAST_EVENTS: Duration = Duration::from_secs(2);
@@ -78,7 +86,7 @@ impl Controller {
         });
         let tenure = Tenure { leader, fence, stopped: cancel.clone() };
         let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
-        let queue = WorkQueue::default();
+        let queue = WorkQueue::named(name.trim_end_matches("-controller"));
         let controller =
             Arc::new(Self { name, spec, caches, queue, notes: Mutex::default(), applier, status, clock });
         tokio::select! {
@@ -284,15 +292,27 @@ impl Controller {
     ) {
         let this = self.clone();
         let gone = item.object.is_none() && self.names_an_object(&asked.key);
-        if plan.writes.is_empty() {
+        let (rested, Item { object, .. }) = (rest(item.json.len()).map(|rest| Instant::now() + rest), item);
+        if plan.writes.is_empty() && rested.is_none() {
             this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, None);
+            this.queue.done(&asked.key);
             return;
         }
-        let Ok(permit) = permits.clone().acquire_owned().await else { return };
+        let mut permit = None;
+        if !plan.writes.is_empty() {
+            let Ok(taken) = permits.clone().acquire_owned().await else { return };
+            permit = Some(taken);
+        }
         tasks.spawn(async move {
-            let outcome = this.applier.apply(item.object.as_deref(), plan.writes).await;
-            this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, Some(outcome));
-            drop(permit);
+            let outcome = match permit {
+                Some(_permit) => Some(this.applier.apply(object.as_deref(), plan.writes).await),
+                None => None,
+            };
+            this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, outcome);
+            if let Some(rested) = rested {
+                tokio::time::sleep_until(rested).await;
+            }
+            this.queue.done(&asked.key);
         });
     }
 
@@ -344,6 +364,10 @@ impl Controller {
         if let Some(after) = after.filter(|_| !refused) {
             self.queue.add_after(key.clone(), Duration::from_millis(after));
         }
-        self.queue.done(key);
     }
+}
+
+/// How long a key rests whose inputs had so many bytes.
+fn rest(bytes: usize) -> Option<Duration> {
+    (bytes > LARGE).then(|| (REST_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(LONGEST_REST))
 }

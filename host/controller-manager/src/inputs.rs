@@ -275,6 +275,9 @@ fn cached(
     let selected = |path: &str, index: IndexKind| {
         let (Some(object), Some(primary)) = (object, primary) else { return Vec::new() };
         let selector = caches.resource(primary).selector(object, path);
+        if index == IndexKind::Namespace {
+            return shared.selected(object.namespace(), &selector);
+        }
         let mut found = shared.by_index(&index, object.namespace());
         found.retain(|o| selector.matches(&o.meta().labels));
         found
