@@ -511,4 +511,32 @@ mod tests {
         tokio::time::timeout(std::time::Duration::from_secs(30), tasks.wait()).await.unwrap();
         assert!(!cancel.is_cancelled());
     }
+
+    #[tokio::test]
+    async fn selectors_find_the_same_with_an_index_of_a_label_and_without() {
+        static PODS: Gvr = Gvr::new("", "v1", "pods");
+        let api = orlop_testkit::MemoryApi::new();
+        let put = |namespace: &str, name: &str, value: &str| {
+            let labels: Value = (0..=MOST_LABELS).map(|at| (format!("l{at}"), value)).collect();
+            let metadata = serde_json::json!({"namespace": namespace, "name": name, "labels": labels});
+            api.put(&PODS, serde_json::json!({"metadata": metadata})).unwrap().meta().resource_version
+        };
+        let caches = Caches::new(api.client(), Vec::new(), TaskTracker::new(), CancellationToken::new());
+        let pods = caches.resource(&PODS);
+        pods.ensure_index(&IndexKind::Namespace);
+        let found = |selector: &str| -> String {
+            pods.selected("here", &Selector::parse(selector).unwrap()).iter().map(|pod| pod.name()).collect()
+        };
+        put("here", "a", "x");
+        put("there", "b", "x");
+        for (value, wanted) in [("y", "a"), ("x", "ac"), ("z", "a")] {
+            assert!(pods.cache.reached(put("here", "c", value)).await);
+            (0..=MOST_LABELS).for_each(|at| assert_eq!(found(&format!("l{at}=x")), wanted, "l{at}"));
+        }
+        assert_eq!(
+            [found("l0=x,l1=z"), found("l0 in (x,z)"), found("l0!=x"), found("")],
+            ["", "ac", "c", "ac"]
+        );
+        assert_eq!(pods.hub.indexes.read().len(), 1 + MOST_LABELS);
+    }
 }

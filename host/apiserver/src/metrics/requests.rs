@@ -24,6 +24,7 @@ const BUCKETS: [f64; 23] = [
 
 struct Metrics {
     count: IntCounterVec,
+    terminated: IntCounterVec,
     took: HistogramVec,
     own: HistogramVec,
     expiry: Histogram,
@@ -45,6 +46,11 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let stored = &["group", "operation", "resource"];
     Metrics {
         count: counters("apiserver_request_total", "Requests that were answered.", &all),
+        terminated: counters(
+            "apiserver_request_terminations_total",
+            "Requests that the server gave up to defend itself.",
+            &all,
+        ),
         took: histograms("apiserver_request_duration_seconds", "How long requests took.", timed, &BUCKETS),
         own: histograms(
             "apiserver_request_sli_duration_seconds",
@@ -198,6 +204,10 @@ impl Measured {
             version,
         ];
         METRICS.count.with_label_values(&all).inc();
+        // A budget that refuses an eviction says 429, too, and so may whoever is behind a proxy.
+        if matches!(code.as_u16(), 429 | 504) && !matches!(self.subresource, "eviction" | "proxy") {
+            METRICS.terminated.with_label_values(&all).inc();
+        }
         if !matches!(self.verb, "WATCH" | "CONNECT") {
             let [_, timed @ ..] = &all;
             let [_, own @ ..] = timed;

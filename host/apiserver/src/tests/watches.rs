@@ -199,3 +199,22 @@ fn a_long_beginning_comes_whole() {
         }
     });
 }
+
+#[test]
+fn a_watch_that_minds_some_fields_is_not_told_of_others() {
+    run(async {
+        let f = start().await;
+        let since =
+            f.post(MAPS, &config_map("a", json!({}), "1")).await.ok()["metadata"]["resourceVersion"].take();
+        let watch = format!("/api/v1/configmaps?watch=1&resourceVersion={}", since.as_str().unwrap());
+        let mut narrow = f.watch(&format!("{watch}&orlop.dev/changed=data.k,gone.deeper"), &[]).await;
+        let mut whole = f.watch(&watch, &[]).await;
+        for data in [json!({"other": "1"}), json!({"k": "2"}), json!({"other": "2"})] {
+            f.patch(&format!("{MAPS}/a"), "merge-patch+json", &json!({"data": data})).await.ok();
+            assert_eq!(whole.brief().await.0, "MODIFIED");
+        }
+        f.delete(&format!("{MAPS}/a"), None).await.ok();
+        assert_eq!(narrow.next().await.unwrap()["object"]["data"], json!({"k": "2", "other": "1"}));
+        assert_eq!(narrow.brief().await.0, "DELETED");
+    });
+}
