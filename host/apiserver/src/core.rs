@@ -14,6 +14,7 @@ use crate::host_paths::HostPaths;
 use crate::metrics::Metrics;
 use crate::moulds::Moulds;
 use crate::openapi::Documents;
+use crate::pages::Pages;
 use crate::quota::Turns;
 use crate::status;
 use crate::webhooks::Webhooks;
@@ -76,6 +77,8 @@ pub(crate) struct State {
     pub(crate) plugin_streams: OnceLock<Arc<dyn PluginStreams>>,
     /// Whoever answers below `/orlop/`.
     pub(crate) host_paths: OnceLock<Arc<dyn HostPaths>>,
+    /// The dashboard, unless it is switched off.
+    pub(crate) pages: OnceLock<Arc<dyn Pages>>,
     pub(crate) tracker: TaskTracker,
     pub(crate) cancel: CancellationToken,
 }

@@ -47,6 +47,7 @@ mod moulds;
 mod negotiate;
 mod node_proxy;
 mod openapi;
+mod pages;
 mod patch;
 mod path;
 mod plugin_streams;
@@ -82,6 +83,7 @@ pub use config::{Config, Origin, RequestHeader};
 pub use configuration::ConfigurationError;
 pub use host_paths::HostPaths;
 pub use loopback::LoopbackClient;
+pub use pages::{PageRequest, Pages};
 pub use server::{ApiServer, Parts, StartError};
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use crate::maintenance;
 use crate::metrics::Metrics;
 use crate::moulds::Moulds;
 use crate::openapi::Documents;
+use crate::pages::Pages;
 use crate::quota::Turns;
 use crate::webhooks::Webhooks;
 use orlop_apimachinery::Status;
@@ -186,6 +187,7 @@ impl ApiServer {
             nodes: parts.nodes,
             plugin_streams: OnceLock::new(),
             host_paths: OnceLock::new(),
+            pages: OnceLock::new(),
             tracker: parts.tracker,
             cancel: parts.cancel,
             cache,
@@ -229,6 +231,11 @@ impl ApiServer {
     /// Lets `paths` answer requests below `/orlop/`. Only the first call counts.
     pub fn set_host_paths(&self, paths: Arc<dyn HostPaths>) {
         let _ = self.core.host_paths.set(paths);
+    }
+
+    /// Serves the dashboard. Only the first call counts.
+    pub fn set_pages(&self, pages: Arc<dyn Pages>) {
+        let _ = self.core.pages.set(pages);
     }
 
     /// Asks `authorizer` too where the server's own authorizer has no opinion.

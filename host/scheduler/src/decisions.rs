@@ -91,6 +91,8 @@ impl Verdicts {
 /// One attempt to place a pod.
 #[derive(Debug)]
 pub(crate) struct Decision {
+    /// Tells it from those of other masters.
+    pub(crate) id: u64,
     pub(crate) at: Instant,
     pub(crate) profile: Arc<str>,
     pub(crate) node: Option<Arc<str>>,
@@ -178,6 +180,7 @@ impl Decisions {
         let now = jiff::Timestamp::now();
         let shown = |decision: &Decision| {
             json!({
+                "id": decision.id.to_string(),
                 "time": format!("{:.3}", now.checked_sub(decision.at.elapsed()).unwrap_or(now)),
                 "profile": decision.profile,
                 "node": decision.node,
@@ -225,7 +228,15 @@ mod tests {
 
     fn decision(node: Option<&str>) -> Decision {
         let (node, verdicts) = (node.map(Into::into), Verdicts::default());
-        Decision { at: Instant::now(), profile: "p".into(), node, verdicts, attempts: 1, message: None }
+        Decision {
+            id: 0,
+            at: Instant::now(),
+            profile: "p".into(),
+            node,
+            verdicts,
+            attempts: 1,
+            message: None,
+        }
     }
 
     #[test]

@@ -68,6 +68,7 @@ struct Pod {
     unconfirmed: bool,
     /// It is being evicted.
     condemned: bool,
+    tries: crate::metrics::Tries,
 }
 
 impl Pod {

@@ -21,6 +21,7 @@ mod events;
 pub mod framework;
 mod inbox;
 mod informers;
+mod metrics;
 mod nominated;
 pub mod objects;
 pub mod placed_pods;

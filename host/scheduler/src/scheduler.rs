@@ -297,6 +297,7 @@ impl Scheduler {
             .name("scheduler".to_owned())
             .spawn(move || {
                 drive(engine, &thread_inbox, &sender);
+                crate::metrics::pending([0; 4]);
                 _ = ended.send(());
             })
             .map_err(SchedulerError::Thread)?;
@@ -386,6 +387,7 @@ fn drive(mut engine: Engine, inbox: &Inbox, actions: &mpsc::Sender<Vec<Action>>)
                 break;
             }
         }
+        crate::metrics::pending(engine.queue().depths());
         let decided = engine.take_actions();
         if !decided.is_empty() && actions.blocking_send(decided).is_err() {
             return;

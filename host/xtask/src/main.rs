@@ -7,6 +7,7 @@ mod api_support;
 mod artifacts;
 mod bindings;
 mod cluster;
+mod dashboard;
 mod image;
 mod lints;
 mod package;
@@ -60,6 +61,8 @@ enum Command {
     Package(package::Args),
     /// Write the SDK's bindings, after a change in wit/
     Bindings,
+    /// Build the pages of the dashboard, after a change in host/dashboard/web
+    Dashboard,
     /// Write docs/api-support.md, after a change of what the API serves
     ApiSupport,
     /// Run the benchmarks against a release build and print their figures
@@ -93,6 +96,7 @@ fn run(command: Command) -> Result<()> {
             if no_image { artifacts::carried() } else { artifacts::embedded() }
         }
         Command::Bindings => bindings::write(),
+        Command::Dashboard => dashboard::write(),
         Command::ApiSupport => api_support::write(),
         Command::Bench { names } => suite::bench(&names),
     }

@@ -3,20 +3,23 @@
 
 use super::{HttpRequest, Others, status_response};
 use crate::aggregation;
-use crate::authn::Certificate;
+use crate::authn::{Certificate, bearer};
 use crate::authz::Attributes;
 use crate::body::{self, ResponseBody};
 use crate::core::{Core, RequestCx};
 use crate::fairness::{self, Judged};
+use crate::gzip;
 use crate::handlers;
 use crate::host_paths;
 use crate::impersonate;
-use crate::path::{ResourcePath, Route};
+use crate::pages::{self, Door, browser, logins};
+use crate::path::{self, ResourcePath, Route};
 use crate::query::Query;
 use crate::status;
 use http::{HeaderValue, Method, Response, header};
 use hyper::service::Service;
-use orlop_apimachinery::Status;
+use orlop_apimachinery::{Reason, Status, UserInfo};
+use orlop_pki::Shown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -47,11 +50,73 @@ pub(super) async fn pass(
     verb: &'static str,
     stream: bool,
 ) -> Result<Response<ResponseBody>, Status> {
+    let (door, is_browser) = (Door::of(core, &request.path), browser::is_browser(&request.headers));
+    let packs = is_browser && !stream && gzip::is_accepted(&request.headers);
+    let mut way = Way { door, route, verb, stream, certificate, user: None };
+    let none;
+    if door == Door::Link {
+        let (user, path) = logins::follow(core, &request.path).await?;
+        let verb = path::verb(&request.method, &path, false);
+        way = Way { route: Route::Resource(path), verb, stream: true, user: Some(user), ..way };
+    } else if door == Door::Public {
+        way.user = Some(Arc::new(UserInfo::anonymous()));
+    } else if is_browser && !matches!(certificate.shown, Shown::Nothing) {
+        if bearer(&request.headers).is_some() {
+            // Who logs in by a token means that one.
+            none = core.authenticator.certificate(&[]);
+            way.certificate = &none;
+        } else if browser::is_foreign(&request.headers) {
+            return Err(Status::failure(Reason::Forbidden, FOREIGN));
+        }
+    }
+    let mut response = go(core, others, request, way).await?;
+    match door {
+        Door::Link => browser::confine_linked(response.headers_mut()),
+        Door::Api | Door::Question if is_browser => browser::confine(response.headers_mut()),
+        Door::Api | Door::Question | Door::Public => {}
+    }
+    Ok(if packs && door != Door::Link { browser::packed(response).await } else { response })
+}
+
+const FOREIGN: &str = "a browser's certificate does not count for requests that another site's page makes";
+
+/// What a request is taken for.
+struct Way<'a> {
+    door: Door,
+    route: Route,
+    verb: &'static str,
+    stream: bool,
+    certificate: &'a Certificate,
+    /// Where the door has said who asks.
+    user: Option<Arc<UserInfo>>,
+}
+
+async fn authenticate(
+    core: &Core,
+    certificate: &Certificate,
+    request: &HttpRequest,
+) -> Result<Option<Arc<UserInfo>>, Status> {
+    let token = core.pages.get().and_then(|_| bearer(&request.headers));
+    match token.as_deref().and_then(|token| token.strip_prefix(logins::SESSION)) {
+        Some(session) => logins::user(core, session).await,
+        None => Ok(core.authenticator.authenticate(certificate, &request.headers, &request.path).await),
+    }
+}
+
+async fn go(
+    core: &Arc<Core>,
+    others: &Others,
+    request: HttpRequest,
+    Way { door, route, verb, stream, certificate, user }: Way<'_>,
+) -> Result<Response<ResponseBody>, Status> {
     let patience = if stream { None } else { Some(patience(core, &request.query)?) };
     let mutating = !matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS);
     let count = if mutating { &core.metrics.mutating } else { &core.metrics.reading };
     let _counted = (!stream).then(|| InFlight::enter(count));
-    let known = core.authenticator.authenticate(certificate, &request.headers, &request.path).await;
+    let known = match user {
+        Some(user) => Some(user),
+        None => authenticate(core, certificate, &request).await?,
+    };
     let path = request.path.clone();
     let selected = match &route {
         Route::Resource(path) => selected_name(&request.query, path, verb),
@@ -79,7 +144,10 @@ pub(super) async fn pass(
         record.begin(known.as_deref(), &attributes).await;
     }
     let known = known.ok_or_else(status::unauthorized)?;
-    let user = impersonate::effective(core, known.clone(), &request.headers).await?;
+    let user = match door {
+        Door::Api | Door::Question => impersonate::effective(core, known.clone(), &request.headers).await?,
+        Door::Public | Door::Link => known.clone(),
+    };
     if let Some(record) = audit.as_ref().filter(|_| !Arc::ptr_eq(&known, &user)) {
         record.impersonated(&user);
     }
@@ -99,11 +167,17 @@ pub(super) async fn pass(
         Ok(seat) => seat,
         Err(why) => {
             core.metrics.rejected.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(user = cx.user.name, verb, ?why, "a request found no seat");
+            let path = pages::without_secret(&path);
+            tracing::debug!(user = cx.user.name, verb, %path, ?why, "a request found no seat");
             return Ok(judged.shown(status_response(&status::too_many_requests())));
         }
     };
     let work = async {
+        match door {
+            Door::Public => return pages::public(core, request).await,
+            Door::Question => return pages::question(core, (&cx.user, certificate), request).await,
+            Door::Api | Door::Link => {}
+        }
         core.authorize_request(cx.audit.as_deref(), &cx.user, &attributes).await?;
         match &route {
             Route::Other => {

@@ -49,6 +49,7 @@ impl Engine {
         {
             profile.tell_choice(id, (&pod.key.0, &pod.key.1), *slot, &self.table);
         }
+        self.pods.get_mut(uid).into_iter().for_each(|pod| pod.tries.chose(now));
         self.note(uid, (at, id), &picked, now);
         let decided = picked.and_then(|picked| match picked {
             Some(slot) => {
@@ -169,6 +170,7 @@ impl Engine {
 
     pub(super) fn failed(&mut self, uid: &Uid, reason: &'static str, message: Arc<str>) {
         let Some(pod) = self.pods.get(uid) else { return };
+        pod.tries.failed(&pod.scheduler, reason);
         self.decisions.failed(uid, &message);
         self.actions.push(Action::Event {
             pod: pod.reference(uid),

@@ -33,7 +33,10 @@ impl Engine {
             Err(_) => (None, Verdicts::default()),
         };
         let profile = pod.scheduler.clone();
-        self.decisions.note(uid, Decision { at: now, profile, node, verdicts, attempts: 1, message: None });
+        self.decisions.note(
+            uid,
+            Decision { id: rand::random(), at: now, profile, node, verdicts, attempts: 1, message: None },
+        );
     }
 
     /// What the plugins say now of a pod, as if it had no node. Pods that are nominated for a node do not count.

@@ -194,6 +194,7 @@ impl Engine {
             self.withdraw(&other);
         }
         self.nominated.put(uid, &node, priority);
+        crate::metrics::preempts(victims.len());
         let said: Arc<str> = format!("Preempted by pod {uid} on node {node}").into();
         for victim in victims {
             let Some(pod) = self.pods.get_mut(victim) else { continue };

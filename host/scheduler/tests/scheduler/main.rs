@@ -9,6 +9,7 @@ mod cluster;
 mod columns;
 mod engine;
 mod exchange;
+mod explaining;
 mod lagging;
 mod listener;
 mod live;

@@ -177,6 +177,7 @@ impl Engine {
         self.denominate(uid);
         self.post_bind(uid, now);
         let Some(pod) = self.pods.get(uid) else { return };
+        pod.tries.bound(&pod.scheduler);
         let message = format!("Successfully assigned {}/{} to {node}", pod.key.0, pod.key.1);
         self.actions.push(Action::Event {
             pod: pod.reference(uid),

@@ -1,0 +1,114 @@
+//! What keeps other sites, and pages of pods, from acting through a user's browser.
+//!
+//! No cookie logs anybody in. A certificate is shown by the browser whoever asks it to, so it counts only for the
+//! dashboard's own requests; and no document but the dashboard gets this server's origin.
+
+use crate::body::{self, ResponseBody};
+use crate::gzip;
+use http::header::{self, HeaderName};
+use http::{HeaderMap, HeaderValue, Response};
+use http_body_util::BodyExt;
+use hyper::body::Body;
+
+const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// Without `allow-same-origin`.
+const SANDBOX: &str = "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
+/// What a browser applies to the whole origin, whoever sent it.
+const ORIGIN_WIDE: [&str; 9] = [
+    "set-cookie",
+    "clear-site-data",
+    "alt-svc",
+    "strict-transport-security",
+    "service-worker-allowed",
+    "nel",
+    "report-to",
+    "reporting-endpoints",
+    "accept-ch",
+];
+/// Smaller answers fit into a packet.
+const WORTH_PACKING: u64 = 1024;
+
+fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
+    headers.get(name).map(|value| value.to_str().unwrap_or_default())
+}
+
+/// Whether a browser speaks to this server itself. Behind `kubectl proxy` it sees another origin and shows no
+/// certificate of its own; a page cannot pretend that, for it may add no header without a preflight, which fails.
+pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
+    let agent = text(headers, header::USER_AGENT).unwrap_or_default();
+    (headers.contains_key(SITE) || agent.starts_with("Mozilla/")) && !headers.contains_key("x-forwarded-for")
+}
+
+/// Whether a page of another origin made a browser's request. WebSockets name only their origin.
+pub(crate) fn is_foreign(headers: &HeaderMap) -> bool {
+    match (text(headers, SITE), text(headers, header::ORIGIN)) {
+        (Some(site), _) => !matches!(site, "same-origin" | "none"),
+        (None, Some(origin)) => {
+            origin.strip_prefix("https://").is_none_or(|host| Some(host) != text(headers, header::HOST))
+        }
+        (None, None) => false,
+    }
+}
+
+/// Makes an answer a document of no origin, whatever it says itself: all policies of an answer apply.
+pub(crate) fn confine(headers: &mut HeaderMap) {
+    ORIGIN_WIDE.into_iter().for_each(|name| drop(headers.remove(name)));
+    headers.append(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(SANDBOX));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+}
+
+/// The same for a page behind a link, which may read what is behind that link and tells nobody its address.
+pub(crate) fn confine_linked(headers: &mut HeaderMap) {
+    confine(headers);
+    headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+    headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+}
+
+/// Compresses JSON that is there as a whole: browsers are often far away.
+pub(crate) async fn packed(response: Response<ResponseBody>) -> Response<ResponseBody> {
+    let headers = response.headers();
+    if !response.status().is_success()
+        || response.body().size_hint().exact().is_none_or(|size| size < WORTH_PACKING)
+        || headers.contains_key(header::CONTENT_ENCODING)
+        || !text(headers, header::CONTENT_TYPE).is_some_and(|kind| kind.starts_with("application/json"))
+    {
+        return response;
+    }
+    let (mut parts, plain) = response.into_parts();
+    let plain = match plain.collect().await {
+        Ok(plain) => plain.to_bytes(),
+        Err(error) => return Response::from_parts(parts, body::frames(futures::stream::iter([Err(error)]))),
+    };
+    parts.headers.remove(header::CONTENT_LENGTH);
+    parts.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    parts.headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
+    Response::from_parts(parts, gzip::body(plain.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_browsers_are_asked_where_they_come_from() {
+        let judged = |pairs: &[(&'static str, &'static str)]| {
+            let pairs = pairs.iter().chain(&[("host", "master:6443")]);
+            let headers =
+                pairs.map(|(n, v)| (HeaderName::from_static(n), HeaderValue::from_static(v))).collect();
+            is_browser(&headers) && is_foreign(&headers)
+        };
+        let chrome = ("user-agent", "Mozilla/5.0");
+        for site in ["cross-site", "same-site", ""] {
+            assert!(judged(&[("sec-fetch-site", site)]), "{site}");
+        }
+        for origin in ["null", "https://master:8443", "http://master:6443", "https://master:6443.example"] {
+            assert!(judged(&[chrome, ("origin", origin)]), "{origin}");
+        }
+        assert!(
+            !judged(&[chrome, ("sec-fetch-site", "same-origin")]) && !judged(&[("sec-fetch-site", "none")])
+        );
+        assert!(!judged(&[chrome, ("origin", "https://master:6443")]));
+        assert!(!judged(&[("user-agent", "Go-http-client/1.1"), ("origin", "http://localhost")]));
+        assert!(!judged(&[chrome, ("origin", "http://localhost:8001"), ("x-forwarded-for", "127.0.0.1")]));
+    }
+}

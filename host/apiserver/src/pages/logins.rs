@@ -1,0 +1,196 @@
+//! Logins that end soon, and links to the ports of pods.
+//!
+//! `orlop dashboard` gets a *code*, which a browser redeems once for a *session*. Neither a session nor a link outlives
+//! the credential that it was made with: a token is checked again at each use, and of a certificate the end is known.
+
+use super::LINKS;
+use super::passes::{self, Pass, Purpose, now};
+use crate::authn::{Certificate, bearer};
+use crate::authz::Attributes;
+use crate::core::Core;
+use crate::path::ResourcePath;
+use http::HeaderMap;
+use orlop_apimachinery::{Reason, Status, UserInfo};
+use orlop_pki::Shown;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Begins the token of a session.
+pub(crate) const SESSION: &str = "orlop-login.";
+/// Seconds within which a code must be redeemed: enough to get past a browser's warning about the certificate.
+const CODE_LIFE: u64 = 300;
+const LONGEST_SESSION: u64 = 12 * 3600;
+const LINK_LIFE: u64 = 3600;
+
+/// Somebody who is known, and by what.
+pub(super) struct Asker<'a> {
+    pub(super) user: &'a UserInfo,
+    pub(super) certificate: &'a Certificate,
+    pub(super) headers: &'a HeaderMap,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Proof {
+    Token(String),
+    /// It counts until the cluster's keys change, as they do when a certificate is revoked.
+    User {
+        name: String,
+        uid: String,
+        groups: Vec<String>,
+        extra: BTreeMap<String, Vec<String>>,
+        keys: u64,
+    },
+}
+
+/// What a code or a session stands for.
+#[derive(Serialize, Deserialize)]
+struct Login {
+    proof: Proof,
+    until: u64,
+}
+
+/// Where a link leads.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Destination {
+    namespace: String,
+    resource: String,
+    /// As the subresource `proxy` takes it: `[https:]NAME:PORT`.
+    name: String,
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Status> {
+    serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("the body cannot be read: {e}")))
+}
+
+fn text(value: &impl Serialize) -> Result<Vec<u8>, Status> {
+    serde_json::to_vec(value).map_err(|e| Status::internal(e.to_string()))
+}
+
+fn known<T: DeserializeOwned>(meaning: Option<Vec<u8>>) -> Option<T> {
+    serde_json::from_slice(&meaning?).ok()
+}
+
+fn keys(core: &Core) -> u64 {
+    *core.authenticator.clients.generation().borrow()
+}
+
+fn ended(what: &str) -> Status {
+    Status::failure(Reason::Unauthorized, what)
+}
+
+impl Asker<'_> {
+    fn login(&self, core: &Core, seconds: u64) -> Result<Login, Status> {
+        if self.headers.contains_key("impersonate-user") {
+            return Err(Status::bad_request("logins and links are not made for an impersonated user"));
+        }
+        let until = now() + seconds;
+        let UserInfo { name, uid, groups, extra } = self.user.clone();
+        let user = Proof::User { name, uid, groups, extra, keys: keys(core) };
+        Ok(match (&self.certificate.shown, bearer(self.headers)) {
+            (Shown::User { user: named, until: end, .. }, _) if **named == *self.user => {
+                Login { proof: user, until: until.min(*end) }
+            }
+            (_, Some(token)) => Login { proof: Proof::Token(token), until },
+            // A front proxy speaks for him.
+            (_, None) => Login { proof: user, until },
+        })
+    }
+}
+
+impl Proof {
+    async fn user(self, core: &Core) -> Option<Arc<UserInfo>> {
+        match self {
+            Self::Token(token) => core.authenticator.token(&token, &[]).await,
+            Self::User { name, uid, groups, extra, keys: then } => {
+                (keys(core) <= then).then(|| Arc::new(UserInfo { name, uid, groups, extra }))
+            }
+        }
+    }
+}
+
+/// The user of a session; `pass` is its token without [`SESSION`].
+pub(crate) async fn user(core: &Core, pass: &str) -> Result<Option<Arc<UserInfo>>, Status> {
+    let Some(pass) = Pass::parse(Purpose::Session, pass) else { return Ok(None) };
+    let Some(login) = known::<Login>(pass.read(&*core.store).await?) else { return Ok(None) };
+    Ok(login.proof.user(core).await)
+}
+
+/// Gives out a code.
+pub(super) async fn begin(core: &Core, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Wish {
+        seconds: u64,
+    }
+    let Wish { seconds } = parse(body)?;
+    if !(1..=LONGEST_SESSION).contains(&seconds) {
+        return Err(Status::bad_request("a login lasts from 1 second to 12 hours"));
+    }
+    let login = asker.login(core, seconds)?;
+    if matches!(&login.proof, Proof::Token(token) if token.starts_with(SESSION)) {
+        return Err(Status::failure(Reason::Forbidden, "a login of the dashboard cannot make another"));
+    }
+    let until = login.until.min(now() + CODE_LIFE);
+    let code = passes::issue(&*core.store, (Purpose::Code, &asker.user.name), until, text(&login)?).await?;
+    Ok(json!({"code": code, "user": asker.user.name, "until": login.until}))
+}
+
+/// Takes a code, and gives out its session.
+pub(super) async fn redeem(core: &Core, body: &[u8]) -> Result<Value, Status> {
+    let used = || ended("this login was used already, or is too old; run `orlop dashboard` again");
+    let code = Pass::parse(Purpose::Code, std::str::from_utf8(body).unwrap_or_default()).ok_or_else(used)?;
+    let meaning = code.take(&*core.store).await?.ok_or_else(used)?;
+    let Login { proof, until } = parse(&meaning)?;
+    let user = proof.user(core).await.ok_or_else(used)?;
+    let pass = passes::issue(&*core.store, (Purpose::Session, &user.name), until, meaning).await?;
+    Ok(json!({"token": format!("{SESSION}{pass}"), "until": until}))
+}
+
+/// Ends the session that asks, and with it its links.
+pub(super) async fn end(core: &Core, asker: &Asker<'_>) -> Result<Value, Status> {
+    let token = bearer(asker.headers).unwrap_or_default();
+    let Some(pass) = token.strip_prefix(SESSION).and_then(|pass| Pass::parse(Purpose::Session, pass)) else {
+        return Ok(json!({"ended": false}));
+    };
+    Ok(json!({"ended": pass.take(&*core.store).await?.is_some()}))
+}
+
+/// Gives out a link.
+pub(super) async fn link(core: &Core, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
+    let to: Destination = parse(body)?;
+    let is_name = |text: &str| {
+        (1..=330).contains(&text.len())
+            && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.:".contains(&b))
+    };
+    if !matches!(&*to.resource, "pods" | "services") || !is_name(&to.namespace) || !is_name(&to.name) {
+        return Err(Status::bad_request("a link takes a namespace, `pods` or `services`, and NAME:PORT"));
+    }
+    let Destination { namespace, resource, name } = &to;
+    let base = Attributes { verb: "get", version: "v1", subresource: "proxy", ..Attributes::default() };
+    core.authorize(asker.user, &Attributes { namespace, resource, name, ..base }).await?;
+    let Login { proof, until } = asker.login(core, LINK_LIFE)?;
+    let pass =
+        passes::issue(&*core.store, (Purpose::Link, &asker.user.name), until, text(&(proof, to))?).await?;
+    Ok(json!({"path": format!("{LINKS}{pass}/"), "until": until}))
+}
+
+/// Who made the link that a path begins with, and what the path stands for.
+pub(crate) async fn follow(core: &Core, path: &str) -> Result<(Arc<UserInfo>, ResourcePath), Status> {
+    let gone = || ended("this link has ended; the dashboard makes a new one");
+    let path = path.strip_prefix(LINKS).unwrap_or_default();
+    let (pass, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
+    let meaning = Pass::parse(Purpose::Link, pass).ok_or_else(gone)?.read(&*core.store).await?;
+    let (proof, Destination { namespace, resource, name }) = known(meaning).ok_or_else(gone)?;
+    let user = match proof {
+        Proof::Token(token) if token.starts_with(SESSION) => user(core, &token[SESSION.len()..]).await?,
+        proof => proof.user(core).await,
+    };
+    let (version, subresource, rest) = ("v1".to_owned(), "proxy".to_owned(), rest.to_owned());
+    let path =
+        ResourcePath { version, namespace, resource, name, subresource, rest, ..ResourcePath::default() };
+    Ok((user.ok_or_else(gone)?, path))
+}

@@ -1,0 +1,114 @@
+//! Secrets that stand for something until a time, kept in the store so that all masters know them and each can end them.
+//!
+//! The store has a digest of the secret, and what it stands for encrypted by it: a copy of the store logs nobody in.
+
+use crate::status;
+use crate::storage::prefix_end;
+use bytes::Bytes;
+use orlop_apimachinery::Status;
+use orlop_store::{Detail, Op, OpResult, Range, Store, Txn};
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use sha2::{Digest, Sha256};
+
+const ROOT: &str = "/orlop/logins/";
+/// Passes of one user for one purpose; the one that ends first makes room.
+const OF_ONE_USER: usize = 32;
+/// Ended passes that are removed with each new one.
+const SWEPT: usize = 64;
+
+/// What a pass is good for. One of another purpose is not found.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Purpose {
+    Code,
+    Session,
+    Link,
+}
+
+pub(super) fn now() -> u64 {
+    u64::try_from(jiff::Timestamp::now().as_second()).unwrap_or(0)
+}
+
+/// `OWNER.UNTIL.SECRET`
+pub(super) struct Pass<'a> {
+    text: &'a str,
+    purpose: Purpose,
+    owner: &'a str,
+    until: u64,
+}
+
+impl<'a> Pass<'a> {
+    /// `None` where it is none, or has ended.
+    pub(super) fn parse(purpose: Purpose, text: &'a str) -> Option<Self> {
+        let (owner, rest) = text.split_once('.')?;
+        let (until, secret) = rest.split_once('.')?;
+        let is_hex = |text: &str, length| text.len() == length && text.bytes().all(|b| b.is_ascii_hexdigit());
+        let until = until.parse().ok().filter(|until| *until > now())?;
+        (is_hex(owner, 16) && is_hex(secret, 48)).then_some(Self { text, purpose, owner, until })
+    }
+
+    fn digest(&self, what: &str) -> [u8; 32] {
+        Sha256::digest(format!("{what} {} {}", self.purpose as u8, self.text)).into()
+    }
+
+    fn key(&self) -> Bytes {
+        format!("{ROOT}{}/{:012}/{}", self.owner, self.until, hex::encode(self.digest("name"))).into()
+    }
+
+    /// Each key encrypts once, so that one nonce does for all.
+    fn cipher(&self) -> Option<(LessSafeKey, Nonce)> {
+        let key = UnboundKey::new(&CHACHA20_POLY1305, &self.digest("key")).ok()?;
+        Some((LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12])))
+    }
+
+    fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
+        let (key, nonce) = self.cipher()?;
+        key.open_in_place(nonce, Aad::empty(), &mut sealed.to_vec()).ok().map(|plain| plain.to_vec())
+    }
+
+    /// What it stands for.
+    pub(super) async fn read(&self, store: &dyn Store) -> Result<Option<Vec<u8>>, Status> {
+        let found = store.range(Range { start: self.key(), ..Range::default() }).await;
+        Ok(found.map_err(|e| status::from_store(&e))?.kvs.first().and_then(|kv| self.open(&kv.value)))
+    }
+
+    /// The same for the last time: of all who ask, one gets it.
+    pub(super) async fn take(&self, store: &dyn Store) -> Result<Option<Vec<u8>>, Status> {
+        // A stranger's guess is not worth a write.
+        if self.read(store).await?.is_none() {
+            return Ok(None);
+        }
+        let done = store.urgent_txn(Txn::of([Op::Delete { key: self.key() }])).await;
+        Ok(match done.map_err(|e| status::from_store(&e))?.results.first() {
+            Some(OpResult::Delete(Some(kv))) => self.open(&kv.value),
+            _ => None,
+        })
+    }
+}
+
+/// Makes a pass of `user` that stands for `meaning` until a time, in seconds since 1970.
+pub(super) async fn issue(
+    store: &dyn Store,
+    (purpose, user): (Purpose, &str),
+    until: u64,
+    mut meaning: Vec<u8>,
+) -> Result<String, Status> {
+    let owner = hex::encode(&Sha256::digest(format!("{} {user}", purpose as u8))[..8]);
+    let text = format!("{owner}.{until}.{}", hex::encode(rand::random::<[u8; 24]>()));
+    let pass = Pass::parse(purpose, &text).ok_or_else(status::unauthorized)?;
+    pass.cipher()
+        .and_then(|(key, nonce)| key.seal_in_place_append_tag(nonce, Aad::empty(), &mut meaning).ok())
+        .ok_or_else(|| Status::internal("the login cannot be encrypted"))?;
+    let (start, end) = (Bytes::from_static(ROOT.as_bytes()), prefix_end(ROOT.as_bytes()));
+    let all = store.range(Range { start, end, detail: Detail::Keys, ..Range::default() }).await;
+    let keys = all.map_err(|e| status::from_store(&e))?.kvs.into_iter().map(|kv| kv.key);
+    let part = |key: &Bytes, at| String::from_utf8_lossy(key).split('/').nth(at).map(str::to_owned);
+    let has_ended = |key: &Bytes| part(key, 4).and_then(|until| until.parse::<u64>().ok()) <= Some(now());
+    let (ended, mut own): (Vec<Bytes>, Vec<Bytes>) = keys.partition(has_ended);
+    own.retain(|key| part(key, 3).as_ref() == Some(&owner));
+    own.truncate((own.len() + 1).saturating_sub(OF_ONE_USER));
+    let mut steps: Vec<Op> = ended.into_iter().take(SWEPT).chain(own).map(|key| Op::Delete { key }).collect();
+    steps.push(Op::Put { key: pass.key(), value: meaning.into() });
+    // Who is to make room on a full disk must be able to log in.
+    store.urgent_txn(Txn::of(steps)).await.map_err(|e| status::from_store(&e))?;
+    Ok(text)
+}

@@ -1,0 +1,222 @@
+//! The state of an object in one word, and what is wrong with it.
+
+use orlop_apimachinery::{Gvr, Object};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+/// Characters of a message that are kept.
+const LONGEST: usize = 240;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Judged {
+    pub(super) state: &'static str,
+    pub(super) trouble: Option<String>,
+}
+
+pub(super) struct Kind {
+    pub(super) gvr: Gvr,
+    pub(super) namespaced: bool,
+    pub(super) judge: fn(&Object) -> Judged,
+}
+
+pub(super) static KINDS: [Kind; 8] = [
+    Kind { gvr: Gvr::new("", "v1", "nodes"), namespaced: false, judge: node },
+    Kind { gvr: Gvr::new("apps", "v1", "deployments"), namespaced: true, judge: replicated },
+    Kind { gvr: Gvr::new("apps", "v1", "statefulsets"), namespaced: true, judge: replicated },
+    Kind { gvr: Gvr::new("apps", "v1", "daemonsets"), namespaced: true, judge: daemon_set },
+    Kind { gvr: Gvr::new("", "v1", "services"), namespaced: true, judge: service },
+    Kind { gvr: Gvr::new("", "v1", "persistentvolumeclaims"), namespaced: true, judge: claim },
+    Kind { gvr: Gvr::new("orlop.dev", "v1", "plugins"), namespaced: false, judge: plugin },
+    Kind { gvr: Gvr::new("", "v1", "pods"), namespaced: true, judge: pod },
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    r#type: String,
+    replicas: u64,
+    unschedulable: bool,
+}
+
+/// What any of these kinds says.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    phase: String,
+    state: String,
+    message: String,
+    conditions: Vec<Condition>,
+    init_container_statuses: Vec<Container>,
+    container_statuses: Vec<Container>,
+    ready_replicas: u64,
+    number_ready: u64,
+    desired_number_scheduled: u64,
+    load_balancer: LoadBalancer,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Condition {
+    r#type: String,
+    status: String,
+    reason: String,
+    message: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Container {
+    name: String,
+    state: State,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct State {
+    waiting: Option<Condition>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct LoadBalancer {
+    ingress: Vec<serde::de::IgnoredAny>,
+}
+
+impl Status {
+    fn condition(&self, kind: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|condition| condition.r#type == kind)
+    }
+
+    fn is(&self, kind: &str) -> bool {
+        self.condition(kind).is_some_and(|condition| condition.status == "True")
+    }
+}
+
+fn part<T: DeserializeOwned + Default>(object: &Object, name: &str) -> T {
+    object.part(name).and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default()
+}
+
+const fn well(state: &'static str) -> Judged {
+    Judged { state, trouble: None }
+}
+
+fn ill(state: &'static str, why: &str) -> Judged {
+    Judged { state, trouble: Some(if why.is_empty() { state } else { why }.chars().take(LONGEST).collect()) }
+}
+
+fn node(object: &Object) -> Judged {
+    let status: Status = part(object, "status");
+    if !status.is("Ready") {
+        return ill("Not ready", status.condition("Ready").map_or("", |ready| &ready.message));
+    }
+    let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
+    match pressures.into_iter().find(|pressure| status.is(pressure)) {
+        Some(pressure) => ill("Under pressure", pressure),
+        None if part::<Spec>(object, "spec").unschedulable => well("Cordoned"),
+        None => well("Ready"),
+    }
+}
+
+fn pod(object: &Object) -> Judged {
+    let status: Status = part(object, "status");
+    let stuck = |container: &Container| {
+        let reason = &container.state.waiting.as_ref()?.reason;
+        let is_normal = matches!(&**reason, "" | "ContainerCreating" | "PodInitializing");
+        (!is_normal).then(|| format!("{}: {reason}", container.name))
+    };
+    let unplaced =
+        status.condition("PodScheduled").filter(|c| c.status == "False" && c.reason != "SchedulingGated");
+    match &*status.phase {
+        "Succeeded" => well("Completed"),
+        // Whoever owns it has made another, or is in trouble himself.
+        "Failed" => well("Failed"),
+        _ if object.is_being_deleted() => well("Terminating"),
+        _ if status.is("Ready") => well("Running"),
+        phase => match (
+            unplaced,
+            status.init_container_statuses.iter().chain(&status.container_statuses).find_map(stuck),
+        ) {
+            (Some(condition), _) => ill("Unschedulable", &condition.message),
+            (None, Some(why)) => ill("Failing", &why),
+            (None, None) if phase == "Running" => ill("Not ready", ""),
+            (None, None) => well("Pending"),
+        },
+    }
+}
+
+fn ready(ready: u64, wanted: u64) -> Judged {
+    match ready {
+        _ if ready >= wanted => well("Ready"),
+        0 => ill("Unavailable", &format!("0 of {wanted} ready")),
+        _ => ill("Partly ready", &format!("{ready} of {wanted} ready")),
+    }
+}
+
+fn replicated(object: &Object) -> Judged {
+    let status: Status = part(object, "status");
+    match status.condition("Progressing").filter(|condition| condition.status == "False") {
+        Some(stalled) => ill("Stalled", &stalled.message),
+        None => ready(status.ready_replicas, part::<Spec>(object, "spec").replicas),
+    }
+}
+
+fn daemon_set(object: &Object) -> Judged {
+    let status: Status = part(object, "status");
+    ready(status.number_ready, status.desired_number_scheduled)
+}
+
+fn service(object: &Object) -> Judged {
+    let is_balanced = part::<Spec>(object, "spec").r#type == "LoadBalancer";
+    if is_balanced && part::<Status>(object, "status").load_balancer.ingress.is_empty() {
+        return ill("No address", "its load balancer has no address");
+    }
+    well("Ready")
+}
+
+fn claim(object: &Object) -> Judged {
+    match &*part::<Status>(object, "status").phase {
+        "Bound" => well("Bound"),
+        "Lost" => ill("Lost", "its volume is gone"),
+        // It may wait for its first pod, which tells where that is a trouble.
+        _ => well("Pending"),
+    }
+}
+
+fn plugin(object: &Object) -> Judged {
+    let status: Status = part(object, "status");
+    let named = |states: &[&'static str]| states.iter().copied().find(|state| *state == status.state);
+    match named(&["Refused", "RolledBack", "Suspended"]) {
+        Some(state) => ill(state, &status.message),
+        None => well(named(&["Active", "Shadow", "Canary", "Disabled"]).unwrap_or("Loading")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn what_is_on_its_way_is_no_trouble() {
+        let waiting = |reason| json!([{"name": "c", "state": {"waiting": {"reason": reason}}}]);
+        let unplaced = |reason| json!([{"type": "PodScheduled", "status": "False", "reason": reason, "message": "full"}]);
+        for (status, wanted) in [
+            (json!({"phase": "Pending", "containerStatuses": waiting("ContainerCreating")}), well("Pending")),
+            (json!({"phase": "Pending", "conditions": unplaced("SchedulingGated")}), well("Pending")),
+            (
+                json!({"phase": "Pending", "conditions": unplaced("Unschedulable")}),
+                ill("Unschedulable", "full"),
+            ),
+            (json!({"initContainerStatuses": waiting("ErrImagePull")}), ill("Failing", "c: ErrImagePull")),
+            (
+                json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}),
+                well("Running"),
+            ),
+            (json!({"phase": "Running"}), ill("Not ready", "")),
+            (json!({"phase": 7}), well("Pending")),
+        ] {
+            let object = Object::from_value(&json!({"metadata": {"name": "p"}, "status": status})).unwrap();
+            assert_eq!(pod(&object), wanted, "{status}");
+        }
+    }
+}

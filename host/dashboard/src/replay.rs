@@ -1,0 +1,95 @@
+//! Asks a revision of a plugin what a recording asked, as `orlop plugin replay` does, and by that very command: a module
+//! that takes too long or too much ends a process of its own.
+
+use crate::{Asking, Options, status};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use flate2::read::MultiGzDecoder;
+use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_client::ResourceRef;
+use orlop_client::authorization::Attributes;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::io::{self, Read};
+use std::process::Stdio;
+use std::time::Duration;
+
+static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
+/// Bytes of a recording, unpacked.
+const MOST: u64 = 64 << 20;
+/// Characters of the report.
+const MOST_SHOWN: usize = 200_000;
+/// Less than a request may take.
+const PATIENCE: Duration = Duration::from_secs(50);
+
+/// `?revision=NAME`, with a recording in gzip as the body.
+pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Value, Status> {
+    let revision = asking.client().get(ResourceRef::new(&REVISIONS, "", asking.text("revision"))).await;
+    let revision = revision.map_err(status)?.to_value();
+    let recording = Attributes {
+        verb: "create",
+        group: "orlop.dev",
+        version: "v1",
+        resource: "plugins",
+        subresource: "recording",
+        name: revision["spec"]["plugin"].as_str().unwrap_or_default(),
+        ..Attributes::default()
+    };
+    if !asking.may(recording).await {
+        return Err(Status::failure(
+            Reason::Forbidden,
+            "a replay takes the right to create plugins/recording",
+        ));
+    }
+    if revision["status"]["stage"] == "Refused" {
+        return Err(Status::bad_request("the revision was refused, and does not run on a master"));
+    }
+    let (packed, builtins, modules) =
+        (asking.request.body.clone(), options.builtins, options.modules.clone());
+    let prepare = move || {
+        let module = module(&revision["spec"], builtins, &modules).ok_or_else(|| {
+            Status::failure(Reason::NotFound, "this master does not have the module of the revision any more")
+        })?;
+        let size = io::copy(&mut MultiGzDecoder::new(&*packed).take(MOST + 1), &mut io::sink());
+        if size.map_err(|e| Status::bad_request(format!("the recording is not in gzip: {e}")))? > MOST {
+            return Err(Status::bad_request("the recording is too large; `orlop plugin replay` takes any"));
+        }
+        let folder = tempfile::tempdir().map_err(internal)?;
+        std::fs::write(folder.path().join("module"), module).map_err(internal)?;
+        std::fs::write(folder.path().join("recording"), packed).map_err(internal)?;
+        Ok(folder)
+    };
+    let folder = tokio::task::spawn_blocking(prepare).await.map_err(internal)??;
+    let mut command = tokio::process::Command::new(&options.program);
+    command.args(["plugin", "replay", "recording", "module"]).current_dir(folder.path());
+    command.env_clear().stdin(Stdio::null()).kill_on_drop(true);
+    let ended = tokio::time::timeout(PATIENCE, command.output()).await;
+    let out = ended.map_err(|_| Status::bad_request("the replay takes too long; record fewer calls"))?;
+    let out = out.map_err(internal)?;
+    let text = |bytes| String::from_utf8_lossy(bytes).chars().take(MOST_SHOWN).collect::<String>();
+    match out.status.code() {
+        Some(code @ (0 | 1)) => Ok(json!({"same": code == 0, "report": text(&out.stdout)})),
+        _ => Err(Status::bad_request(format!("the replay failed: {}", text(&out.stderr).trim()))),
+    }
+}
+
+fn internal(error: impl ToString) -> Status {
+    Status::internal(error.to_string())
+}
+
+/// The module of a revision: in it, in the program, or on the disk.
+fn module(spec: &Value, builtins: &[(&str, &[u8])], folder: &std::path::Path) -> Option<Vec<u8>> {
+    if let Some(text) = spec["module"].as_str().filter(|text| !text.is_empty()) {
+        return STANDARD.decode(text).ok();
+    }
+    let digest = spec["digest"].as_str()?.strip_prefix("sha256:")?;
+    if let Some((_, module)) =
+        builtins.iter().find(|(_, module)| format!("{:x}", Sha256::digest(module)) == digest)
+    {
+        return Some(module.to_vec());
+    }
+    digest
+        .bytes()
+        .all(|b| b.is_ascii_hexdigit())
+        .then(|| std::fs::read(folder.join(format!("{digest}.wasm"))).ok())?
+}

@@ -1,0 +1,98 @@
+//! Finds objects of all kinds by name, namespace, kind and labels, among those that the user may list.
+
+use crate::{Asking, status};
+use orlop_apimachinery::{Object, Status};
+use orlop_client::{ApiResource, ListOptions};
+use serde_json::{Value, json};
+
+const MOST_TEXT: usize = 256;
+const OF_ONE_KIND: usize = 8;
+const MOST: usize = 60;
+/// Objects that are looked at before other requests have their turn.
+const PIECE: usize = 2048;
+
+/// How well an object matches, the lower the better; each word must match something.
+fn rank(words: &[&str], resource: &str, object: &Object) -> Option<u8> {
+    let of = |word: &&str| match word.split_once('=') {
+        Some((key, value)) => object.label(key).is_some_and(|has| has.starts_with(value)).then_some(2),
+        None if object.name() == *word => Some(0),
+        None if object.name().starts_with(word) => Some(1),
+        None if object.name().contains(word) => Some(2),
+        None => {
+            (object.namespace() == *word || resource.starts_with(word) || object.uid() == *word).then_some(3)
+        }
+    };
+    words.iter().map(of).try_fold(u8::MAX, |best, rank| Some(best.min(rank?)))
+}
+
+/// Events are named after what they are about, and what is measured is no object.
+fn is_searched(resource: &ApiResource) -> bool {
+    resource.preferred
+        && !resource.aggregated
+        && resource.verbs.iter().any(|verb| verb == "watch")
+        && resource.gvr.resource != "events"
+}
+
+pub(crate) async fn answer(asking: &Asking<'_>) -> Result<Value, Status> {
+    let text = asking.text("q");
+    let words: Vec<&str> = text.split_whitespace().take(8).collect();
+    if words.is_empty() || text.len() > MOST_TEXT {
+        return Err(Status::bad_request(format!("q: a search takes from 1 to {MOST_TEXT} characters")));
+    }
+    let client = asking.client();
+    let (mut found, mut total) = (Vec::new(), 0);
+    for resource in client.resources().await.map_err(status)?.into_iter().filter(is_searched) {
+        let (gvr, chosen) = (&resource.gvr, asking.text("namespace"));
+        let namespace = match asking.may_list(gvr, "").await {
+            true => "",
+            false if resource.namespaced && !chosen.is_empty() && asking.may_list(gvr, chosen).await => {
+                chosen
+            }
+            false => continue,
+        };
+        let options = ListOptions {
+            namespace: namespace.to_owned(),
+            resource_version: Some(0),
+            ..ListOptions::default()
+        };
+        // A type that went meanwhile, or whose conversion fails, does not spoil the rest.
+        let Ok(list) = client.list(gvr, &options).await else { continue };
+        let mut best: Vec<(u8, &Object)> = Vec::new();
+        for piece in list.items.chunks(PIECE) {
+            let before = best.len();
+            best.extend(piece.iter().filter_map(|o| Some((rank(&words, &gvr.resource, o)?, &**o))));
+            total += best.len() - before;
+            best.sort_by_key(|(rank, _)| *rank);
+            best.truncate(OF_ONE_KIND);
+            tokio::task::yield_now().await;
+        }
+        found.extend(best.into_iter().map(|(rank, object)| {
+            let shown = json!({
+                "group": gvr.group, "resource": gvr.resource, "kind": resource.gvk.kind,
+                "namespace": object.namespace(), "name": object.name(),
+            });
+            // What people made comes before what was made of it.
+            ((rank, object.controller_ref().is_some()), shown)
+        }));
+    }
+    found.sort_by_key(|(rank, _)| *rank);
+    let items: Vec<Value> = found.into_iter().take(MOST).map(|(_, shown)| shown).collect();
+    Ok(json!({"items": items, "total": total}))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_word_must_match() {
+        let meta = json!({"name": "web-1", "namespace": "shop", "labels": {"app": "front"}});
+        let object = Object::from_value(&json!({"metadata": meta})).unwrap();
+        let rank = |text: &str| rank(&text.split(' ').collect::<Vec<_>>(), "pods", &object);
+        assert_eq!(["web-1", "web", "eb", "shop"].map(rank), [Some(0), Some(1), Some(2), Some(3)]);
+        assert_eq!(
+            ["pod shop web", "app=fr", "app=back", "web db"].map(rank),
+            [Some(1), Some(2), None, None]
+        );
+    }
+}

@@ -1,0 +1,54 @@
+// Formats and checks the sources, and writes ../dist. With --check it writes nothing, and fails where it would.
+import { execFileSync } from "node:child_process";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { gunzipSync, gzipSync } from "node:zlib";
+import { build } from "esbuild";
+
+const onlyChecks = process.argv.includes("--check");
+const run = (program, ...args) => execFileSync(`node_modules/.bin/${program}`, args, { stdio: "inherit" });
+run("prettier", onlyChecks ? "--check" : "--write", "--log-level=warn", "src", "build.mjs");
+run("tsc");
+
+const libraries = new Set();
+async function bundle(entry) {
+  const { outputFiles, metafile } = await build({
+    entryPoints: [entry],
+    bundle: true,
+    minify: true,
+    write: false,
+    metafile: true,
+    legalComments: "none",
+    target: "es2022",
+  });
+  for (const input of Object.keys(metafile.inputs)) libraries.add(input.match(/^node_modules\/(@[^/]+\/)?[^/]+/)?.[0]);
+  return outputFiles[0].text.trim();
+}
+
+// One file, so that the first view waits for one answer. Editor and terminal are fetched when they are opened.
+const [style, script] = [await bundle("src/style.css"), await bundle("src/main.tsx")];
+const files = {
+  "index.html": readFileSync("src/index.html", "utf8")
+    .replace("<style></style>", () => `<style>${style}</style>`)
+    .replace("<script></script>", () => `<script>${script}</script>`),
+  "editor.js": await bundle("src/editor/editor.ts"),
+  "terminal.js": await bundle("src/terminal.ts"),
+};
+files["licenses.txt"] = [...libraries]
+  .filter(Boolean)
+  .sort()
+  .map((folder) => {
+    const { name, version } = JSON.parse(readFileSync(`${folder}/package.json`));
+    const file = readdirSync(folder).find((name) => /^licen[sc]e/i.test(name));
+    return `${name} ${version}\n\n${readFileSync(`${folder}/${file}`, "utf8").trim()}\n`;
+  })
+  .join(`\n${"-".repeat(80)}\n\n`);
+
+for (const [name, text] of Object.entries(files)) {
+  const path = `../dist/${name}.gz`;
+  // Versions of zlib pack differently, so that it is the content that counts.
+  if (gunzipSync(readFileSync(path)).toString() !== text) {
+    if (onlyChecks) throw new Error(`dist/${name}.gz is not what its sources make: run \`cargo xtask dashboard\``);
+    writeFileSync(path, gzipSync(text, { level: 9 }));
+  }
+  console.log(`${name.padEnd(14)}${(readFileSync(path).length / 1000).toFixed(1).padStart(6)} kB`);
+}

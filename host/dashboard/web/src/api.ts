@@ -1,0 +1,99 @@
+// Requests, as the user. The token lives in this tab and goes into a header: no other page can send it.
+
+/** An object of the API, or a part of one. */
+export type Json = any;
+export type Query = Record<string, string | number | undefined>;
+
+export class Refusal extends Error {
+  constructor(
+    readonly code: number,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
+export const hasCode = (error: unknown, ...codes: number[]) => error instanceof Refusal && codes.includes(error.code);
+
+export const token = () => sessionStorage.getItem("token");
+
+export function withQuery(path: string, query: Query = {}) {
+  const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
+  return given.length ? `${path}?${new URLSearchParams(given as string[][])}` : path;
+}
+
+export interface Options {
+  method?: string;
+  query?: Query;
+  /** Texts and blobs go as they are, all else as JSON. */
+  body?: Json;
+  type?: string;
+  accept?: string;
+  signal?: AbortSignal;
+}
+
+export async function request(path: string, { method, query, body, type, accept, signal }: Options = {}) {
+  const headers: Record<string, string> = { Accept: accept ?? "application/json, */*" };
+  if (token()) headers.Authorization = `Bearer ${token()}`;
+  if (body !== undefined) headers["Content-Type"] = type ?? "application/json";
+  if (body !== undefined && typeof body !== "string" && !(body instanceof Blob)) body = JSON.stringify(body);
+  const response = await fetch(withQuery(path, query), { method, headers, body, signal, cache: "no-store" }).catch(
+    () => {
+      throw new Refusal(0, "The cluster does not answer.");
+    },
+  );
+  if (response.ok) return response;
+  const status = await response.json().catch(() => ({}));
+  if (response.status === 401) dispatchEvent(new Event("unauthorized"));
+  throw new Refusal(response.status, status.message ?? `The cluster answered ${response.status}.`);
+}
+
+export const call = async (path: string, options?: Options): Promise<Json> => (await request(path, options)).json();
+
+export const MANAGER = { fieldManager: "orlop-dashboard" };
+
+export const patch = (path: string, body: Json, kind = "merge", query: Query = {}) =>
+  call(path, { method: "PATCH", type: `application/${kind}-patch+json`, body, query: { ...MANAGER, ...query } });
+
+/** The lines of an answer as they come; one that is longer than `longest` comes in pieces. */
+export async function* lines(response: Response, longest = 32 << 20) {
+  const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = "";
+  try {
+    for (;;) {
+      const { done, value } = await reader.read();
+      if (done) break;
+      const parts = value.split("\n");
+      parts[0] = rest + parts[0];
+      rest = parts.pop()!;
+      if (rest.length > longest) [parts[parts.length], rest] = [rest, ""];
+      yield* parts;
+    }
+    if (rest) yield rest;
+  } finally {
+    reader.cancel().catch(() => {});
+  }
+}
+
+export const sleep = (milliseconds: number) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+
+export const base64url = (bytes: Uint8Array | string) =>
+  btoa(String.fromCharCode(...(typeof bytes === "string" ? new TextEncoder().encode(bytes) : bytes)))
+    .replace(/\+/g, "-")
+    .replace(/\//g, "_")
+    .replace(/=/g, "");
+
+const loaded: Record<string, Promise<Json>> = {};
+
+/** Fetches a part of the dashboard that the first view does without. */
+export const load = <T>(name: "editor" | "terminal"): Promise<T> =>
+  (loaded[name] ??= new Promise((resolve, reject) => {
+    const script = document.createElement("script");
+    script.src = `${name}.js`;
+    script.onload = () => resolve((window as Json)[`orlop-${name}`]);
+    script.onerror = () => {
+      delete loaded[name];
+      reject(new Error(`The ${name} cannot be fetched.`));
+    };
+    document.head.append(script);
+  }));

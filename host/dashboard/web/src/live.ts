@@ -1,0 +1,137 @@
+// What a page shows, kept current: a page of a list, one object, or an answer that is asked for again.
+import { useEffect, useState } from "preact/hooks";
+import { base64url, call, hasCode, lines, Refusal, request, sleep, type Json, type Options } from "./api";
+import { pathOf, type Resource } from "./resources";
+
+export interface Live<T> {
+  value?: T;
+  /** With a value: that is as it was last seen. */
+  error?: Error;
+}
+
+type Show<T> = (state: Live<T>) => void;
+
+/** Runs `follow` for as long as `key` stays. A burst of changes is drawn five times a second. */
+export function useFollowed<T>(key: unknown[], follow: (show: Show<T>, signal: AbortSignal) => Promise<unknown>) {
+  const id = JSON.stringify(key);
+  const [state, setState] = useState<Live<T> & { id?: string }>({});
+  useEffect(() => {
+    const stop = new AbortController();
+    let [latest, isDue, drawn]: [Live<T>, boolean, number] = [{}, false, 0];
+    const draw = () => {
+      [isDue, drawn] = [false, Date.now()];
+      if (!stop.signal.aborted) setState({ ...latest, id });
+    };
+    const show: Show<T> = (news) => {
+      latest = { value: latest.value, ...news };
+      if (!isDue) setTimeout(draw, drawn + 200 - Date.now());
+      isDue = true;
+    };
+    follow(show, stop.signal).catch((error) => show({ error }));
+    return () => stop.abort();
+  }, [id]);
+  return (state.id === id ? state : {}) as Live<T>;
+}
+
+/** Does `round` again and again; it returns the milliseconds until the next one. */
+function useRounds<T>(key: unknown[], round: (show: Show<T>, signal: AbortSignal) => Promise<number>) {
+  return useFollowed<T>(key, async (show, signal) => {
+    for (let failures = 0; !signal.aborted;) {
+      try {
+        await sleep(await round(show, signal));
+        failures = 0;
+      } catch (error) {
+        const isKnown = error instanceof Refusal || !(error instanceof TypeError);
+        show({ error: isKnown ? (error as Error) : new Refusal(0, "The connection to the cluster broke off.") });
+        if (hasCode(error, 400, 401, 403)) return;
+        await sleep(Math.min(10_000, 500 << Math.min(failures++, 5)));
+      }
+      while (document.hidden && !signal.aborted) await sleep(500);
+    }
+  });
+}
+
+export const useAnswer = <T = Json>(key: unknown[], ask: (signal: AbortSignal) => Promise<T>) =>
+  useFollowed<T>(key, async (show, signal) => show({ value: await ask(signal) }));
+
+export const usePolled = (path: string, query: Options["query"], pause: (value: Json) => number) =>
+  useRounds<Json>([path, query], async (show, signal) => {
+    const value = await call(path, { query, signal });
+    show({ value });
+    return pause(value);
+  });
+
+/** Tells of changes until the watch ends or `tell` has had enough; returns the pause before it is all read again. */
+async function watch(path: string, options: Options, tell: (type: string, object: Json) => boolean | void) {
+  try {
+    for await (const line of lines(await request(path, { ...options, query: { ...options.query, watch: 1 } }))) {
+      const { type, object } = JSON.parse(line);
+      if (type === "ERROR" || tell(type, object)) break;
+    }
+    return 1000;
+  } catch (error) {
+    // Who may read but not watch, reads again.
+    if (hasCode(error, 403, 405)) return 5000;
+    throw error;
+  }
+}
+
+export interface Selection {
+  namespace?: string;
+  labels?: string;
+  fields?: string;
+  /** The key after which the page begins. */
+  after?: string;
+  limit?: number;
+  /** Items are metadata and `cells`, in the columns that kubectl shows. */
+  asTable?: boolean;
+}
+
+export interface Page {
+  items: Json[];
+  columns: Json[];
+  /** The key after which the next page begins. */
+  next?: string;
+  remaining?: number;
+}
+
+export const keyOf = ({ metadata }: Json): string =>
+  (metadata.namespace ? `${metadata.namespace}/` : "") + metadata.name;
+
+/** One page of a list. Only its objects are held, whatever the size of the cluster. */
+export function useList(resource: Resource, selection: Selection) {
+  const { namespace, labels, fields, after = "", limit = 50, asTable } = selection;
+  return useRounds<Page>([resource, selection], async (show, signal) => {
+    const path = pathOf(resource, namespace);
+    const accept = asTable ? "application/json;as=Table;v=v1;g=meta.k8s.io" : undefined;
+    const query = { labelSelector: labels, fieldSelector: fields };
+    // A token without a revision goes on in the state of the moment, so that a page can be an address.
+    const from = after && base64url(JSON.stringify({ v: "meta.k8s.io/v1", rv: -1, start: `${after}\0` }));
+    const list = await call(path, { accept, signal, query: { ...query, limit, continue: from } });
+    const rows = (table: Json): Json[] => (table.rows ?? []).map(({ cells, object }: Json) => ({ ...object, cells }));
+    const items = new Map<string, Json>((asTable ? rows(list) : list.items).map((item: Json) => [keyOf(item), item]));
+    const next = list.metadata.continue ? [...items.keys()].at(-1) : undefined;
+    const rest = { columns: list.columnDefinitions ?? [], next, remaining: list.metadata.remainingItemCount };
+    const draw = () => show({ value: { ...rest, items: [...items.keys()].sort().map((key) => items.get(key)) } });
+    draw();
+    const { resourceVersion } = list.metadata;
+    return watch(path, { accept, signal, query: { ...query, resourceVersion } }, (type, object) => {
+      const [item] = asTable ? rows(object) : [object];
+      const key = item && keyOf(item);
+      if (!key || key <= after || (next && key > next)) return;
+      if (type === "DELETED") items.delete(key);
+      else items.set(key, item);
+      draw();
+      return items.size > 2 * limit || (!!next && items.size < limit / 2);
+    });
+  });
+}
+
+export const useObject = (resource: Resource, namespace: string, name: string) =>
+  useRounds<Json>([resource, namespace, name], async (show, signal) => {
+    show({ value: await call(pathOf(resource, namespace, name), { signal }) });
+    const query = { fieldSelector: `metadata.name=${name.replace(/[\\,=]/g, "\\$&")}` };
+    return watch(pathOf(resource, namespace), { signal, query }, (type, value) => {
+      show({ value, error: type === "DELETED" ? new Refusal(404, "It was deleted.") : undefined });
+    });
+  });

@@ -1,0 +1,88 @@
+// The figures that the masters keep of the last month.
+import { useState } from "preact/hooks";
+import type { Json } from "../api";
+import { usePolled } from "../live";
+import { Card } from "../ui";
+
+const SERIES =
+  "cluster_cpu,cluster_memory,pods_running,pods_pending,api_requests,api_latency_p99,nodes_ready,pods_scheduled";
+const RANGES = ["1h", "6h", "24h", "7d", "30d"];
+
+function withUnit(value: number, unit: string) {
+  const short = (n: number) =>
+    n.toLocaleString("en", n >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 });
+  if (unit === "seconds") return value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`;
+  if (unit !== "bytes") return short(value) + ({ per_second: "/s", cores: " cores" }[unit] ?? "");
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
+  return `${short(value / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+function Chart({ series: { title, unit, values }, start, step }: Json) {
+  const [pointed, point] = useState<number>();
+  const top = Math.max(0, ...values);
+  const at = pointed ?? values.findLastIndex((value: Json) => value !== null);
+  const x = (index: number) => ((index * 100) / Math.max(1, values.length - 1)).toFixed(2);
+  // A master that was down leaves a gap.
+  const runs: number[][] = [];
+  values.forEach((value: Json, i: number) => {
+    if (value === null) return;
+    if (i === 0 || values[i - 1] === null) runs.push([]);
+    runs.at(-1)!.push(i);
+  });
+  const line = (run: number[]) =>
+    `M${run.map((i) => `${x(i)} ${(39 - (values[i] * 35) / (top || 1)).toFixed(1)}`).join("L")}h0`;
+  const move = (event: PointerEvent) => {
+    const { left, width } = (event.currentTarget as Element).getBoundingClientRect();
+    point(Math.round(((event.clientX - left) / width) * (values.length - 1)));
+  };
+  return (
+    <figure class="chart">
+      <figcaption>
+        <span class="muted">{title}</span>
+        <strong>{values[at] == null ? "–" : withUnit(values[at], unit)}</strong>
+      </figcaption>
+      <svg
+        viewBox="0 0 100 40"
+        preserveAspectRatio="none"
+        aria-hidden="true"
+        onPointerMove={move}
+        onPointerLeave={() => point(undefined)}>
+        <path class="area" d={runs.map((run) => `${line(run)}V40H${x(run[0])}z`).join("")} />
+        <path d={runs.map(line).join("")} />
+        {pointed !== undefined && <path class="cursor" d={`M${x(pointed)} 0V40`} />}
+      </svg>
+      <small class="muted">
+        {pointed === undefined
+          ? `highest ${withUnit(top, unit)}`
+          : new Date((start + pointed * step) * 1000).toLocaleString()}
+      </small>
+    </figure>
+  );
+}
+
+/** Nothing for who may not read the figures. */
+export function Charts() {
+  const [range, setRange] = useState(RANGES[0]);
+  const { value } = usePolled("/metrics/history", { range, name: SERIES }, () => 15_000);
+  const [last, setLast] = useState<Json>();
+  if (value && value !== last) setLast(value);
+  if (!last) return null;
+  const ranges = (
+    <div class="switch" role="group" aria-label="Time">
+      {RANGES.map((name) => (
+        <button aria-pressed={name === range} onClick={() => setRange(name)}>
+          {name}
+        </button>
+      ))}
+    </div>
+  );
+  return (
+    <Card title="History" side={ranges}>
+      <div class="tiles">
+        {last.series.map((series: Json) => (
+          <Chart key={series.name} {...last} series={series} />
+        ))}
+      </div>
+    </Card>
+  );
+}

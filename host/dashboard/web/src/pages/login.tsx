@@ -1,0 +1,45 @@
+import { call, hasCode } from "../api";
+import { useAnswer } from "../live";
+import { leaveFor, type Issuer } from "../session";
+import { Icon, Problem, useEvent, useWork } from "../ui";
+
+export function Login({ error, onIn }: { error?: Error; onIn: () => void }) {
+  const issuers = useAnswer<Issuer[]>([], async () => (await fetch("issuers.json")).json());
+  const work = useWork();
+  useEvent("hashchange", () => location.hash.startsWith("#login=") && location.reload());
+  const submit = (event: Event) => {
+    event.preventDefault();
+    const token = String(new FormData(event.target as HTMLFormElement).get("token")).trim();
+    work.run(async () => {
+      if (!/^[!-~]+$/.test(token)) throw new Error("A token has no spaces, and only letters, digits and signs.");
+      sessionStorage.setItem("token", token);
+      await call("api/user").catch((error) => {
+        sessionStorage.removeItem("token");
+        throw hasCode(error, 401) ? new Error("The cluster does not know this token.") : error;
+      });
+      onIn();
+    });
+  };
+  return (
+    <main class="login card stack">
+      <h1 class="brand">
+        <Icon name="logo" /> Log in to Orlop
+      </h1>
+      <Problem error={work.error ?? error} />
+      {issuers.value?.map((issuer) => (
+        <button class="primary" onClick={() => work.run(() => leaveFor(issuer))}>
+          Log in with {new URL(issuer.url).host}
+        </button>
+      ))}
+      <p>Where you have a kubeconfig, this opens the dashboard with your rights:</p>
+      <pre>orlop dashboard</pre>
+      <form class="stack" onSubmit={submit}>
+        <label class="field">
+          Or paste a token
+          <input name="token" type="password" autocomplete="off" required />
+        </label>
+        <button aria-busy={work.isBusy}>Log in</button>
+      </form>
+    </main>
+  );
+}

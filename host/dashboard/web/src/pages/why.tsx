@@ -1,0 +1,203 @@
+// Why is this pod there, or nowhere? What each plugin said of each node: then, and asked again now.
+import { useState } from "preact/hooks";
+import { call, sleep, type Json } from "../api";
+import { useAnswer, usePolled } from "../live";
+import { known, objectPage } from "../resources";
+import { Age, Badge, Card, Icon, Loaded, number, plural, Problem, Table } from "../ui";
+
+const PAGE = 25;
+const points = (row: Json, plugins: Json[], at: number) => (row.cells[at].score ?? 0) * plugins[at].weight;
+
+/** The decision in a sentence. */
+function story({ node, verdicts: { nodes, feasible, rows, plugins } }: Json) {
+  const fit = nodes === 1 ? "It was the only node." : `${number(feasible)} of ${plural(nodes, "node")} fitted.`;
+  const own = rows.find((row: Json) => row.node === node);
+  const [rival] = rows
+    .filter((row: Json) => row !== own && row.total !== null)
+    .sort((a: Json, b: Json) => b.total - a.total);
+  if (!own || !rival) return fit;
+  if (rival.total > own.total)
+    return `${fit} ${rival.node} had more points, but a nomination after a preemption went first.`;
+  if (rival.total === own.total)
+    return `${fit} It had ${own.total} points, as ${rival.node} had, and was drawn by lot.`;
+  const lead = (at: number) => points(own, plugins, at) - points(rival, plugins, at);
+  const most = plugins.reduce((best: number, _: Json, at: number) => (lead(at) > lead(best) ? at : best), 0);
+  return `${fit} It had ${plural(own.total - rival.total, "point")} more than ${rival.node}; ${plugins[most].name} made most of the difference.`;
+}
+
+function Cell({ cell, weight }: Json) {
+  if (cell.passes === false)
+    return (
+      <td class="out">
+        <Icon name="bad" /> {cell.reason ?? "rejects"}
+      </td>
+    );
+  if (cell.score !== null)
+    return (
+      <td title={`${cell.score} × ${weight} = ${cell.score * weight}`}>
+        <span class="score" style={{ "--score": `${cell.score}%` }}>
+          {cell.score}
+        </span>
+      </td>
+    );
+  return <td class="muted">{cell.passes ? "passes" : "–"}</td>;
+}
+
+function Matrix({ verdicts, chosen, label }: Json) {
+  const { plugins, rows, silent, refusal, nodes } = verdicts;
+  if (refusal)
+    return (
+      <p>
+        <strong>{refusal.plugin}</strong> rejects the pod whatever the node: {refusal.reason}
+      </p>
+    );
+  if (!rows.length) return null;
+  const head = ({ name, weight, rejects }: Json) => (
+    <>
+      {name.split(/(?<=[a-z])(?=[A-Z])/).map((word: string) => [word, <wbr />])}
+      <small>
+        {[weight && `weight ${weight}`, rejects && `rejects ${number(rejects)} of ${number(nodes)}`]
+          .filter(Boolean)
+          .join(", ") || "filter"}
+      </small>
+    </>
+  );
+  return (
+    <>
+      <Table label={label} class="matrix" heads={["Node", "Points", ...plugins.map(head)]}>
+        {rows
+          .toSorted((a: Json, b: Json) => (b.total ?? -1) - (a.total ?? -1))
+          .map((row: Json) => (
+            <tr key={row.node} class={row.node === chosen ? "chosen" : ""}>
+              <th scope="row">
+                <a href={objectPage(known("nodes"), { name: row.node })}>{row.node}</a>{" "}
+                {row.node === chosen && <Badge state="chosen" tone="good" />}
+              </th>
+              <td>{row.total === null ? <Badge state="out" tone="bad" /> : <strong>{number(row.total)}</strong>}</td>
+              {row.cells.map((cell: Json, at: number) => (
+                <Cell cell={cell} weight={plugins[at].weight} />
+              ))}
+            </tr>
+          ))}
+      </Table>
+      {silent.length > 0 && <p class="muted">Nothing to say about this pod: {silent.join(", ")}.</p>}
+    </>
+  );
+}
+
+function Decision({ decision, seesNodes }: Json) {
+  const { node, time, attempts, profile, message, verdicts } = decision;
+  const side = (
+    <span class="muted">
+      <Age since={time} /> ago, by {profile}
+      {attempts > 1 && `, attempt ${number(attempts)}`}
+    </span>
+  );
+  return (
+    <Card
+      title={!node ? "No node was found" : message ? `${node} was chosen, and given up` : `Placed on ${node}`}
+      side={side}>
+      <p class="lead">{message ?? story(decision)}</p>
+      <Matrix verdicts={verdicts} chosen={node} label="Verdicts then" />
+      {verdicts.rows.length > 0 && verdicts.rows.length < verdicts.nodes && (
+        <p class="muted">
+          {seesNodes
+            ? "A decision keeps the best nodes, and some that each plugin rejected. A replay tells of all."
+            : "Other nodes are shown to those who may list nodes."}
+        </p>
+      )}
+    </Card>
+  );
+}
+
+function Now({ pod }: Json) {
+  const { namespace, name } = pod.metadata;
+  const [asked, ask] = useState(pod.spec.nodeName ? undefined : { node: "", offset: 0, round: 0 });
+  const live = useAnswer([asked], async (signal) => {
+    if (!asked) return null;
+    await sleep(asked.node ? 200 : 0);
+    const query = { namespace, pod: name, now: 1, node: asked.node, offset: asked.offset };
+    return call("api/decisions", { query, signal });
+  });
+  const side = (
+    <div class="row">
+      {asked && (
+        <input
+          type="search"
+          aria-label="Nodes whose names contain"
+          placeholder="Node…"
+          onInput={(event) => ask({ ...asked, node: event.currentTarget.value.trim(), offset: 0 })}
+        />
+      )}
+      <button class="primary" onClick={() => ask({ node: "", offset: 0, ...asked, round: Date.now() })}>
+        Replay now
+      </button>
+    </div>
+  );
+  return (
+    <Card title="And now?" side={side}>
+      <p class="muted">
+        The plugins are asked again, about all nodes as they are now, as if the pod had none. Nothing is moved.
+      </p>
+      {asked && (
+        <Loaded live={live}>
+          {({ now, error }) =>
+            !now ? (
+              <Problem error={new Error(error ?? "No master that schedules answers.")} />
+            ) : (
+              <>
+                <p class="lead" role="status">
+                  {number(now.feasible)} of {plural(now.nodes, "node")} fit{now.feasible === 1 && "s"} now.
+                </p>
+                <Matrix verdicts={now} chosen={pod.spec.nodeName} label="Verdicts now" />
+                {now.matching > PAGE && (
+                  <div class="row end pager">
+                    <span class="muted">
+                      {number(asked.offset + 1)}–{number(asked.offset + now.rows.length)} of {number(now.matching)}
+                    </span>
+                    <button disabled={!asked.offset} onClick={() => ask({ ...asked, offset: asked.offset - PAGE })}>
+                      Previous
+                    </button>
+                    <button
+                      disabled={asked.offset + PAGE >= now.matching}
+                      onClick={() => ask({ ...asked, offset: asked.offset + PAGE })}>
+                      Next
+                    </button>
+                  </div>
+                )}
+              </>
+            )
+          }
+        </Loaded>
+      )}
+    </Card>
+  );
+}
+
+export function Why({ pod }: { pod: Json }) {
+  const { namespace, name } = pod.metadata;
+  const { nodeName, schedulingGates } = pod.spec;
+  const live = usePolled("api/decisions", { namespace, pod: name, on: nodeName }, () => (nodeName ? 60_000 : 3000));
+  const none = schedulingGates?.length
+    ? `It waits for its scheduling gates: ${schedulingGates.map((gate: Json) => gate.name).join(", ")}.`
+    : nodeName
+      ? "It was made with its node, or placed before its master last started, or before the latest 20,000 pods."
+      : "No scheduler has tried it yet. Its events may say what keeps it from the queue.";
+  return (
+    <Loaded live={live}>
+      {({ recorded, seesNodes }) => (
+        <>
+          {recorded.toReversed().map((decision: Json) => (
+            <Decision key={decision.id} decision={decision} seesNodes={seesNodes} />
+          ))}
+          {!recorded.length && (
+            <Card title="No decision is kept">
+              <p>{none}</p>
+            </Card>
+          )}
+          {seesNodes && <Now key="now" pod={pod} />}
+        </>
+      )}
+    </Loaded>
+  );
+}

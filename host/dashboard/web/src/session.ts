@@ -1,0 +1,78 @@
+// Ways to a token: the address of `orlop dashboard`, and OpenID Connect's code flow with PKCE.
+import { base64url, call, token, withQuery } from "./api";
+
+export interface Issuer {
+  url: string;
+  clientId: string;
+}
+
+const here = () => location.origin + location.pathname;
+const random = () => base64url(crypto.getRandomValues(new Uint8Array(32)));
+
+async function ofIssuer(url: string, body?: URLSearchParams) {
+  const response = await fetch(url, { method: body ? "POST" : "GET", body }).catch(() => {
+    throw new Error(`${url} cannot be reached from this page. The issuer must allow the origin ${location.origin}.`);
+  });
+  const answer = await response.json().catch(() => ({}));
+  if (response.ok) return answer;
+  throw new Error(`The issuer refuses: ${answer.error_description ?? answer.error ?? response.status}`);
+}
+
+export async function leaveFor({ url, clientId }: Issuer) {
+  const found = await ofIssuer(`${url.replace(/\/$/, "")}/.well-known/openid-configuration`);
+  if (!found.authorization_endpoint?.startsWith("https://")) throw new Error(`${url} names no page for logins.`);
+  const [state, nonce, verifier] = [random(), random(), random()];
+  const begun = { state, nonce, verifier, clientId, endpoint: found.token_endpoint, back: location.hash };
+  sessionStorage.setItem("oidc", JSON.stringify(begun));
+  const challenge = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(verifier)));
+  const scopes = ["email", "profile", "groups"].filter((scope) => found.scopes_supported?.includes(scope));
+  const [page, own] = found.authorization_endpoint.split("?");
+  location.assign(
+    withQuery(page, {
+      ...Object.fromEntries(new URLSearchParams(own)),
+      response_type: "code",
+      client_id: clientId,
+      redirect_uri: here(),
+      scope: ["openid", ...scopes].join(" "),
+      state,
+      nonce,
+      code_challenge: base64url(challenge),
+      code_challenge_method: "S256",
+    }),
+  );
+}
+
+async function comeBack(told: URLSearchParams) {
+  const begun = JSON.parse(sessionStorage.getItem("oidc") ?? "{}");
+  sessionStorage.removeItem("oidc");
+  history.replaceState(null, "", here() + (begun.back ?? ""));
+  if (told.get("state") !== begun.state) throw new Error("This login was not begun here.");
+  if (told.has("error")) throw new Error(`The issuer refuses: ${told.get("error_description") ?? told.get("error")}`);
+  const exchange = new URLSearchParams({
+    grant_type: "authorization_code",
+    code: told.get("code") ?? "",
+    client_id: begun.clientId,
+    redirect_uri: here(),
+    code_verifier: begun.verifier,
+  });
+  const { id_token } = await ofIssuer(begun.endpoint, exchange);
+  const claims = JSON.parse(atob(id_token?.split(".")[1].replace(/-/g, "+").replace(/_/g, "/") ?? btoa("{}")));
+  if (claims.nonce !== begun.nonce) throw new Error("The issuer gave no token for this login.");
+  sessionStorage.setItem("token", id_token);
+}
+
+/** Takes the login out of the page's address, if there is one. */
+export async function arrive() {
+  const told = new URLSearchParams(location.search);
+  if (told.has("state")) return comeBack(told);
+  if (!location.hash.startsWith("#login=")) return;
+  const code = location.hash.slice("#login=".length);
+  history.replaceState(null, "", here());
+  sessionStorage.setItem("token", (await call("redeem", { method: "POST", body: code, type: "text/plain" })).token);
+}
+
+export async function logOut() {
+  if (token()) await call("api/login", { method: "DELETE" }).catch(() => {});
+  sessionStorage.clear();
+  location.replace(here());
+}

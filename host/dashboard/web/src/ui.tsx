@@ -1,0 +1,241 @@
+// Small parts that all pages use.
+import type { ComponentChildren as Children } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { hasCode } from "./api";
+import type { Live } from "./live";
+
+const ICONS = {
+  logo: "M3 5h18c0 8-3 13-9 16C6 18 3 13 3 5zM4 11h16M7 16h10",
+  menu: "M4 6h16M4 12h16M4 18h16",
+  search: "M11 4a7 7 0 100 14 7 7 0 000-14zM16 16l5 5",
+  plus: "M12 5v14M5 12h14",
+  theme: "M12 3a9 9 0 109 9 7 7 0 01-9-9z",
+  good: "M5 13l4.5 4.5L19 7",
+  bad: "M6 6l12 12M18 6L6 18",
+  warn: "M12 5v9M12 19v.01",
+};
+
+export const Icon = ({ name }: { name: keyof typeof ICONS }) => (
+  <svg class="icon" viewBox="0 0 24 24" aria-hidden="true">
+    <path d={ICONS[name]} />
+  </svg>
+);
+
+export function toneOf(state: string) {
+  if (/Not ?[rR]eady|Err|BackOff|Fail|Unschedulable|Unavailable|Lost|Refused|Suspended|OOM|Evicted|Stalled/.test(state))
+    return "bad";
+  if (/Pending|Creating|Init|Terminating|Warning|pressure|Partly|RolledBack|No address|Loading|Unknown/.test(state))
+    return "warn";
+  if (/Shadow|Canary|Cordoned|SchedulingDisabled/.test(state)) return "info";
+  return /^(Running|Ready|Active|Bound|Available)$/.test(state) ? "good" : "plain";
+}
+
+export const Badge = ({ state, tone }: { state: string; tone?: string }) => (
+  <span class={`badge ${tone ?? toneOf(state)}`}>{state}</span>
+);
+
+export const number = (value: number) => value.toLocaleString("en");
+export const plural = (count: number, word: string) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
+
+export function Age({ since }: { since?: string }) {
+  const [, redraw] = useState(0);
+  const seconds = Math.max(0, (Date.now() - Date.parse(since ?? "")) / 1000);
+  useEffect(() => {
+    const timer = setTimeout(() => redraw(Date.now()), seconds < 120 ? 1000 : 30_000);
+    return () => clearTimeout(timer);
+  });
+  if (!since) return null;
+  const [size, unit] =
+    seconds < 120 ? [1, "s"] : seconds < 7200 ? [60, "m"] : seconds < 172_800 ? [3600, "h"] : [86_400, "d"];
+  return (
+    <time dateTime={since} title={new Date(since).toLocaleString()}>
+      {Math.floor(seconds / size) + unit}
+    </time>
+  );
+}
+
+export const Problem = ({ error, children }: { error?: Error; children?: Children }) =>
+  error ? (
+    <p class="problem" role="alert">
+      {error.message} {children}
+    </p>
+  ) : null;
+
+/** Shows what is there, and says where it is not, or not current. */
+export function Loaded<T>({ live, children }: { live: Live<T>; children: (value: T) => Children }) {
+  const isStale = live.value !== undefined;
+  return (
+    <>
+      <Problem error={live.error}>
+        {isStale && "This is how it was last seen."}
+        {!isStale && hasCode(live.error, 403) && /cluster scope/.test(live.error!.message) && "Try a namespace."}
+      </Problem>
+      {live.value !== undefined ? children(live.value) : !live.error && <p class="empty">Loading…</p>}
+    </>
+  );
+}
+
+/** The head of a page. It takes the focus, so that a screen reader says where it is. */
+export function Head({ title, above, children }: { title: string; above?: Children; children?: Children }) {
+  const heading = useRef<HTMLHeadingElement>(null);
+  useLayoutEffect(() => {
+    document.title = `${title} · Orlop`;
+    heading.current!.focus({ preventScroll: true });
+  }, [title]);
+  return (
+    <div class="head">
+      <div>
+        {above && <p class="above">{above}</p>}
+        <h1 ref={heading} tabIndex={-1}>
+          {title}
+        </h1>
+      </div>
+      <div class="row">{children}</div>
+    </div>
+  );
+}
+
+export const Card = ({ title, side, children }: { title: string; side?: Children; children: Children }) => (
+  <section class="card">
+    <div class="row spread">
+      <h2>{title}</h2>
+      {side}
+    </div>
+    {children}
+  </section>
+);
+
+export const Table = (props: { label: string; heads: Children[]; children: Children; class?: string }) => (
+  <div class="scrolls" role="group" aria-label={props.label} tabIndex={0}>
+    <table class={props.class}>
+      <thead>
+        <tr>
+          {props.heads.map((head) => (
+            <th scope="col">{head}</th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>{props.children}</tbody>
+    </table>
+  </div>
+);
+
+/** Those without a value are left out. */
+export const Facts = ({ of }: { of: Record<string, Children> }) => (
+  <dl class="facts">
+    {Object.entries(of)
+      .filter(([, value]) => value === 0 || (Array.isArray(value) ? value.length : value))
+      .map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+  </dl>
+);
+
+export function Dialog(props: { label: string; onClose: () => void; class?: string; children: Children }) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => {
+    const opener = document.activeElement as HTMLElement;
+    dialog.current!.showModal();
+    return () => void setTimeout(() => document.activeElement === document.body && opener.focus());
+  }, []);
+  const onClick = (event: Event) => event.target === dialog.current && props.onClose();
+  return (
+    <dialog ref={dialog} class={props.class} aria-label={props.label} onClose={props.onClose} onClick={onClick}>
+      <div>{props.children}</div>
+    </dialog>
+  );
+}
+
+/** Says what was done. */
+export const tell = (text: string) => dispatchEvent(new CustomEvent("told", { detail: text }));
+
+export function useEvent(name: string, listener: (event: any) => void) {
+  useLayoutEffect(() => {
+    addEventListener(name, listener);
+    return () => removeEventListener(name, listener);
+  });
+}
+
+export function Told() {
+  const [told, setTold] = useState<CustomEvent>();
+  useEvent("told", setTold);
+  useEffect(() => {
+    const timer = setTimeout(() => setTold(undefined), 5000);
+    return () => clearTimeout(timer);
+  }, [told]);
+  return (
+    <div class="told" role="status">
+      {told && <p>{told.detail}</p>}
+    </div>
+  );
+}
+
+/** Work that a user starts: one at a time, with its failure. */
+export function useWork() {
+  const [state, setState] = useState<{ isBusy?: boolean; error?: Error }>({});
+  const run = async (work: () => Promise<unknown>) => {
+    if (state.isBusy) return;
+    setState({ isBusy: true });
+    await work().then(
+      () => setState({}),
+      (error) => setState({ error }),
+    );
+  };
+  return { ...state, run };
+}
+
+interface ActionProps {
+  label: string;
+  question: string;
+  /** Does it, and says what it did. */
+  act: (form: FormData) => Promise<string>;
+  class?: string;
+  children?: Children;
+}
+
+/** A button that asks first. */
+export function Action({ label, question, act, class: kind, children }: ActionProps) {
+  const [isOpen, setOpen] = useState(false);
+  const work = useWork();
+  const submit = (event: Event) => {
+    event.preventDefault();
+    const form = new FormData(event.target as HTMLFormElement);
+    work.run(async () => {
+      tell(await act(form));
+      setOpen(false);
+    });
+  };
+  return (
+    <>
+      <button class={kind} onClick={() => setOpen(true)}>
+        {label}
+      </button>
+      {isOpen && (
+        <Dialog label={question} onClose={() => setOpen(false)}>
+          <form class="stack" onSubmit={submit}>
+            <h2>{question}</h2>
+            {children}
+            <Problem error={work.error} />
+            <div class="row end">
+              <button type="button" onClick={() => setOpen(false)}>
+                Cancel
+              </button>
+              <button class={`primary ${kind ?? ""}`} aria-busy={work.isBusy}>
+                {label}
+              </button>
+            </div>
+          </form>
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+export function download(name: string, content: Blob) {
+  const href = URL.createObjectURL(content);
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
+}

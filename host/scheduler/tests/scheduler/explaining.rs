@@ -1,0 +1,80 @@
+//! What is told of decisions, on random clusters, against the reference.
+
+use crate::batched::profile;
+use crate::cluster::{cases, node, pod};
+use crate::engine::{add_node, add_pod, bindings, named, patient};
+use crate::reference::State;
+use orlop_scheduler::decisions::Question;
+use orlop_scheduler::{Decisions, Engine};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+fn items<'a>(value: &'a Value, name: &str) -> &'a [Value] {
+    value[name].as_array().unwrap()
+}
+
+/// The nodes that are said to fit, with totals that are the sums of their cells.
+fn totals(verdicts: &Value) -> BTreeMap<String, i64> {
+    let of = |row: &Value| {
+        let cells = items(row, "cells").iter().zip(items(verdicts, "plugins"));
+        let weighted =
+            |(c, p): (&Value, &Value)| c["score"].as_i64().unwrap_or(0) * p["weight"].as_i64().unwrap();
+        assert_eq!(row["total"].is_null(), items(row, "cells").iter().any(|c| c["passes"] == false), "{row}");
+        let total = row["total"].as_i64()?;
+        assert_eq!(total, cells.map(weighted).sum::<i64>(), "{row}");
+        Some((row["node"].as_str().unwrap().to_owned(), total))
+    };
+    items(verdicts, "rows").iter().filter_map(of).collect()
+}
+
+proptest! {
+    #![proptest_config(cases(20))]
+    #[test]
+    fn what_is_told_is_what_decided_and_asking_changes_nothing(
+        nodes in prop_oneof![prop::collection::vec(node(), 1..12), prop::collection::vec(node(), 130..150)],
+        pods in prop::collection::vec(pod(), 1..8),
+    ) {
+        let (mut engine, book) = (Engine::new(vec![profile()], patient(), 7), Decisions::default());
+        book.keep();
+        engine.explain_to(book.clone());
+        let (now, mut state) = (Instant::now(), State::default());
+        for (i, node) in nodes.into_iter().enumerate() {
+            add_node(&mut engine, &format!("n{i}"), &node, now);
+            state.nodes.insert(format!("n{i}"), node);
+        }
+        for (i, pod) in pods.into_iter().enumerate() {
+            let (name, uid) = (format!("p{i}"), format!("uid-p{i}"));
+            let mut pod = named(pod, &name);
+            let wanted = state.judge(&pod).totals;
+            add_pod(&mut engine, &pod, now);
+            while engine.cycle(now) {}
+            let chosen = bindings(&engine.take_actions()).pop().map(|(_, node)| node);
+            let decision = book.of(&uid).pop().unwrap();
+            prop_assert_eq!(decision["node"].as_str(), chosen.as_deref());
+            prop_assert_eq!(decision["message"].is_string(), chosen.is_none());
+            prop_assert_eq!(&decision["verdicts"]["feasible"], wanted.len());
+            let kept = totals(&decision["verdicts"]);
+            prop_assert!(kept.iter().all(|(node, total)| wanted.get(node) == Some(total)));
+            let best = |all: &BTreeMap<String, i64>| {
+                let mut all: Vec<i64> = all.values().copied().collect();
+                all.sort_unstable();
+                all.into_iter().rev().take(8).collect::<Vec<_>>()
+            };
+            prop_assert_eq!(best(&kept), best(&wanted));
+
+            if let Some(node) = chosen {
+                pod["spec"]["nodeName"] = json!(node);
+                add_pod(&mut engine, &pod, now);
+                state.placed.insert(name, (node, pod));
+            }
+            let question = Question { uid, limit: 200, ..Question::default() };
+            let answer = engine.answer(&question, now).unwrap().to_json();
+            prop_assert_eq!(totals(&answer), wanted, "the pod does not stand in its own way");
+            let mut cells = items(&answer, "rows").iter().flat_map(|row| items(row, "cells"));
+            prop_assert!(cells.all(|cell| (cell["passes"] == false) == cell["reason"].is_string()));
+            prop_assert!(engine.take_actions().is_empty());
+        }
+    }
+}
