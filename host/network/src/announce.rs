@@ -93,6 +93,9 @@ impl State {
                 interface.subscribe(address, false);
                 if election.holds() {
                     act(self.receiver, interface, address, Step::Yield).await;
+                    if address.is_ipv4() {
+                        interface.ask(address);
+                    }
                 }
             }
         }
@@ -183,8 +186,9 @@ async fn act(
 /// Gives an interface the address for a moment, so that it goes with this process; or takes it away.
 async fn own(index: u32, address: IpAddr, has: bool) -> std::io::Result<()> {
     let (connection, handle, _) = rtnetlink::new_connection()?;
-    let mut request =
-        handle.address().add(index, address, if address.is_ipv4() { 32 } else { 128 }).replace();
+    // As the second address of its network it is never the source of a connection, which could not follow it elsewhere.
+    let prefix = interface::prefix(address).unwrap_or(if address.is_ipv4() { 32 } else { 128 });
+    let mut request = handle.address().add(index, address, prefix).replace();
     let mut lifetime = CacheInfo::default();
     lifetime.ifa_valid = LIFETIME;
     request.message_mut().attributes.retain(|attribute| !matches!(attribute, AddressAttribute::Broadcast(_)));

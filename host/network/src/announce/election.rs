@@ -2,6 +2,7 @@
 //!
 //! The holder says so twice a second. Who has not heard it three times asks for the address, and takes it where nobody
 //! answers. Each machine has a rank for each address: the best one asks first, and stays where two hold it.
+//! A holder that gives the address up asks for it: who hears that does not wait for its silence.
 
 use super::packet::{Asker, Hardware, Heard, Kind};
 use sha2::{Digest, Sha256};
@@ -40,6 +41,8 @@ pub(super) struct Election {
     next: Instant,
     /// Answers to probes since the last beat of another.
     answers: u32,
+    /// Who beat last.
+    holder: Option<Hardware>,
 }
 
 fn rank(address: IpAddr, machine: Hardware) -> u32 {
@@ -49,7 +52,14 @@ fn rank(address: IpAddr, machine: Hardware) -> u32 {
 
 impl Election {
     pub(super) fn new(address: IpAddr, own: Hardware, now: Instant) -> Self {
-        let mut this = Self { address, rank: rank(address, own), role: Role::Waiting, next: now, answers: 0 };
+        let mut this = Self {
+            address,
+            rank: rank(address, own),
+            role: Role::Waiting,
+            next: now,
+            answers: 0,
+            holder: None,
+        };
         this.wait(now);
         this
     }
@@ -82,8 +92,15 @@ impl Election {
                 self.next = now;
                 None
             }
+            (Kind::Question(from), Role::Waiting)
+                if from.is_unspecified() && self.holder == Some(heard.by) =>
+            {
+                self.holder = None;
+                self.wait(now);
+                None
+            }
             (Kind::Beat, role) => {
-                self.answers = 0;
+                (self.answers, self.holder) = (0, Some(heard.by));
                 self.wait(now + SILENCE);
                 (role == Role::Holding).then_some(Step::Yield)
             }
@@ -116,6 +133,17 @@ mod tests {
             }
         }
         (0..machines.len()).filter(|at| machines[*at].1.holds()).collect()
+    }
+
+    #[test]
+    fn an_address_that_is_given_up_is_taken_at_once() {
+        let mut now = Instant::now();
+        let mut machines: Vec<_> = (0..3).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
+        let holder = run(&mut machines, &mut now, 60)[0];
+        let (by, _) = machines.remove(holder);
+        let kind = Kind::Question(std::net::Ipv4Addr::UNSPECIFIED.into());
+        machines.iter_mut().for_each(|(_, e)| _ = e.hear(&Heard { address: ADDRESS, by, kind }, now));
+        assert_eq!(run(&mut machines, &mut now, 12).len(), 1);
     }
 
     #[test]

@@ -58,6 +58,16 @@ pub(super) fn places(node: IpAddr, addresses: &[IpAddr]) -> BTreeMap<IpAddr, Pla
     addresses.iter().filter_map(place).collect()
 }
 
+/// The length of the prefix of the network of IPv4 that has the address on an interface of this machine.
+pub(super) fn prefix(address: IpAddr) -> Option<u8> {
+    let networks = nix::ifaddrs::getifaddrs()
+        .ok()?
+        .filter_map(|one| IpNet::with_netmask(ip(one.address)?, ip(one.netmask)?).ok());
+    let near = networks
+        .filter(|network| address.is_ipv4() && network.addr() != address && network.contains(&address));
+    near.map(|network| network.prefix_len()).max()
+}
+
 /// The group in which an address is asked for.
 fn solicited_nodes(address: Ipv6Addr) -> Ipv6Addr {
     Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00, 0) | Ipv6Addr::from_bits(address.to_bits() & 0xff_ffff)

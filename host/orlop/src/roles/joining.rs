@@ -9,6 +9,7 @@ use orlop_client::https::{HttpsClient, ServerAddress};
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_join::master::{self, Application, Welcome};
 use orlop_join::{JoinToken, trust};
+use orlop_machines::version::Version;
 use orlop_raft::{Invitation, RaftStore};
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -16,25 +17,14 @@ use std::path::Path;
 
 const AGENT: &str = concat!("orlop-server/", env!("CARGO_PKG_VERSION"));
 
-/// `major.minor` of a version such as `v1.36.0+orlop.0.1.0`.
-fn release(version: &str) -> Option<(u64, u64)> {
-    let own = version.rsplit_once("orlop").map_or(version, |(_, own)| own.trim_start_matches(['.', '-']));
-    let mut parts = own.split('.');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-}
-
 /// Whether two versions may be in one cluster: one release apart at most. The reason where they may not.
 pub(super) fn version_conflict(own: &str, other: &str) -> Option<String> {
-    let (Some(mine), Some(theirs)) = (release(own), release(other)) else {
+    let (Some(mine), Some(theirs)) = (Version::parse(own), Version::parse(other)) else {
         return Some(format!("the version `{other}` is not one of Orlop"));
     };
-    if mine.0 == theirs.0 && mine.1.abs_diff(theirs.1) <= 1 {
-        return None;
-    }
-    Some(format!(
-        "this machine has version {}.{}, the cluster {}.{}; they may be one release apart",
-        mine.0, mine.1, theirs.0, theirs.1
-    ))
+    let conflict =
+        || format!("this machine has version {mine}, the cluster {theirs}; they may be one release apart");
+    (!mine.goes_with(theirs)).then(conflict)
 }
 
 /// Fails where the cluster's version is too far from ours. `renewal` is the command that makes another token.
@@ -106,7 +96,7 @@ pub(super) async fn apply(
 ) -> Result<Option<Candidate>> {
     let layout = &settings.layout;
     let token: JoinToken = token.parse()?;
-    if let Ok(ca) = std::fs::read_to_string(layout.pki().join("ca.crt")) {
+    if let Some(ca) = orlop_pki::authorities_ever(&layout.pki()) {
         if !token.trusts(&ca) {
             bail!(
                 "{} belongs to another cluster than the token; choose an empty folder by --data-dir",
@@ -204,7 +194,6 @@ mod tests {
 
     #[test]
     fn versions_may_be_one_release_apart() {
-        assert_eq!(release("v1.36.0+orlop.0.1.0"), Some((0, 1)));
         assert_eq!(version_conflict("0.1.0", "v1.36.0+orlop.0.2.3"), None);
         assert!(version_conflict("0.1.0", "v1.36.0+orlop-0.3.0").unwrap().contains("0.3"));
         assert!(version_conflict("0.1.0", "v1.36.0").is_some());

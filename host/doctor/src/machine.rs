@@ -1,0 +1,161 @@
+//! What can be seen on one machine without any API.
+
+use crate::notes::Run;
+use crate::{HERE, Patient, Report};
+use jiff::Timestamp;
+use std::path::Path;
+
+/// The store refuses ordinary writes below this, and sooner where its tables are large.
+const STORE_RESERVE: u64 = 64 << 20;
+/// Certificates are renewed with a larger part of their life left.
+const LAST_PART: i64 = 20;
+
+pub(crate) fn examine(patient: &Patient, run: &Run, report: &mut Report) {
+    disk(&patient.data, report);
+    certificates(&patient.data.join("pki"), Timestamp::now(), report);
+    for (program, package) in
+        run.programs.iter().filter(|(program, _)| orlop_preflight::which(program).is_none())
+    {
+        report.error(
+            "program-missing",
+            HERE,
+            &format!("{program} is not installed"),
+            &orlop_preflight::install(&[package]),
+        );
+    }
+    if patient.runs {
+        kernel(report);
+    } else {
+        ports(run, report);
+        crate::endings::explain(run.error.as_deref(), report);
+    }
+    report.looked_at("process, programs, disk and certificates of the machine");
+}
+
+fn disk(data: &Path, report: &mut Report) {
+    let Ok(disk) = nix::sys::statvfs::statvfs(data) else { return };
+    let (free, place) = (disk.blocks_available() * disk.fragment_size(), data.display());
+    let room = format!(
+        "the disk of {place} has {} MiB of {} free",
+        free >> 20,
+        (disk.blocks() * disk.fragment_size()) >> 20
+    );
+    let remedy =
+        format!("free some space: `du -xsh {place}/*` shows what has it; `orlop image list` what images do");
+    if disk.flags().contains(nix::sys::statvfs::FsFlags::ST_RDONLY) {
+        let remedy = "see `dmesg` for errors of the disk; mend it, and mount it for writing";
+        report.error("disk-failing", HERE, &format!("the disk of {place} cannot be written"), remedy);
+    } else if free < STORE_RESERVE {
+        report.error("disk-full", HERE, &room, &remedy);
+    } else if disk.files() > 0 && disk.files_available() < disk.files() / 100 {
+        let cause = format!("the disk of {place} has {} inodes left", disk.files_available());
+        report.error(
+            "disk-full",
+            HERE,
+            &cause,
+            &format!("remove small files: `du -xs --inodes {place}/*` shows where they are"),
+        );
+    } else if disk.blocks_available() < disk.blocks() / 10 {
+        report.warning("disk-low", HERE, &format!("{room}; below a tenth, pods are evicted"), &remedy);
+    }
+}
+
+fn certificates(folder: &Path, now: Timestamp, report: &mut Report) {
+    let mut files: Vec<_> =
+        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    files.retain(|path| path.extension().is_some_and(|it| it == "crt") && path.is_file());
+    files.sort();
+    for path in files {
+        let subject = format!("certificate {}", path.display());
+        match std::fs::read_to_string(&path).ok().as_deref().and_then(orlop_pki::describe) {
+            Some(it) => certificate(&subject, &it, now, report),
+            None => {
+                let remedy = "put it back from a backup; unless it is a CA's, you may instead remove it with its key and restart the node";
+                report.error("certificate-damaged", &subject, "the file holds no certificate", remedy);
+            }
+        }
+    }
+}
+
+/// Judges the time of one.
+pub(crate) fn certificate(subject: &str, it: &orlop_pki::Description, now: Timestamp, report: &mut Report) {
+    let date = |second| Timestamp::from_second(second).unwrap_or_default();
+    let remedy = match it.is_ca {
+        true => "make a new CA: `orlop certs rotate`",
+        false => {
+            "check the clock; then restart the node, which renews it; a worker whose certificate has ended needs a new token"
+        }
+    };
+    let left = it.until.saturating_sub(now.as_second());
+    if left < 0 {
+        report.error(
+            "certificate-expired",
+            subject,
+            &format!("it has ended at {}; it is {now:.0}", date(it.until)),
+            remedy,
+        );
+    } else if it.from > now.as_second() {
+        let cause = format!("it begins at {}, and the clock says {now:.0}", date(it.from));
+        report.error("clock-skew", subject, &cause, "set the clock: `timedatectl set-ntp true`");
+    } else if left < it.until.saturating_sub(it.from) / LAST_PART {
+        report.warning(
+            "certificate-expiring",
+            subject,
+            &format!("it ends at {}, and was not renewed", date(it.until)),
+            remedy,
+        );
+    }
+}
+
+fn kernel(report: &mut Report) {
+    for (setting, loss) in [
+        ("net.ipv4.ip_forward", "pods reach nothing outside their node"),
+        ("net.bridge.bridge-nf-call-iptables", "Services do not work between pods of this node"),
+    ] {
+        let remedy = match std::fs::read_to_string(Path::new("/proc/sys").join(setting.replace('.', "/"))) {
+            Ok(value) if value.trim() != "0" => continue,
+            Ok(_) => format!("`sysctl -w {setting}=1`, and take out of /etc/sysctl.d what switches it off"),
+            Err(_) => "`modprobe br_netfilter`, and restart the node".to_owned(),
+        };
+        report.error("kernel-setting", HERE, &format!("{setting} is off: {loss}"), &remedy);
+    }
+}
+
+/// Of a node that does not run: whoever listens on its ports is somebody else.
+fn ports(run: &Run, report: &mut Report) {
+    let address = run.api.map_or([0, 0, 0, 0].into(), |api| api.ip());
+    for (flag, port) in &run.ports {
+        if std::net::TcpListener::bind((address, *port))
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
+        {
+            let remedy =
+                format!("stop it (`ss -ltnp sport = {port}` names it), or choose another port by {flag}");
+            report.error("port-taken", HERE, &format!("another process listens on port {port}"), &remedy);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificates_are_judged_by_their_time() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut wish = rcgen::CertificateParams::default();
+        (wish.not_before, wish.not_after) =
+            (rcgen::date_time_ymd(2030, 1, 1), rcgen::date_time_ymd(2031, 1, 1));
+        let made = wish.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        std::fs::write(folder.path().join("apiserver.crt"), made.pem()).unwrap();
+        for (day, code) in [
+            ("2029-12-01", "clock-skew"),
+            ("2030-10-01", ""),
+            ("2030-12-25", "certificate-expiring"),
+            ("2031-01-02", "certificate-expired"),
+        ] {
+            let mut report = Report::default();
+            certificates(folder.path(), format!("{day}T00:00:00Z").parse().unwrap(), &mut report);
+            assert_eq!(report.findings.iter().map(|it| &*it.code).collect::<String>(), code, "{day}");
+        }
+    }
+}

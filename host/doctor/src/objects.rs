@@ -1,0 +1,294 @@
+//! Troubles that objects tell of. Pure.
+
+use crate::Report;
+use crate::cluster::{condition, text};
+use crate::finding::Severity::{Error, Warning};
+use jiff::Timestamp;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Seconds after which what is only slow counts as stuck.
+const STUCK: i64 = 120;
+/// Seconds for which an Event counts.
+const RECENT: i64 = 600;
+
+/// Seconds since the time at `pointer`.
+fn age(object: &Value, pointer: &str, now: Timestamp) -> Option<i64> {
+    Some(now.as_second() - text(object, pointer).parse::<Timestamp>().ok()?.as_second())
+}
+
+pub(crate) fn plugins(all: &[Value], report: &mut Report) {
+    for plugin in all {
+        let (name, state, message) =
+            (text(plugin, "/metadata/name"), text(plugin, "/status/state"), text(plugin, "/status/message"));
+        let (subject, status) = (format!("plugin {name}"), format!("`orlop plugin status {name}`"));
+        let (severity, code, remedy) = match state {
+            "Suspended" => (
+                Error,
+                "plugin-failing",
+                format!(
+                    "{status} and `orlop plugin logs {name}` show more; apply a mended one, or take it out: `orlop plugin rollback {name}`"
+                ),
+            ),
+            "Refused" => (
+                Warning,
+                "plugin-refused",
+                format!("mend that and apply it again; {status} shows what runs meanwhile"),
+            ),
+            "RolledBack" => (
+                Warning,
+                "plugin-rolled-back",
+                format!("`orlop plugin logs {name}` shows how it failed; apply a mended one"),
+            ),
+            _ => {
+                let masters = plugin["status"]["masters"].as_array().into_iter().flatten();
+                for master in
+                    masters.filter(|master| matches!(text(master, "/stage"), "Refused" | "Suspended"))
+                {
+                    let cause =
+                        format!("on the master {}: {}", text(master, "/name"), text(master, "/message"));
+                    report.error(
+                        "plugin-failing",
+                        &subject,
+                        &cause,
+                        "all masters need its module, and the same policy files",
+                    );
+                }
+                if state == "Active"
+                    && plugin["status"]["profiles"].as_array().is_some_and(Vec::is_empty)
+                    && plugin["spec"]["source"]["builtin"].is_null()
+                {
+                    report.warning(
+                        "plugin-unused",
+                        &subject,
+                        "no scheduler profile has it",
+                        &format!("`orlop plugin enable {name}`"),
+                    );
+                }
+                continue;
+            }
+        };
+        report.add(severity, code, &subject, &format!("{state}: {message}"), &remedy);
+    }
+}
+
+/// SchedulerProfiles and PluginPolicies.
+pub(crate) fn policies(kind: &str, all: &[Value], report: &mut Report) {
+    for object in all {
+        let (name, accepted) = (text(object, "/metadata/name"), condition(object, "Accepted"));
+        if let reason @ ("Refused" | "PartlyInForce" | "Overridden") = text(accepted, "/reason") {
+            let remedy =
+                format!("`kubectl edit {kind} {name}`, or change the file of --policies that decides");
+            report.warning(
+                "policy-not-in-force",
+                &format!("{kind} {name}"),
+                &format!("{reason}: {}", text(accepted, "/message")),
+                &remedy,
+            );
+        }
+    }
+}
+
+pub(crate) fn extensions(all: &[Value], report: &mut Report) {
+    for service in all.iter().filter(|service| condition(service, "Available")["status"] == "False") {
+        let name = text(service, "/metadata/name");
+        let remedy = format!(
+            "start its server, or `kubectl delete apiservice {name}`; until then namespaces cannot be deleted"
+        );
+        report.error(
+            "extension-down",
+            &format!("apiservice {name}"),
+            text(condition(service, "Available"), "/message"),
+            &remedy,
+        );
+    }
+}
+
+/// The Leases of `kube-system`.
+pub(crate) fn leaders(all: &[Value], now: Timestamp, report: &mut Report) {
+    for (name, loss) in
+        [("kube-scheduler", "no pod gets a node"), ("kube-controller-manager", "no workload gets its pods")]
+    {
+        let lease = all.iter().find(|lease| text(lease, "/metadata/name") == name);
+        if let Some(silent) =
+            lease.and_then(|lease| age(lease, "/spec/renewTime", now)).filter(|silent| *silent > STUCK)
+        {
+            let remedy = "one master at least must run it: see --disable, and the masters' logs";
+            report.error(
+                "leader-missing",
+                name,
+                &format!("nobody has renewed its Lease for {silent} s: {loss}"),
+                remedy,
+            );
+        }
+    }
+}
+
+pub(crate) fn backups(map: &Value, report: &mut Report) {
+    let error = text(map, "/data/error");
+    if !error.is_empty() {
+        report.error(
+            "backup-failing",
+            "the scheduled backup",
+            error,
+            "mend that, and try it: `orlop backup create`",
+        );
+    }
+}
+
+/// Warnings of Events, for what no status tells.
+pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
+    let is_recent = |event: &&Value| {
+        age(event, "/lastTimestamp", now).or(age(event, "/eventTime", now)).is_some_and(|age| age < RECENT)
+    };
+    let mut newest = BTreeMap::new();
+    for event in all.iter().filter(is_recent) {
+        let (code, remedy) = match text(event, "/reason") {
+            "FileRefused" => {
+                ("policy-not-in-force", "mend the file on that master; what was in force before still is")
+            }
+            "AddressInUse" => {
+                ("address-in-use", "take the address out of its AddressPool, or off that machine")
+            }
+            _ => continue,
+        };
+        let subject = format!(
+            "{} {}",
+            text(event, "/involvedObject/kind").to_lowercase(),
+            text(event, "/involvedObject/name")
+        );
+        newest.insert((code, subject), (text(event, "/message"), remedy));
+    }
+    for ((code, subject), (message, remedy)) in newest {
+        report.warning(code, &subject, &format!("within the last ten minutes: {message}"), remedy);
+    }
+}
+
+/// Code, cause and remedy of a pod's trouble. `warned` is its last warning.
+fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static str, String, &'static str)> {
+    let said = |of: &Value| format!("{}: {}", text(of, "/reason"), text(of, "/message"));
+    let (status, scheduled) = (&pod["status"], condition(pod, "PodScheduled"));
+    match text(status, "/reason") {
+        "Evicted" => {
+            return Some((
+                "pod-evicted",
+                said(status),
+                "give it requests and limits that fit, or its node more room; then delete it",
+            ));
+        }
+        "" | "Terminated" | "NodeShutdown" | "DeadlineExceeded" => {}
+        _ if status["phase"] == "Failed" => {
+            return Some((
+                "pod-refused",
+                said(status),
+                "it asks for what its node does not give: change the pod, or the node's flags",
+            ));
+        }
+        _ => {}
+    }
+    if age(pod, "/metadata/deletionTimestamp", now).is_some_and(|age| age > STUCK) {
+        return Some((
+            "pod-stuck",
+            "it was deleted and does not go".to_owned(),
+            "its node is silent, or a finalizer holds it",
+        ));
+    }
+    if scheduled["status"] == "False" && scheduled["reason"] != "SchedulingGated" {
+        return Some((
+            "pod-unschedulable",
+            text(scheduled, "/message").to_owned(),
+            "add a node that fits, or ask for less; where a plugin fails, mend that first",
+        ));
+    }
+    let containers = ["initContainerStatuses", "containerStatuses"]
+        .into_iter()
+        .flat_map(|key| status[key].as_array().into_iter().flatten());
+    for container in containers {
+        let waiting = &container["state"]["waiting"];
+        let (code, remedy) = match text(waiting, "/reason") {
+            "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => (
+                "pod-image",
+                "check the image's name, the credentials and the way to its registry, or `orlop image import` it",
+            ),
+            "CrashLoopBackOff" if container["lastState"]["terminated"]["reason"] == "OOMKilled" => {
+                ("pod-crashing", "it is killed for its memory: raise its limit")
+            }
+            "CrashLoopBackOff" => ("pod-crashing", "`kubectl logs --previous` shows its last words"),
+            "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
+                ("pod-not-starting", "make what it refers to, or mend its command")
+            }
+            _ => continue,
+        };
+        return Some((code, said(waiting), remedy));
+    }
+    if status["phase"] != "Pending" || scheduled["status"] == "False" {
+        return None;
+    }
+    match warned {
+        Some(event) if matches!(text(event, "/reason"), "FailedMount" | "FailedAttachVolume") => {
+            Some(("pod-volume", said(event), "make the volume's source, or start its server or driver"))
+        }
+        Some(event) if event["reason"] == "FailedCreatePodSandBox" => {
+            Some(("pod-not-starting", said(event), "run `orlop doctor` on its node"))
+        }
+        _ if pod["spec"]["nodeName"].is_null() && age(pod, "/metadata/creationTimestamp", now)? > STUCK => {
+            let cause = format!("no scheduler called {} has looked at it", text(pod, "/spec/schedulerName"));
+            Some(("pod-unschedulable", cause, "`kubectl get schedulerprofiles` shows which there are"))
+        }
+        _ => None,
+    }
+}
+
+/// One finding for all pods with the same trouble. They are warnings: a pod may be sick in a healthy cluster.
+pub(crate) fn pods(all: impl Iterator<Item = Value>, events: &[Value], now: Timestamp, report: &mut Report) {
+    let about_nodes = events.iter().filter(|event| event["reason"] != "FailedScheduling");
+    let warned: BTreeMap<&str, &Value> =
+        about_nodes.map(|event| (text(event, "/involvedObject/uid"), event)).collect();
+    let mut troubles = BTreeMap::new();
+    for one in all {
+        if let Some((code, cause, remedy)) = pod(&one, warned.get(text(&one, "/metadata/uid")).copied(), now)
+        {
+            let name = format!("{}/{}", text(&one, "/metadata/namespace"), text(&one, "/metadata/name"));
+            troubles.entry((code, remedy)).or_insert((name, cause, 0_usize)).2 += 1;
+        }
+    }
+    for ((code, remedy), (first, cause, count)) in troubles {
+        let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+        report.warning(code, &format!("pod {first}{more}"), &cause, remedy);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn pods_with_one_trouble_are_one_finding() {
+        let pod = |name: &str, status| json!({"metadata": {"namespace": "n", "name": name}, "spec": {"nodeName": "a"}, "status": status});
+        let waiting = |reason: &str| json!({"phase": "Pending", "containerStatuses": [{"state": {"waiting": {"reason": reason}}}]});
+        let all = [
+            pod("a", waiting("ImagePullBackOff")),
+            pod("b", waiting("ErrImagePull")),
+            pod("c", waiting("ContainerCreating")),
+            pod("d", json!({"phase": "Failed", "reason": "Evicted"})),
+            pod("e", json!({"phase": "Failed"})),
+        ];
+        let mut report = Report::default();
+        pods(all.into_iter(), &[], Timestamp::now(), &mut report);
+        let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();
+        assert_eq!(found, ["pod-evicted pod n/d", "pod-image pod n/a and 1 more"]);
+    }
+
+    #[test]
+    fn a_lease_that_nobody_renews_has_no_leader() {
+        let leases = [
+            json!({"metadata": {"name": "kube-scheduler"}, "spec": {"renewTime": "2030-01-01T00:00:00.000000Z"}}),
+        ];
+        for (now, is_missing) in [("2030-01-01T00:00:20Z", false), ("2030-01-01T00:05:00Z", true)] {
+            let mut report = Report::default();
+            leaders(&leases, now.parse().unwrap(), &mut report);
+            assert_eq!(report.has("leader-missing"), is_missing);
+        }
+    }
+}

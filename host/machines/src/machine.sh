@@ -1,0 +1,240 @@
+# What is done on a machine, as root. `$wanted_data` is the data folder of machines.yaml, if it names one.
+set -eu
+umask 022
+PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+export DEBIAN_FRONTEND=noninteractive
+own=/usr/local/lib/orlop units=/usr/local/lib/systemd/system env=/etc/orlop/orlop.env log=/var/log/orlop.log
+program=/usr/local/bin/orlop
+[ -x $program ] || [ ! -x /usr/bin/orlop ] || program=/usr/bin/orlop
+data=$(data_dir)
+is_data "$data" || data=${wanted_data:-$data}
+
+fail() { echo "$1" >&2; exit 1; }
+has_systemd() { [ -d /run/systemd/system ]; }
+is_packaged() { [ $program = /usr/bin/orlop ] && dpkg-query -S $program >/dev/null 2>&1; }
+setting() { sed -n "s/^$1=//p" $env 2>/dev/null | tail -n 1 | tr -d "\"'\r"; }
+digest() { sha256sum <"$1" | cut -d ' ' -f 1; }
+# Whether the process $1 has $2 in its command line.
+runs() { [ -n "$1" ] && grep -qsa "$2" "/proc/$1/cmdline"; }
+keeper() { pid=$(cat /run/orlop-keep.pid 2>/dev/null) && runs "$pid" $own/keep && echo "$pid"; }
+
+# The process of the node, if there is one.
+node() {
+    if has_systemd; then
+        pid=$(systemctl show -p MainPID orlop-server.service orlop-agent.service | sed -n 's/^MainPID=\([1-9]\)/\1/p' | head -n 1)
+    else
+        pid=$(cat /run/orlop-node.pid 2>/dev/null) || true
+    fi
+    ! runs "$pid" orlop || echo "$pid"
+}
+
+holds() {
+    if [ -e "$data/joining.json" ]; then echo joining
+    elif [ -e "$data/store" ] || [ -e "$data/store-is-etcd" ]; then echo master
+    elif [ -e "$data/pki/apiserver.key" ]; then echo storeless
+    elif is_data "$data"; then echo worker
+    elif [ -e "$data/last-run.json" ] || [ -d "$data/manifests" ] || [ -d "$data/containers" ]; then echo nothing
+    elif ls -A "$data" 2>/dev/null | grep -qvx lost+found; then echo foreign
+    else echo nothing
+    fi
+}
+
+facts() {
+    echo "holds=$(holds)"
+    echo "data=$data"
+    echo "node=$(node)"
+    echo "hostname=$(uname -n)"
+    echo "flags=$(setting ORLOP_FLAGS)"
+    echo "files=$(cat $own/files.digest 2>/dev/null)"
+    echo "ca=$(cat "$data/pki/ca.crt" 2>/dev/null | tr -d '\r\n')"
+    [ ! -x $program ] || echo "version=$($program cluster fits --data-dir "$data" 2>/dev/null || $program --version)"
+    ! is_packaged || echo packaged=yes
+    ! has_systemd || echo systemd=yes
+}
+
+# That of the program that runs, which the package manager may have replaced since.
+running_digest() {
+    pid=$(node)
+    if [ -n "$pid" ]; then digest "/proc/$pid/exe"; else digest $program; fi
+}
+
+# Takes a program or a Debian package from standard input: $1 is its name here, $2 its digest.
+receive() {
+    unstage && mkdir -p $own
+    cat >$own/part
+    [ "$(digest $own/part)" = "$2" ] || { unstage; fail "the program did not arrive whole; is /usr/local full?"; }
+    mv $own/part "$own/$1"
+    unpack
+}
+
+unpack() {
+    [ ! -f $own/next.deb ] || dpkg-deb --fsys-tarfile $own/next.deb | tar -xO ./usr/bin/orlop >$own/next
+    chmod 755 $own/next
+    $own/next --version >/dev/null || { unstage; fail "the program does not run on this machine ($(uname -m))"; }
+}
+
+stage_previous() {
+    unstage
+    if is_packaged; then name=.deb; else name=; fi
+    [ -f $own/previous$name ] || fail "no earlier version is kept here; name it by --to"
+    ln $own/previous$name $own/next$name
+    unpack
+}
+
+unstage() { rm -f $own/part $own/next $own/next.deb && { rmdir $own 2>/dev/null || true; }; }
+
+# Prints version and digest of the staged program, unless it must not run on the data.
+inspect() { $own/next cluster fits --data-dir "$data" && digest $own/next; }
+
+# The first program of a machine.
+install_first() {
+    if [ -f $own/next.deb ]; then
+        apt-get install -qy --no-install-recommends $own/next.deb >&2
+        mv $own/next.deb $own/current.deb && program=/usr/bin/orlop
+    else
+        mkdir -p /usr/local/bin && mv $own/next $program
+    fi
+    : >$own/installed
+    unstage
+}
+
+check() { said=$($program check --data-dir "$data" "$@") || fail "$(echo "$said" | grep ^MISSING)"; }
+
+# Puts the staged program in the place of the one that is there, and keeps that.
+swap() {
+    if is_packaged; then
+        dpkg --force-confold -i $own/next.deb >&2 || return
+        rm -f $own/previous.deb
+        [ ! -f $own/current.deb ] || mv $own/current.deb $own/previous.deb
+        mv $own/next.deb $own/current.deb
+    else
+        rm -f $own/previous $program.new
+        { ln $program $own/previous 2>/dev/null || cp -p $program $own/previous; } || return
+        { ln $own/next $program.new 2>/dev/null || cp -p $own/next $program.new; } || return
+        sync $program.new && mv $program.new $program || return
+    fi
+    unstage
+}
+
+# Writes the flags $1 and the token $2; other lines stay.
+configure() (
+    mkdir -p /etc/orlop/policies
+    umask 077
+    {
+        grep -sv '^ORLOP_\(FLAGS\|TOKEN\|DATA_DIR\)=' $env || true
+        printf 'ORLOP_DATA_DIR=%s\nORLOP_FLAGS="%s"\n' "$data" "$1"
+        [ -z "$2" ] || printf 'ORLOP_TOKEN=%s\n' "$2"
+    } >$env.new
+    mv $env.new $env
+)
+
+# The files that `put` brings next have the digest $1.
+renew_files() {
+    mkdir -p $own
+    [ ! -f $own/files.list ] || (cd /etc/orlop && xargs rm -f <$own/files.list)
+    : >$own/files.list
+    echo "$1" >$own/files.digest
+}
+
+put() (
+    umask 077
+    mkdir -p "$(dirname "/etc/orlop/$1")"
+    printf %s "$2" >"/etc/orlop/$1"
+    echo "$1" >>$own/files.list
+)
+
+remember() {
+    forget && mkdir -p $own /etc/orlop && mkdir -m 700 $own/before
+    cp -a /etc/orlop $own/before/etc
+    cp $own/files.* $own/before/ 2>/dev/null || true
+}
+
+restore() {
+    rm -rf /etc/orlop $own/files.* && cp -a $own/before/etc /etc/orlop
+    cp $own/before/files.* $own/ 2>/dev/null || true
+    forget
+}
+
+forget() { rm -rf $own/before; }
+
+stop() {
+    if has_systemd; then
+        for unit in orlop-server.service orlop-agent.service; do
+            [ "$(systemctl show -p LoadState $unit)" = LoadState=not-found ] || systemctl stop $unit
+        done
+    elif kept=$(keeper); then
+        kill "$kept"
+        tenths=0
+        while runs "$kept" $own/keep; do
+            tenths=$((tenths + 1)) && sleep 0.1
+            [ $tenths != 900 ] || kill -9 $(node)
+        done
+    fi
+}
+
+# Starts the role $1; $2 is its unit, $3 the script that stands in for systemd. Prints the time and the process.
+start() {
+    since=$(date -u +%Y-%m-%dT%H:%M:%S.%NZ)
+    if has_systemd; then
+        if ! systemctl cat "orlop-$1.service" >/dev/null 2>&1; then
+            mkdir -p $units && printf %s "$2" | sed "s|/usr/bin/orlop|$program|" >"$units/orlop-$1.service"
+            systemctl daemon-reload
+        fi
+        systemctl enable --quiet --now "orlop-$1.service"
+    else
+        mkdir -p $own /etc/orlop/policies && printf %s "$3" >$own/keep
+        rm -f /run/orlop-node.pid
+        (umask 077 && : >>$log)
+        setsid sh $own/keep $program "$1" </dev/null >>$log 2>&1 &
+        for _ in $(seq 100); do [ -s /run/orlop-node.pid ] || sleep 0.05; done
+    fi
+    echo "$since $(node)"
+}
+
+last_words() {
+    if has_systemd; then journalctl -q -o cat -n 12 -u orlop-server -u orlop-agent; else tail -n 12 $log; fi
+}
+
+# The newest program that is here: an older one may not know the question.
+newest() { if [ -x $own/next ]; then $own/next "$@"; else $program "$@"; fi; }
+
+# Stops the node, also for the next boot.
+disable() {
+    stop
+    for unit in orlop-server.service orlop-agent.service; do
+        ! has_systemd || systemctl disable --quiet $unit 2>/dev/null || true
+    done
+}
+
+# Ends the node and its pods, and deletes its data.
+wipe() {
+    disable
+    [ "$(holds)" != foreign ] || return 0
+    [ ! -x $program ] || $program reset --data-dir "$data"
+    [ -d "$data" ] || return 0
+    # The folder may be a link, or a disk of its own.
+    (cd "$data" && for one in * .[!.]*; do [ "$one" = lost+found ] || delete_data "$one"; done)
+    rmdir "$data" 2>/dev/null || true
+}
+
+# Leaves nothing that `apply` has brought.
+clean() {
+    wipe
+    if [ -e $own/installed ]; then
+        if is_packaged; then dpkg --purge orlop >&2; else rm -f /usr/local/bin/orlop; fi
+    fi
+    if [ ! -e /usr/local/share/orlop/files ]; then
+        rm -f $units/orlop-server.service $units/orlop-agent.service
+        rmdir $units ${units%/*} 2>/dev/null || true
+    fi
+    ! has_systemd || { systemctl daemon-reload && systemctl reset-failed 'orlop-*'; }
+    if [ -x $program ]; then
+        renew_files ''
+        [ ! -f $env ] || sed -i '/^ORLOP_\(FLAGS\|TOKEN\|DATA_DIR\)=/d' $env
+    else
+        rm -rf /etc/orlop
+    fi
+    rm -rf $own $log /run/orlop-keep.pid /run/orlop-node.pid
+    [ "$data" != /var/lib/orlop ] || rm -f /var/lib/kubelet/device-plugins/kubelet.sock
+    find /var/lib/kubelet /run/orlop -depth -type d -empty -delete 2>/dev/null || true
+}
