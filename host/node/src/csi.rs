@@ -3,6 +3,7 @@
 //! A use is noted before its driver is called, and forgotten when the driver has undone it. A pod does not wait for a driver that
 //! fails at that: the node goes on trying, and reports the volume as in use until then, so that it is not detached.
 
+pub(crate) mod disks;
 mod drivers;
 pub(crate) mod wire;
 
@@ -85,6 +86,14 @@ impl Csi {
         self.uses.lock().get(target).filter(|used| used.published_in == self.boot).cloned()
     }
 
+    /// Whether any pod has the volume mounted now.
+    pub(crate) fn is_published(&self, driver: &str, handle: &str) -> bool {
+        self.uses
+            .lock()
+            .values()
+            .any(|it| it.driver == driver && it.handle == handle && it.published_in == self.boot)
+    }
+
     fn file(&self, used: &Use) -> PathBuf {
         self.config.root_dir.join("csi").join(digest(&used.target))
     }
@@ -138,19 +147,33 @@ impl Csi {
         if !self.uses.lock().contains_key(&used.target) {
             return Ok(());
         }
+        if disks::is_ours(&used.driver) {
+            disks::unmount(&used.target).await?;
+            self.tidy(&used.target);
+        } else {
+            self.unpublish(used).await?;
+        }
+        self.uses.lock().remove(&used.target);
+        fs::remove_file(self.file(used)).map_err(|e| e.to_string())
+    }
+
+    async fn unpublish(&self, used: &Use) -> Result<(), String> {
         let driver = self.driver(&used.driver)?;
         let is_last = self.uses.lock().values().filter(|other| other.staging == used.staging).count() == 1;
         let unstage = (is_last && !used.staging.is_empty()).then_some(("NodeUnstageVolume", &used.staging));
         for (method, path) in [("NodeUnpublishVolume", &used.target)].into_iter().chain(unstage) {
             driver.undo(method, &wire::Undo { volume_id: used.handle.clone(), path: path.clone() }).await?;
-            // Only what is empty, and nothing that a driver's pod has mounted.
-            let top = self.config.kubelet_dir.components().count() + 1;
-            for folder in Path::new(path).ancestors().take_while(|folder| folder.components().count() > top) {
-                let _ = fs::remove_dir(folder);
-            }
+            self.tidy(path);
         }
-        self.uses.lock().remove(&used.target);
-        fs::remove_file(self.file(used)).map_err(|e| e.to_string())
+        Ok(())
+    }
+
+    /// Removes only what is empty, and nothing that a driver's pod has mounted.
+    fn tidy(&self, path: &str) {
+        let top = self.config.kubelet_dir.components().count() + 1;
+        for folder in Path::new(path).ancestors().take_while(|folder| folder.components().count() > top) {
+            let _ = fs::remove_dir(folder);
+        }
     }
 
     /// Goes on with what pods have left behind, until it is dropped.

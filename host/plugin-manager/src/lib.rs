@@ -15,7 +15,7 @@
 //! - [`selection`]: which objects an admission plugin is asked about
 //! - [`manifest_names`], [`vocabulary`]: names that stand for nothing
 //! - [`sections`]: what of a manifest belongs to the scheduler or the controller manager
-//! - [`admission`], [`controller`], [`scheduler`]: the adapters
+//! - [`admission`], [`cloud`], [`controller`], [`scheduler`]: the adapters
 //! - [`monitor`], [`tap`], [`record`]: what running plugins log and are asked
 //!
 //! It knows the API through [`orlop_client::ApiClient`] alone, and can run beside any API server.
@@ -24,6 +24,7 @@
 mod acceptance;
 pub mod access;
 mod admission;
+mod cloud;
 mod comparison;
 mod controller;
 mod discovery;

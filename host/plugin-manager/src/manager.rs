@@ -10,6 +10,9 @@
 //! A built-in plugin needs no object to be active; its object is made so that users see it. An object
 //! of a built-in's name with another source replaces it; deleting that object brings it back.
 //!
+//! What few clusters need is carried *on demand*: the plugins of clouds and the cluster autoscaler. They have no object and
+//! cost nothing until a `Plugin` names one as its source, and end with that object.
+//!
 //! Invariant: the published set is only ever swapped as a whole; a set once published never changes.
 
 mod allowance;
@@ -58,6 +61,13 @@ use tokio_util::sync::CancellationToken;
 
 /// The plugins that the program carries: object name and bytes.
 pub type Builtins = &'static [(&'static str, &'static [u8])];
+
+/// Those that run unasked.
+fn standing(carried: Builtins) -> Builtins {
+    let is_on_demand = |name: &str| name.starts_with("cloud-") || name == "cluster-autoscaler";
+    // Once in a process, like the table that it is made of.
+    carried.iter().copied().filter(|(name, _)| !is_on_demand(name)).collect::<Vec<_>>().leak()
+}
 
 /// How long reports that could not be written wait for the next try.
 const RETRY: Duration = Duration::from_secs(5);
@@ -129,10 +139,11 @@ impl PluginManager {
         identity: &str,
     ) -> Self {
         let sets = watch::Sender::new(Arc::default());
+        let (carried, builtins) = (builtins, standing(builtins));
         Self {
             stager: Arc::new(Stager {
                 runtime,
-                builtins,
+                builtins: carried,
                 names: Register::new(builtins, sets.subscribe()),
                 access,
                 modules: Arc::new(modules),

@@ -19,6 +19,7 @@ use super::rollout::Rollout;
 use super::selection::Selection;
 use super::set::FailurePolicy;
 use orlop_apimachinery::{Gvr, Object};
+use orlop_cloud::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
 use serde::{Deserialize, Serialize};
@@ -193,6 +194,9 @@ pub struct PluginSpec {
     pub(crate) namespace_selector: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) object_selector: Option<Value>,
+    /// Where the requests of a cloud plugin may go.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub endpoints: Vec<Endpoint>,
     /// How a change takes effect; at once where nothing is said.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) rollout: Option<Rollout>,
@@ -238,6 +242,8 @@ impl PluginSpec {
         let field = |path, message: &str| Err(SpecError::Field { path, message: message.to_owned() });
         self.source.check()?;
         self.selection()?;
+        Endpoint::check_all(&self.endpoints)
+            .map_err(|message| SpecError::Field { path: "endpoints", message })?;
         if self.config.as_ref().is_some_and(|c| !c.is_object()) {
             return field("config", "must be an object");
         }

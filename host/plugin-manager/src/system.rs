@@ -22,7 +22,7 @@ use orlop_client::plugin_streams::PluginStreams;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
 use orlop_plugin::{Runtime, RuntimeError, RuntimeOptions};
-use orlop_scheduler::Clients;
+use orlop_scheduler::{Clients, Decisions};
 use scheduling::Scheduling;
 use serde_json::{Value, json};
 use std::ffi::OsString;
@@ -88,6 +88,7 @@ pub struct PluginSystem {
     manager: Arc<PluginManager>,
     admission: Arc<PluginAdmission>,
     sources: PolicySources,
+    decisions: Decisions,
 }
 
 impl PluginSystem {
@@ -133,7 +134,7 @@ impl PluginSystem {
             options.cancel.clone(),
         );
         let admission = Arc::new(admission.map_err(StartError::Admission)?);
-        Ok(Self { options, runtime, monitor, manager, admission, sources })
+        Ok(Self { options, runtime, monitor, manager, admission, sources, decisions: Decisions::default() })
     }
 
     /// Asks the admission plugins.
@@ -160,9 +161,36 @@ impl PluginSystem {
         Arc::new(MonitorStreams(self.monitor.clone()))
     }
 
+    /// What the scheduler decided, and its answers about pods.
+    #[must_use]
+    pub fn decisions(&self) -> Decisions {
+        self.decisions.clone()
+    }
+
+    /// Publishes other CAs to every namespace, from then on.
+    pub fn root_ca(&self) -> impl Fn(String) + Send + Sync + use<> {
+        let config = self.sources.host_config.clone();
+        move |ca| {
+            config.send_modify(|all| {
+                all.iter_mut()
+                    .filter_map(|(_, it)| it.get_mut("rootCA"))
+                    .for_each(|it| *it = ca.as_str().into());
+            });
+        }
+    }
+
+    /// The cloud plugins that are active, from now on.
+    #[must_use]
+    pub fn clouds(&self) -> orlop_cloud::Clouds {
+        let (tell, clouds) = tokio::sync::watch::channel(std::collections::BTreeMap::new());
+        let following = crate::cloud::follow(self.runtime.clone(), self.manager.sets(), tell);
+        self.options.tasks.spawn(self.options.cancel.clone().run_until_cancelled_owned(following));
+        clouds
+    }
+
     /// Loads all plugins and lets them decide.
     pub fn run(self) {
-        let Self { options, runtime, monitor, manager, sources, .. } = self;
+        let Self { options, runtime, monitor, manager, sources, decisions, .. } = self;
         let Options { clients, tasks, cancel, scheduler_file, election, schedules, controls, .. } = options;
         let lease = |name: &str| LeaderConfig {
             namespace: "kube-system".into(),
@@ -205,6 +233,7 @@ impl PluginSystem {
             config_file: scheduler_file,
             lease: lease("kube-scheduler"),
             tasks: tasks.clone(),
+            decisions,
         };
         if schedules {
             tasks.spawn(scheduling.run(cancel));

@@ -40,6 +40,9 @@ pub enum BenchError {
     /// There is no input that asks the plugin anything.
     #[error("no golden test asks the plugin anything, so there is nothing to measure")]
     Nothing,
+    /// It is of a kind that is not measured.
+    #[error("a cloud plugin is not measured: its time is that of its provider")]
+    Cloud,
     /// The saved figures are of something else.
     #[error("{}: no figures of `orlop plugin bench --save`", .path.display())]
     NotSaved {
@@ -139,6 +142,7 @@ impl Bench<'_> {
                         worst(hook, units, 0.0, fuel);
                     })?;
                 }
+                Kind::Cloud => return Err(BenchError::Cloud),
                 Kind::Admission | Kind::Controller => {
                     measure::requests(&timed, &fast, &metered, &exact, test, &mut |hook, cost, fuel| {
                         worst(hook, 1, cost, fuel);

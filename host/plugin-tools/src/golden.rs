@@ -14,6 +14,9 @@
 //! Admission: `requests`, each with `operation`, `resource`, `object`, and where they matter `subresource`, `oldObject`,
 //! `user`, `options`, `dryRun`, `seed`, `namespace`, `name` and `context`: objects by the names in the manifest.
 //!
+//! Cloud: `endpoints`, URLs; `requests`, each with `operation`, its `fields`, and `responses`: what the provider says, in order,
+//! as `status` (200), `headers` and `body`, or as `error`. What the plugin sent comes out beside its answer.
+//!
 //! Requests may have a `title`, which comes out again.
 //!
 //! What a host would refuse comes out as a failure: a configuration that does not fit the manifest's `configSchema`, an answer
@@ -21,6 +24,7 @@
 
 mod admission;
 mod changes;
+mod cloud;
 mod controller;
 mod diff;
 mod names;
@@ -177,6 +181,7 @@ impl Golden {
         match plugin.manifest().kind {
             Kind::Scheduler => scheduler::run(&self.input, &self.config(), workbench, plugin),
             Kind::Controller => controller::run(&self.input, &self.config(), workbench, plugin),
+            Kind::Cloud => cloud::run(&self.input, &self.config(), workbench, plugin),
             Kind::Admission => admission::run(&self.input, &self.config(), workbench, plugin),
         }
         .map_err(malformed)
@@ -205,10 +210,12 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), String> {
         ],
         Kind::Controller => &["config", "now", "requests", "objects", "changes"],
         Kind::Admission => &["config", "requests"],
+        Kind::Cloud => &["config", "endpoints", "requests"],
     };
     let of_requests: &[&str] = match kind {
         Kind::Scheduler => return check_names(input, "the input", known),
         Kind::Controller => &["title", "key", "object", "inputs", "attempt", "failure", "memo"],
+        Kind::Cloud => &["title", "operation", "fields", "responses"],
         Kind::Admission => &[
             "title",
             "operation",

@@ -11,7 +11,7 @@
 //! | `{{name}}` | name of the folder, such as `disk-type` |
 //! | `{{snake}}` | `disk_type` |
 //! | `{{camel}}` | `DiskType`: the type, and the name in the manifest of scheduler and admission plugins |
-//! | `{{kind}}` | `scheduler`, `controller` or `admission` |
+//! | `{{kind}}` | `scheduler`, `controller`, `admission` or `cloud` |
 //! | `{{sdk}}` | folder of the SDK for Rust |
 
 use orlop_plugin::Kind;
@@ -288,7 +288,7 @@ mod tests {
                         )
                     }
                     Kind::Controller => assert!(readme.contains("kubectl apply -f rbac.yaml"), "{readme}"),
-                    Kind::Admission => {}
+                    Kind::Admission | Kind::Cloud => {}
                 }
             }
         }
@@ -355,7 +355,7 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let missing = new("a", "cobol", Kind::Scheduler, parent.path()).make().unwrap_err().to_string();
         assert!(
-            missing.contains("`cobol`") && missing.contains("rust (admission, controller, scheduler)"),
+            missing.contains("`cobol`") && missing.contains("rust (admission, cloud, controller, scheduler)"),
             "{missing}"
         );
         for name in ["", "A", "a--b", "-a", "a-", "a/b", "1a"] {

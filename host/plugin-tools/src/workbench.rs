@@ -1,6 +1,7 @@
 //! Runs a plugin outside of a cluster, in the runtime that a cluster uses.
 
 use orlop_plugin::admission::AdmissionWorld;
+use orlop_plugin::cloud::CloudWorld;
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{
     Compiled, Kind, Manifest, Observer, PluginError, PluginOptions, Runtime, RuntimeError, RuntimeOptions,
@@ -183,6 +184,7 @@ impl Workbench {
                 .self_test()
                 .map(drop),
             Kind::Admission => self.runtime.link::<AdmissionWorld>(compiled, options)?.self_test().map(drop),
+            Kind::Cloud => self.runtime.link::<CloudWorld>(compiled, options)?.self_test().map(drop),
             Kind::Controller => {
                 self.runtime.link::<ControllerWorld>(compiled, options)?.self_test().map(drop)
             }
@@ -200,6 +202,9 @@ impl Workbench {
             Kind::Scheduler => {
                 Ok(Guest::Scheduler(self.open_scheduler(compiled, config, Asking::AsInCluster)?))
             }
+            Kind::Cloud => Err(failed(PluginError::Incompatible {
+                message: "the calls of a cloud plugin are neither recorded nor replayed".to_owned(),
+            })),
             Kind::Admission => {
                 let plugin = self.runtime.link(compiled, options).map_err(failed)?;
                 let mut slot = Slot::new(Arc::new(plugin));
@@ -213,6 +218,15 @@ impl Workbench {
                 Ok(Guest::Controller(Box::new(slot)))
             }
         }
+    }
+
+    /// Makes an instance of a cloud plugin.
+    pub(crate) fn open_cloud(
+        &self,
+        compiled: &Compiled,
+        config: &Value,
+    ) -> Result<orlop_plugin::Instance<CloudWorld>, PluginError> {
+        self.runtime.link(compiled, self.options(compiled, config))?.instantiate()
     }
 
     /// Makes an instance of a scheduler plugin.

@@ -1,6 +1,7 @@
-//! `orlop.dev/v1`: plugins, their policies, and addresses of load balancers
+//! `orlop.dev/v1`: plugins, their policies, addresses of load balancers, and machines of clouds
 
 mod addresspools;
+mod instances;
 mod pluginrevisions;
 mod plugins;
 mod policies;
@@ -14,6 +15,14 @@ pub(crate) fn rows() -> Vec<Resource> {
         Resource::new(GROUP, "addresspools", "AddressPool", addresspools::AddressPools)
             .cluster()
             .stored_at("orlop.dev/addresspools")
+            .with([Subresource::status()]),
+        Resource::new(GROUP, "instances", "Instance", instances::Instances)
+            .cluster()
+            .stored_at("orlop.dev/instances")
+            .with([Subresource::status()]),
+        Resource::new(GROUP, "nodegroups", "NodeGroup", instances::NodeGroups)
+            .cluster()
+            .stored_at("orlop.dev/nodegroups")
             .with([Subresource::status()]),
         Resource::new(GROUP, "pluginpolicies", "PluginPolicy", policies::Policies { only: Some("default") })
             .cluster()

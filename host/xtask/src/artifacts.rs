@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use std::thread;
 
-const KINDS: [&str; 3] = ["scheduler", "controllers", "admission"];
+const KINDS: [&str; 4] = ["scheduler", "controllers", "admission", "clouds"];
 
 /// The folder of all artifacts.
 pub(crate) fn folder() -> PathBuf {

@@ -10,6 +10,7 @@
 //! is, and then checks it as a cluster would.
 
 pub mod admission;
+pub mod cloud;
 pub mod controller;
 #[cfg(target_family = "wasm")]
 #[doc(hidden)]

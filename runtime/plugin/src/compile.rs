@@ -2,7 +2,7 @@
 //! imports, compile.
 
 use crate::error::PluginError;
-use crate::manifest::{self, Manifest};
+use crate::manifest::{self, Kind, Manifest};
 use crate::runtime::Runtime;
 use crate::wasi;
 use std::fmt;
@@ -19,6 +19,9 @@ const MAX_GLOBALS: u32 = 10_000;
 
 /// What every world offers to import; matched by interface and major version.
 const OFFERED: &[&str] = &["orlop:types/log@1"];
+
+/// What the world of cloud plugins offers beside.
+const HTTPS: &str = "orlop:cloud/https@1.";
 
 /// SHA-256 of a plugin's bytes, as they were given (before they were made a component).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -104,7 +107,7 @@ pub fn inspect(wasm: &[u8]) -> Result<Inspection, PluginError> {
     let (is_component, manifest, mut imports) = read(wasm)?;
     imports.sort();
     imports.dedup();
-    check_imports(&imports)?;
+    check_imports(&imports, manifest.kind)?;
     Ok(Inspection { digest: Digest::of(wasm), size: wasm.len(), is_component, manifest, imports })
 }
 
@@ -114,7 +117,7 @@ pub fn inspect(wasm: &[u8]) -> Result<Inspection, PluginError> {
 /// As [`inspect`].
 pub fn manifest_of(wasm: &[u8]) -> Result<Manifest, PluginError> {
     let (_, manifest, imports) = read(wasm)?;
-    check_imports(&imports)?;
+    check_imports(&imports, manifest.kind)?;
     Ok(manifest)
 }
 
@@ -151,7 +154,7 @@ impl Runtime {
     /// As [`Self::compile`].
     pub fn compile_known(&self, wasm: &[u8], digest: Digest) -> Result<Compiled, PluginError> {
         let (is_component, manifest, imports) = read(wasm)?;
-        check_imports(&imports)?;
+        check_imports(&imports, manifest.kind)?;
         let engine = self.engine(manifest.kind);
         let mut found = self.cached(engine, &digest);
         if found.is_none() {
@@ -250,8 +253,9 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
 
 /// Interfaces of `orlop:types` and of the world's own package that hold only types may be imported
 /// by a component; whatever has functions must be on the list.
-fn check_imports(imports: &[String]) -> Result<(), PluginError> {
-    let missing: Vec<&str> = imports.iter().map(String::as_str).filter(|name| !is_offered(name)).collect();
+fn check_imports(imports: &[String], kind: Kind) -> Result<(), PluginError> {
+    let lacks = |name: &&str| !(is_offered(name) || kind == Kind::Cloud && name.starts_with(HTTPS));
+    let missing: Vec<&str> = imports.iter().map(String::as_str).filter(lacks).collect();
     if missing.is_empty() {
         return Ok(());
     }

@@ -20,6 +20,11 @@ impl Deadline {
         Self { given, begun: Instant::now(), used: used() }
     }
 
+    /// The call has waited so long for the host, which is not its fault.
+    pub(crate) fn excuse(&mut self, waited: Duration) {
+        self.begun += waited;
+    }
+
     /// How long to let it run before looking again; `None` where it is late. To be asked on the thread of the call.
     pub(crate) fn left(&self) -> Option<Duration> {
         let elapsed = self.begun.elapsed();

@@ -28,6 +28,15 @@ pub trait World: Sized + Send + 'static {
     /// What the manifest must say.
     const KIND: Kind;
 
+    /// Defines what plugins of this world may import beyond the log.
+    ///
+    /// # Errors
+    /// What the linker says.
+    fn offer(linker: &mut Linker<HostState>) -> wasmtime::Result<()> {
+        let _ = linker;
+        Ok(())
+    }
+
     /// Whether the component has what its manifest says; asked when it is linked.
     ///
     /// # Errors
@@ -82,6 +91,8 @@ pub struct HostState {
     last_error: Option<String>,
     observer: Option<Arc<dyn Observer>>,
     pub(crate) wasi: Option<Box<Wasi>>,
+    /// Of a cloud plugin, during an operation.
+    pub(crate) https: Option<Box<dyn crate::cloud::Https>>,
     /// Of the call under way; `None` where fuel counts instead.
     deadline: Option<Deadline>,
 }
@@ -96,6 +107,13 @@ impl HostState {
         match &self.deadline {
             Some(deadline) if deadline.left().is_none() => Err(wasmtime::Error::new(Trap::Interrupt)),
             _ => Ok(()),
+        }
+    }
+
+    /// See [`Deadline::excuse`].
+    pub(crate) fn excuse(&mut self, waited: Duration) {
+        if let Some(deadline) = &mut self.deadline {
+            deadline.excuse(waited);
         }
     }
 
@@ -187,6 +205,7 @@ impl Runtime {
         }
         let (pre, wasi) = linker(self.engine(W::KIND))
             .and_then(|mut linker| {
+                W::offer(&mut linker)?;
                 let wasi = wasi::define(&mut linker, &compiled.component)?;
                 Ok((linker.instantiate_pre(&compiled.component)?, wasi))
             })
@@ -252,6 +271,7 @@ impl<W: World> Plugin<W> {
             last_error: None,
             observer: self.observer.clone(),
             wasi: self.wasi.map(|time| Box::new(Wasi::new(self.digest, time))),
+            https: None,
             deadline: None,
         };
         let mut store = Store::new(self.pre.engine(), state);

@@ -12,6 +12,7 @@
 
 pub mod admission;
 mod cache;
+pub mod cloud;
 mod compile;
 mod compiler;
 pub mod controller;

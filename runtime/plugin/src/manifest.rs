@@ -5,6 +5,7 @@
 //! its manifest declares.
 
 pub mod admission;
+pub mod cloud;
 pub mod controller;
 mod matching;
 pub mod scheduler;
@@ -12,6 +13,7 @@ pub mod scheduler;
 use crate::limits::Limits;
 use crate::nearest::hinted;
 pub use admission::AdmissionManifest;
+pub use cloud::CloudManifest;
 pub use controller::ControllerManifest;
 pub use scheduler::SchedulerManifest;
 use serde::{Deserialize, Serialize};
@@ -79,6 +81,8 @@ pub enum Kind {
     Controller,
     /// What requests may do.
     Admission,
+    /// What is asked of a provider of machines.
+    Cloud,
 }
 
 impl Kind {
@@ -93,6 +97,7 @@ impl Kind {
             ],
             Self::Controller => &["orlop:controller/controller@1.0.0"],
             Self::Admission => &["orlop:admission/admission@1.0.0"],
+            Self::Cloud => &["orlop:cloud/cloud@1.0.0"],
         }
     }
 
@@ -103,6 +108,7 @@ impl Kind {
             Self::Scheduler => "scheduler",
             Self::Controller => "controller",
             Self::Admission => "admission",
+            Self::Cloud => "cloud",
         }
     }
 }
@@ -157,7 +163,7 @@ pub struct Manifest {
     /// One line for a reader.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub description: String,
-    /// Which of the three sections below is present.
+    /// Which of the four sections below is present.
     pub kind: Kind,
     /// The world that it was built for, such as `orlop:admission/admission@1.0.0`.
     pub world: String,
@@ -182,6 +188,9 @@ pub struct Manifest {
     /// With kind `admission`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admission: Option<AdmissionManifest>,
+    /// With kind `cloud`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cloud: Option<CloudManifest>,
 }
 
 /// What the author thinks the plugin needs.
@@ -216,7 +225,7 @@ impl LimitsWish {
         let default = match kind {
             Kind::Scheduler => 20,
             Kind::Admission => 50,
-            Kind::Controller => 1000,
+            Kind::Controller | Kind::Cloud => 1000,
         };
         Duration::from_millis(self.deadline_milliseconds.unwrap_or(default))
     }
@@ -311,6 +320,7 @@ impl Manifest {
             (Kind::Scheduler, self.scheduler.is_some()),
             (Kind::Controller, self.controller.is_some()),
             (Kind::Admission, self.admission.is_some()),
+            (Kind::Cloud, self.cloud.is_some()),
         ] {
             if present != (kind == self.kind) {
                 let what = if present { "must not be there" } else { "is missing" };
@@ -321,6 +331,12 @@ impl Manifest {
             section.check(major)?;
         }
         if let Some(section) = &self.controller {
+            section.check()?;
+        }
+        if let Some(section) = &self.cloud {
+            if !self.permissions.is_empty() {
+                return Err(field("permissions", "a cloud plugin has none: it reads and writes no objects"));
+            }
             section.check()?;
         }
         if let Some(section) = &self.admission {

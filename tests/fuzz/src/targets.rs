@@ -100,6 +100,10 @@ fn load(input: &[u8]) -> Result<()> {
     match compiled.manifest().kind {
         Kind::Scheduler => schedule(runtime, &compiled),
         Kind::Admission => admit(runtime, &compiled),
+        Kind::Cloud => {
+            let linked = runtime.link::<orlop_plugin::cloud::CloudWorld>(&compiled, options(&compiled));
+            let _ = linked.and_then(|plugin| plugin.self_test());
+        }
         Kind::Controller => {
             let linked = runtime.link::<ControllerWorld>(&compiled, options(&compiled));
             if let Ok(plugin) = linked {

@@ -22,8 +22,17 @@ struct Part {
 const PARTS: &[Part] = &[
     Part { module: "log", package: "types", items: &["import orlop:types/log@1.0.0"] },
     Part { module: "lifecycle", package: "types", items: &["export orlop:types/lifecycle@1.0.0"] },
-    Part { module: "controller", package: "controller", items: &["export orlop:controller/reconciler@1.0.0"] },
+    Part {
+        module: "controller",
+        package: "controller",
+        items: &["export orlop:controller/reconciler@1.0.0"],
+    },
     Part { module: "admission", package: "admission", items: &["export orlop:admission/plugin@1.0.0"] },
+    Part {
+        module: "cloud",
+        package: "cloud",
+        items: &["import orlop:cloud/https@1.0.0", "export orlop:cloud/provider@1.0.0"],
+    },
     Part {
         module: "scheduler",
         package: "scheduler",

@@ -3,7 +3,7 @@
 use super::kind::{Access, Context, Kind, Place, Prepared};
 use super::ownership::Group;
 use crate::api::{self, CLAIMS, VOLUMES};
-use crate::csi::{Driver, Use, digest, wire};
+use crate::csi::{Driver, Use, digest, disks, wire};
 use crate::pod::model::spec_of;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
@@ -58,6 +58,7 @@ impl Kind for Source {
         let (used, again) = match csi.published(&target) {
             Some(used) if used.republishes => (used, publish(cx, self, &target, readonly).await.err()),
             Some(used) => (used, None),
+            None if disks::is_ours(&self.driver) => (publish_disk(cx, self, &target, readonly).await?, None),
             None => (publish(cx, self, &target, readonly).await?, None),
         };
         // The pod has its volume, and goes on without these.
@@ -193,6 +194,51 @@ async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool
     {
         let given = tokio::task::spawn_blocking(move || group.give(request.target_path.as_ref())).await;
         given.map_err(|e| e.to_string())?.map_err(|e| format!("fsGroup: {e}"))?;
+    }
+    used.published_in.clone_from(&csi.boot);
+    csi.note(&used).map(|()| used)
+}
+
+/// The same for the disk of a cloud plugin.
+async fn publish_disk(
+    cx: &Context<'_>,
+    source: &Source,
+    target: &str,
+    readonly: bool,
+) -> Result<Use, String> {
+    if cx.bound.is_none() {
+        return Err(format!("{} has no volumes of one pod: use a claim", source.driver));
+    }
+    let (csi, failed) = (&cx.set.csi, |e: std::io::Error| format!("{target}: {e}"));
+    let mut used = Use {
+        pod: cx.uid.to_owned(),
+        driver: source.driver.clone(),
+        handle: source.volume_handle.clone(),
+        target: target.to_owned(),
+        staging: String::new(),
+        is_attached: true,
+        republishes: false,
+        published_in: String::new(),
+    };
+    std::fs::create_dir_all(cx.set.config.pod_dir(cx.uid)).map_err(failed)?;
+    csi.note(&used)?;
+    let device = attachment(cx, source).await?.remove("devicePath").unwrap_or_default();
+    let is_mounted = super::teardown::is_mount(target.as_ref()).map_err(failed)?;
+    disks::check(&device, is_mounted || csi.is_published(&used.driver, &used.handle))?;
+    if is_block(cx) {
+        Path::new(target).parent().map_or(Ok(()), std::fs::create_dir_all).map_err(failed)?;
+        let _ = std::fs::remove_file(target);
+        std::os::unix::fs::symlink(&device, target).map_err(failed)?;
+    } else {
+        if !is_mounted {
+            let fs_type = source.fs_type.as_deref().filter(|it| !it.is_empty()).unwrap_or("ext4");
+            disks::mount(&device, target, fs_type, &cx.mount_options()).await?;
+        }
+        if let Some(group) = Group::of(cx).filter(|_| !readonly) {
+            let target = target.to_owned();
+            let given = tokio::task::spawn_blocking(move || group.give(target.as_ref())).await;
+            given.map_err(|e| e.to_string())?.map_err(|e| format!("fsGroup: {e}"))?;
+        }
     }
     used.published_in.clone_from(&csi.boot);
     csi.note(&used).map(|()| used)

@@ -85,6 +85,7 @@ pub(crate) enum KindArg {
     Scheduler,
     Controller,
     Admission,
+    Cloud,
 }
 
 impl From<KindArg> for Kind {
@@ -93,6 +94,7 @@ impl From<KindArg> for Kind {
             KindArg::Scheduler => Self::Scheduler,
             KindArg::Controller => Self::Controller,
             KindArg::Admission => Self::Admission,
+            KindArg::Cloud => Self::Cloud,
         }
     }
 }
@@ -237,6 +239,10 @@ pub(crate) struct ApplyArgs {
     /// Sign the module with this ed25519 key, in PEM
     #[arg(long, value_name = "FILE", conflicts_with = "signature")]
     key: Option<PathBuf>,
+    /// Where a cloud plugin may send requests, with the Secret in kube-system whose credentials they get, and the PEM file or
+    /// the fingerprint of whom to trust. May be repeated [default: those that it has]
+    #[arg(long, value_name = "URL[,secret=NAME][,ca=FILE][,fingerprint=SHA256]")]
+    endpoint: Vec<String>,
     /// Give it the rights that its manifest asks for; you must hold them yourself
     #[arg(long)]
     grant: bool,

@@ -112,6 +112,7 @@ impl Ledger {
             "limits",
             "namespaceSelector",
             "objectSelector",
+            "endpoints",
         ] {
             if let Some(value) = field(name) {
                 asked[name] = value;
@@ -150,6 +151,7 @@ impl Ledger {
             && spec.grants == recorded.grants
             && spec.failure_policy == recorded.failure_policy
             && spec.limits == recorded.limits
+            && spec.endpoints == recorded.endpoints
             && spec.namespace_selector == recorded.namespace_selector
             && spec.object_selector == recorded.object_selector
     }
@@ -341,6 +343,7 @@ fn body(plugin: &str, facts: &Facts) -> Value {
     optional("grants", spec.grants.as_ref().map(|g| json!(g)));
     optional("failurePolicy", spec.failure_policy.as_ref().map(|p| json!(p)));
     optional("limits", spec.limits.clone());
+    optional("endpoints", (!spec.endpoints.is_empty()).then(|| json!(spec.endpoints)));
     optional("namespaceSelector", spec.namespace_selector.clone());
     optional("objectSelector", spec.object_selector.clone());
     optional(

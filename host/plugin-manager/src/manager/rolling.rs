@@ -29,6 +29,12 @@ impl PluginManager {
         let Some(mode) = mode else { return Ok(false) };
         let kind = plugin.manifest().kind;
         let impossible = |message: String| Err(StageError::Rollout { message });
+        if kind == Kind::Cloud {
+            return impossible(
+                "a cloud plugin acts at its provider, so that it has neither shadow nor canary; remove spec.rollout"
+                    .to_owned(),
+            );
+        }
         let has_canary = self.with_entry(name, |e| e.rollout.canary.is_some());
         if kind == Kind::Scheduler && active.is_none() {
             let left_out = plugin.left_out();

@@ -233,8 +233,9 @@ impl PluginManager {
             return false;
         }
         let kind = report::said(object, "kind");
-        let kind =
-            [Kind::Scheduler, Kind::Controller, Kind::Admission].into_iter().find(|k| k.as_str() == kind);
+        let kind = [Kind::Scheduler, Kind::Controller, Kind::Admission, Kind::Cloud]
+            .into_iter()
+            .find(|k| k.as_str() == kind);
         let earlier =
             kind.filter(|_| active > 0).map(|kind| Earlier { number: active, kind, is_awaited: false });
         self.with_entry(name, |entry| entry.earlier = earlier);

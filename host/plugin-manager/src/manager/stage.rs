@@ -335,11 +335,25 @@ fn verify(
         let path = if spec.object_selector.is_some() { "objectSelector" } else { "namespaceSelector" };
         return Err(SpecError::Field { path, message: "only admission plugins have one".to_owned() }.into());
     }
+    check_cloud(object, spec, kind)?;
     let needs = if spec.is_builtin() { Vec::new() } else { access::needs(&manifest) };
     let spec = spec.content();
     let facts =
         Facts { spec, digest, kind, world, names, signature, signed_by, unknown, custom, needs, packed };
     Ok((facts, manifest))
+}
+
+/// A cloud plugin has endpoints, and a name that fits into those of its volumes' driver; no other plugin has endpoints.
+fn check_cloud(object: &str, spec: &PluginSpec, kind: Kind) -> Result<(), SpecError> {
+    let wrong = |message: &str| Err(SpecError::Field { path: "endpoints", message: message.to_owned() });
+    match (kind == Kind::Cloud, spec.endpoints.is_empty()) {
+        (true, true) => wrong("a cloud plugin needs one at least, with the url of the provider's API"),
+        (false, false) => wrong("only cloud plugins have them"),
+        (true, _) if object.len() > 47 || object.contains('.') => Err(SpecError::Syntax {
+            message: "the name of a cloud plugin has at most 47 characters, and no point".to_owned(),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// Link, self-test, warm.
@@ -369,6 +383,7 @@ fn test(
         Kind::Admission => {
             as_world::<orlop_plugin::admission::AdmissionWorld>(runtime, compiled, options, progress)
         }
+        Kind::Cloud => as_world::<orlop_plugin::cloud::CloudWorld>(runtime, compiled, options, progress),
         Kind::Scheduler => {
             as_world::<orlop_plugin::scheduler::SchedulerWorld>(runtime, compiled, options, progress)
         }

@@ -18,7 +18,7 @@ pub(crate) struct PolicySources {
     text: String,
     of_file: PluginPolicy,
     /// Configuration that only the host knows, by name of the plugin; the operator's comes first.
-    host_config: Vec<(String, Value)>,
+    pub(crate) host_config: watch::Sender<Vec<(String, Value)>>,
     pub(crate) policy: watch::Sender<Arc<PluginPolicy>>,
 }
 
@@ -33,6 +33,7 @@ impl PolicySources {
     pub(crate) fn new(path: Option<PathBuf>, host_config: Vec<(String, Value)>) -> Result<Self, PolicyError> {
         let text = read(path.as_ref())?;
         let of_file = PluginPolicy::parse(&text)?;
+        let host_config = watch::Sender::new(host_config);
         let this =
             Self { path, text, policy: watch::Sender::new(Arc::new(of_file.clone())), of_file, host_config };
         this.publish(None);
@@ -64,7 +65,7 @@ impl PolicySources {
 
     fn publish(&self, of_object: Option<PluginPolicy>) {
         let mut policy = of_object.unwrap_or_else(|| self.of_file.clone());
-        for (name, config) in &self.host_config {
+        for (name, config) in &*self.host_config.borrow() {
             policy.default_config(name, config);
         }
         if policy != **self.policy.borrow() {
@@ -86,9 +87,14 @@ impl PolicySources {
     /// Publishes each good change. `speaks` says whether this master writes the object's status.
     pub(crate) async fn follow(mut self, objects: Followed, speaks: impl Fn() -> bool) {
         let (mut seen, mut judged, mut refusal) = (None, None, None);
+        let mut host = self.host_config.subscribe();
         while objects.next().await {
             let read = self.read_again().map_err(|error| ErrorChain(&error).to_string());
-            if read == Ok(true) || seen != Some(objects.cache.changes()) {
+            if read == Ok(true)
+                || seen != Some(objects.cache.changes())
+                || host.has_changed().unwrap_or(false)
+            {
+                host.mark_unchanged();
                 seen = Some(objects.cache.changes());
                 judged = self.apply(&objects);
             }

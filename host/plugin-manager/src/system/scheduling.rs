@@ -26,6 +26,7 @@ pub(super) struct Scheduling {
     pub(super) config_file: Option<PathBuf>,
     pub(super) lease: LeaderConfig,
     pub(super) tasks: TaskTracker,
+    pub(super) decisions: orlop_scheduler::Decisions,
 }
 
 /// How often a configuration that is refused is looked at again.
@@ -81,6 +82,7 @@ impl Scheduling {
             seed: rand::random(),
         };
         let Some(scheduler) = start(options, &cancel).await else { return };
+        let scheduler = scheduler.explaining_to(self.decisions.clone());
         self.tasks.spawn(scheduler::follow(sets, scheduler.clone(), self.monitor.clone(), cancel.clone()));
 
         let client = (self.clients)(PLUGIN_MANAGER);

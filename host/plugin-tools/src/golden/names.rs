@@ -25,6 +25,7 @@ pub(super) fn check(input: &Value, manifest: &Manifest, object: CheckObject) -> 
         }),
         Kind::Controller => each(input, |at, request| reconciled(at, request, manifest, object)),
         Kind::Admission => each(input, |at, request| admitted(at, request, manifest, object)),
+        Kind::Cloud => Ok(()),
     }?;
     by_resource(input, object)
 }

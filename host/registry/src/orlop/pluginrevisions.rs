@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub(crate) struct PluginRevisions;
 
-const KINDS: [&str; 3] = ["admission", "controller", "scheduler"];
+const KINDS: [&str; 4] = ["admission", "cloud", "controller", "scheduler"];
 const POLICIES: [&str; 2] = ["Fail", "Ignore"];
 
 impl Strategy for PluginRevisions {
@@ -101,7 +101,8 @@ impl Strategy for PluginRevisions {
                 ),
                 Column::new("Message", "What happened last."),
                 AGE_COLUMN,
-                Column::new("Kind", "What the plugin decides: scheduler, controller or admission.").wide(),
+                Column::new("Kind", "What the plugin decides: scheduler, controller, admission or cloud.")
+                    .wide(),
                 Column::new("Digest", "Digest of the module.").wide(),
                 Column::new("Failures", "Why the revision failed, by condition.").wide(),
             ]
@@ -158,7 +159,7 @@ mod tests {
             [
                 "spec.plugin: Required value: the name of the Plugin",
                 "spec.revision: Invalid value: 0: must be greater than 0",
-                "spec.kind: Unsupported value: \"driver\": supported values: \"admission\", \"controller\", \"scheduler\"",
+                "spec.kind: Unsupported value: \"driver\": supported values: \"admission\", \"cloud\", \"controller\", \"scheduler\"",
                 "spec.digest: Invalid value: \"sha256:1\": must be \"sha256:\" and 64 hexadecimal digits",
                 "spec.module: Invalid value: \"<bytes>\": must be a module compressed by gzip, in base64",
             ]

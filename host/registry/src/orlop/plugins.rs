@@ -40,7 +40,7 @@ impl Strategy for Plugins {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Kind", "What the plugin decides: scheduler, controller or admission."),
+                Column::new("Kind", "What the plugin decides: scheduler, controller, admission or cloud."),
                 Column::new("State", "Whether the plugin is active, and where not, why."),
                 Column::new("Revision", "Number of the PluginRevision that is active.").typed("integer"),
                 Column::new("Stage", "How far the newest revision has come.").wide(),

@@ -31,7 +31,11 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: if args.grant { orlop_plugin_manager::access::needs(&found.manifest) } else { Vec::new() },
         shadow: args.shadow,
+        endpoints: args.endpoint.iter().map(|given| super::spec::endpoint(given)).collect::<Result<_>>()?,
     };
+    if wish.shadow && found.manifest.kind == Kind::Cloud {
+        anyhow::bail!("--shadow: a cloud plugin acts at its provider, so that it has no shadow");
+    }
     let place = match (args.at, args.image.or(registry::reference(&args.file).map(str::to_owned))) {
         (Some(path), _) => Place::File(path),
         (None, Some(reference)) => Place::Image(reference),

@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use orlop_cloud::Endpoint;
 use orlop_plugin::Inspection;
 use orlop_plugin_manager::object::MODULE;
 use serde_json::{Value, json};
@@ -63,6 +64,7 @@ pub(super) struct Wish {
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) shadow: bool,
+    pub(super) endpoints: Vec<Endpoint>,
     /// In addition to those that it has.
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
 }
@@ -94,6 +96,9 @@ pub(super) fn revise(object: &mut Value, found: &Inspection, located: &Located, 
     if !wish.grants.is_empty() {
         spec["grants"] = super::rights::joined(&spec["grants"], &wish.grants);
     }
+    if !wish.endpoints.is_empty() {
+        spec["endpoints"] = json!(wish.endpoints);
+    }
     if wish.shadow {
         spec["rollout"] = json!({ "shadow": {}, "paused": true });
     }
@@ -110,6 +115,29 @@ pub(super) fn config(given: &str) -> Result<Value> {
         Ok(_) => bail!("--config {given}: it must be a JSON object, such as '{{\"limit\": 3}}'"),
         Err(error) => bail!("--config {given}: it is no JSON: {error}"),
     }
+}
+
+/// What `--endpoint` gives.
+///
+/// # Errors
+/// Where a cluster would refuse it.
+pub(super) fn endpoint(given: &str) -> Result<Endpoint> {
+    let mut parts = given.split(',');
+    let mut endpoint = Endpoint { url: parts.next().unwrap_or_default().to_owned(), ..Endpoint::default() };
+    for part in parts {
+        match part.split_once('=') {
+            Some(("secret", name)) => name.clone_into(&mut endpoint.secret_name),
+            Some(("fingerprint", digest)) => digest.clone_into(&mut endpoint.fingerprint),
+            Some(("ca", file)) => {
+                let pem = std::fs::read_to_string(file);
+                endpoint.certificate_authority =
+                    pem.with_context(|| format!("--endpoint: cannot read {file}"))?;
+            }
+            _ => bail!("--endpoint: after the URL there may be secret=NAME, ca=FILE and fingerprint=SHA256"),
+        }
+    }
+    endpoint.check().map_err(|why| anyhow::anyhow!("--endpoint: {why}"))?;
+    Ok(endpoint)
 }
 
 /// The signature that a text is, or that the file of this name holds.
@@ -218,7 +246,7 @@ mod tests {
         let config = json!({ "both": { "b": null } });
         let signature = Some("c2lnbmF0dXJl".to_owned());
         let mut object = old.clone();
-        let wish = Wish { grants: Vec::new(), config: Some(config.clone()), signature, shadow: true };
+        let wish = Wish { config: Some(config.clone()), signature, shadow: true, ..Wish::default() };
         let spec = applied(&mut object, Place::File("/a".into()), &wish);
         assert_eq!((spec.config, spec.signature.as_str()), (Some(config), "c2lnbmF0dXJl"));
         assert_eq!(object["spec"]["rollout"], json!({ "shadow": {}, "paused": true }));

@@ -1,0 +1,204 @@
+//! The life of an Instance: `Pending`, `Provisioning`, `Joining`, `Running`, and once it is deleted `Draining` and `Deleting`.
+//! `Failed` stands for the first two while the provider refuses.
+
+use super::nodes::{Node, OF_CLOUD, WORRIED};
+use super::{Again, Loops};
+use crate::api::{INSTANCES, NODES, has_finalizer, items, part, text};
+use crate::gateway::TOKEN;
+use crate::provider::{Machine, State, Stop};
+use orlop_apimachinery::{Gvr, Object};
+use orlop_client::ListOptions;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+static ABOUT: (&Gvr, &str) = (&INSTANCES, "Instance");
+/// Label of an Instance and of its Node.
+const GROUP: &str = "orlop.dev/node-group";
+
+/// An Instance, as it was read or written last.
+struct Instance {
+    object: Arc<Object>,
+    spec: Value,
+    status: Value,
+}
+
+impl Instance {
+    fn of(object: Arc<Object>) -> Self {
+        Self { spec: part(&object, "spec"), status: part(&object, "status"), object }
+    }
+
+    fn id(&self) -> &str {
+        text(&self.status["providerID"])
+    }
+
+    fn phase(&self) -> &str {
+        text(&self.status["phase"])
+    }
+}
+
+impl Loops {
+    pub(super) async fn instance(&self, name: &str) -> Again {
+        let found = self.api.get(&INSTANCES, "", name).await?.map(Instance::of);
+        let Some(mut it) = found.filter(|it| it.spec["cloud"] == self.name()) else { return Ok(None) };
+        let is_leaving = it.object.is_being_deleted();
+        let result = if is_leaving { self.take_down(&mut it).await } else { self.bring_up(&mut it).await };
+        if let Err(stop @ (Stop::Wait(why) | Stop::Failed(why))) = &result {
+            let is_making = !is_leaving && !["Joining", "Running"].contains(&it.phase());
+            let phase = match stop {
+                Stop::Failed(_) if is_making => "Failed".to_owned(),
+                _ if is_making => "Provisioning".to_owned(),
+                _ => it.phase().to_owned(),
+            };
+            self.enter(&mut it, &phase, json!({ "message": why })).await?;
+        }
+        self.told(ABOUT, &it.object, if is_leaving { "FailedDelete" } else { "FailedCreate" }, result)
+    }
+
+    /// Writes the phase and more of the status, unless it stands there.
+    async fn enter(&self, it: &mut Instance, phase: &str, mut status: Value) -> Result<(), Stop> {
+        if it.phase() != phase {
+            status["phase"] = phase.into();
+            status["lastTransitionTime"] =
+                jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into();
+        }
+        if status.as_object().into_iter().flatten().any(|(field, value)| it.status[field] != *value) {
+            *it = Instance::of(self.api.set_status(&INSTANCES, &it.object, status).await?);
+        }
+        Ok(())
+    }
+
+    async fn bring_up(&self, it: &mut Instance) -> Again {
+        if !has_finalizer(&it.object, &self.mark) {
+            // Else that node's machine would be taken for this one, and be deleted with it.
+            if self.api.get(&NODES, "", it.object.name()).await?.is_some() {
+                return Err(Stop::Failed("there is a Node of this name already; choose another".to_owned()));
+            }
+            *it = Instance::of(self.api.hold(&INSTANCES, &it.object, &self.mark, true).await?);
+        }
+        // First of all, for pods come to a node as soon as it is ready.
+        let mut node = self.bind(it).await?;
+        if !["Joining", "Running"].contains(&it.phase()) {
+            self.provision(it).await?;
+            node = self.bind(it).await?;
+        }
+        match node {
+            Some(node) if node.is_ready && it.phase() != "Running" => {
+                self.revoke_tokens(&it.object).await?;
+                self.enter(it, "Running", json!({ "message": null })).await?;
+                let message = format!("{} has joined as the node {}", it.id(), text(&it.status["nodeName"]));
+                self.record(ABOUT, &it.object, "Normal", "Joined", message);
+            }
+            Some(_) => {}
+            None if self
+                .provider
+                .ask::<Option<Machine>>("getInstance", json!({ "id": it.id() }))
+                .await?
+                .is_none() =>
+            {
+                self.record(
+                    ABOUT,
+                    &it.object,
+                    "Warning",
+                    "Vanished",
+                    format!("{} does not exist any more", it.id()),
+                );
+                self.api.delete(&INSTANCES, &it.object).await?;
+            }
+            None => {
+                let message = "the machine runs; its node has not joined yet";
+                self.enter(it, "Joining", json!({ "message": message })).await?;
+            }
+        }
+        Ok((it.phase() != "Running").then_some(WORRIED))
+    }
+
+    /// Has the provider make the machine; returns when it runs.
+    async fn provision(&self, it: &mut Instance) -> Result<(), Stop> {
+        let (name, mut taken) = (it.object.name().to_owned(), Vec::new());
+        let _choosing = if it.id().is_empty() {
+            let alone = self.choosing.lock().await;
+            let all = self.api.0.list(&INSTANCES, &ListOptions::default()).await?.items;
+            taken.extend(
+                all.iter().map(|other| part(other, "status")["providerID"].take()).filter(Value::is_string),
+            );
+            Some(alone)
+        } else {
+            None
+        };
+        let data =
+            text(&it.spec["userData"]).replace("{{server}}", &self.options.url).replace("{{name}}", &name);
+        let token = if data.contains(TOKEN) { Some(self.token(&it.object).await?) } else { None };
+        let parameters = it.spec.get("parameters").cloned().unwrap_or_else(|| json!({}));
+        let fields = json!({ "name": name, "id": it.id(), "taken": taken, "parameters": parameters, "userData": data });
+        let machine: Machine = self.provider.ask_with("ensureInstance", fields, token).await?;
+        if taken.iter().any(|other| *other == machine.id) {
+            return Err(Stop::Failed(format!(
+                "the plugin answers with {}, which another Instance has",
+                machine.id
+            )));
+        }
+        let runs = machine.state == State::Running;
+        let status = json!({ "providerID": machine.id, "nodeName": machine.name, "message": null });
+        if runs || it.id() != machine.id {
+            self.enter(it, if runs { "Joining" } else { "Provisioning" }, status).await?;
+        }
+        if runs { Ok(()) } else { Err(Stop::Wait("the machine starts".to_owned())) }
+    }
+
+    /// Its Node, once that is there. A new one gets the labels and taints; after that they are the user's to change.
+    async fn bind(&self, it: &Instance) -> Result<Option<Node>, Stop> {
+        let Some(object) = self.api.get(&NODES, "", text(&it.status["nodeName"])).await? else {
+            return Ok(None);
+        };
+        let node = Node::of(&object);
+        if !node.id.is_empty() && node.id != it.id() {
+            return Err(Stop::Failed(format!("the Node {} is another instance, {}", object.name(), node.id)));
+        }
+        if it.phase() == "Running" {
+            return Ok(Some(node));
+        }
+        let mut labels = it.spec["labels"].as_object().cloned().unwrap_or_default();
+        labels.insert(OF_CLOUD.to_owned(), self.name().into());
+        labels.extend(it.object.label(GROUP).map(|group| (GROUP.to_owned(), group.into())));
+        labels.retain(|key, value| object.label(key) != value.as_str());
+        let is_there =
+            |new: &Value| node.taints.iter().any(|t| t["key"] == new["key"] && t["effect"] == new["effect"]);
+        let missing: Vec<Value> =
+            items(&it.spec["taints"]).iter().filter(|new| !is_there(new)).cloned().collect();
+        if node.id.is_empty() || !labels.is_empty() || !missing.is_empty() {
+            let taints = [node.taints.as_slice(), &missing].concat();
+            let spec = json!({ "providerID": it.id(), "taints": taints });
+            self.api
+                .patch(&NODES, &object, json!({ "metadata": { "labels": labels }, "spec": spec }))
+                .await?;
+        }
+        Ok(Some(node))
+    }
+
+    /// The Node that is known to be this instance.
+    async fn node_of(&self, it: &Instance) -> Result<Option<Arc<Object>>, Stop> {
+        let node = self.api.get(&NODES, "", text(&it.status["nodeName"])).await?;
+        Ok(node.filter(|node| !it.id().is_empty() && Node::of(node).id == it.id()))
+    }
+
+    async fn take_down(&self, it: &mut Instance) -> Again {
+        if !has_finalizer(&it.object, &self.mark) {
+            return Ok(None);
+        }
+        self.revoke_tokens(&it.object).await?;
+        if it.phase() != "Deleting" {
+            if let Some(node) = self.node_of(it).await? {
+                self.enter(it, "Draining", json!({})).await?;
+                self.drain(&node).await?;
+            }
+            self.enter(it, "Deleting", json!({ "message": null })).await?;
+        }
+        self.provider.ask::<()>("deleteInstance", json!({ "name": it.object.name(), "id": it.id() })).await?;
+        // Only now: an agent that still runs would make it again.
+        if let Some(node) = self.node_of(it).await? {
+            self.api.delete(&NODES, &node).await?;
+        }
+        self.api.hold(&INSTANCES, &it.object, &self.mark, false).await?;
+        Ok(None)
+    }
+}

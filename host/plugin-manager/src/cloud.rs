@@ -1,0 +1,72 @@
+//! The adapter of cloud plugins: the active revisions, as the loops of `orlop-cloud` ask them.
+//!
+//! Each operation gets an instance of its own, so that a plugin holds no memory while nothing happens.
+
+use crate::health::{Health, MemoryUse};
+use crate::manager::record;
+use crate::set::{ActivePlugin, PluginSets};
+use orlop_cloud::{Check, Cloud, Sandbox};
+use orlop_plugin::cloud::{CloudWorld, Https};
+use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+use tokio::sync::watch;
+
+struct Wasm {
+    plugin: Plugin<CloudWorld>,
+    health: Arc<Health>,
+}
+
+impl Sandbox for Wasm {
+    fn perform(&self, request: &[u8], https: Box<dyn Https>, check: Check<'_>) -> Result<Vec<u8>, String> {
+        if !self.health.admits(Instant::now()) {
+            return Err("it is suspended after repeated failures; see `orlop plugin status`".to_owned());
+        }
+        let mut memory = MemoryUse::new(self.health.clone());
+        let result = self.plugin.instantiate().and_then(|mut instance| {
+            memory.set(instance.memory_bytes());
+            let answer = instance.perform(request, https)?;
+            check(&answer).map_err(PluginError::bad_output)?;
+            Ok(answer)
+        });
+        record(&self.health, &result);
+        result.map_err(|error| error.to_string())
+    }
+}
+
+fn open(runtime: &Runtime, active: &ActivePlugin) -> Option<Cloud> {
+    // It was linked when it was staged.
+    let plugin = runtime.link(&active.compiled, active.options.clone()).ok()?;
+    Some(Cloud {
+        name: active.object.clone(),
+        features: active.manifest().cloud.as_ref()?.features.clone(),
+        endpoints: active.facts.spec.endpoints.clone(),
+        sandbox: Box::new(Wasm { plugin, health: active.health.clone() }),
+    })
+}
+
+/// Tells of the active cloud plugins until the sets end.
+pub(crate) async fn follow(
+    runtime: Arc<Runtime>,
+    mut sets: PluginSets,
+    clouds: watch::Sender<BTreeMap<String, Arc<Cloud>>>,
+) {
+    let mut known: BTreeMap<u64, Arc<Cloud>> = BTreeMap::new();
+    loop {
+        let set = sets.borrow_and_update().clone();
+        let each = |active: &Arc<ActivePlugin>| {
+            let cloud = known.get(&active.revision).cloned().or_else(|| open(&runtime, active).map(Arc::new));
+            Some((active.revision, cloud?))
+        };
+        let now: BTreeMap<_, _> = set.of_kind(Kind::Cloud).filter_map(each).collect();
+        if !now.keys().eq(known.keys()) {
+            clouds.send_replace(now.values().map(|cloud| (cloud.name.clone(), cloud.clone())).collect());
+        }
+        known = now;
+        drop(set);
+        if sets.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Bindings of `orlop:cloud@1`, the one world that imports more than the log.
+
+use crate::error::PluginError;
+use crate::instance::{HostState, Instance, Store, World};
+use crate::manifest::{Kind, Manifest};
+use std::time::Instant;
+use wasmtime::StoreContextMut;
+use wasmtime::component::Linker;
+
+mod bindings {
+    #![allow(missing_docs, unreachable_pub, reason = "generated")]
+    wasmtime::component::bindgen!({ path: "../../wit/cloud", world: "cloud" });
+}
+
+pub use bindings::orlop::cloud::https::{Request, Response};
+
+/// What stands behind `orlop:cloud/https`.
+pub trait Https: Send + 'static {
+    /// Blocks until there is an answer. It must bound the time of all its calls together: the plugin's deadline does not.
+    ///
+    /// # Errors
+    /// For the plugin: why there is no response.
+    fn send(&mut self, request: Request) -> Result<Response, String>;
+}
+
+/// World of cloud plugins.
+pub struct CloudWorld(bindings::Cloud);
+
+impl World for CloudWorld {
+    const KIND: Kind = Kind::Cloud;
+
+    fn offer(linker: &mut Linker<HostState>) -> wasmtime::Result<()> {
+        let send = |mut store: StoreContextMut<'_, HostState>, (request,): (Request,)| {
+            let state = store.data_mut();
+            state.check_deadline()?;
+            let Some(https) = &mut state.https else {
+                return Ok((Err("there are no requests outside of an operation".to_owned()),));
+            };
+            let begun = Instant::now();
+            let response = https.send(request);
+            state.excuse(begun.elapsed());
+            Ok((response,))
+        };
+        linker.instance("orlop:cloud/https@1.0.0")?.func_wrap("send", send)
+    }
+
+    fn new(
+        store: &mut Store,
+        instance: &wasmtime::component::Instance,
+        _manifest: &Manifest,
+    ) -> wasmtime::Result<Self> {
+        bindings::Cloud::new(store, instance).map(Self)
+    }
+}
+
+impl Instance<CloudWorld> {
+    /// Calls `perform` with a request in JSON; the answer is JSON that the caller must check. The plugin has `https` for this
+    /// call alone.
+    ///
+    /// # Errors
+    /// As [`Instance::call`]; [`PluginError::BadOutput`] where the plugin returns an error.
+    pub fn perform(&mut self, request: &[u8], https: Box<dyn Https>) -> Result<Vec<u8>, PluginError> {
+        let call = |world: &CloudWorld, store: &mut Store| {
+            store.data_mut().https = Some(https);
+            let answer = world.0.orlop_cloud_provider().call_perform(&mut *store, request);
+            store.data_mut().https = None;
+            answer
+        };
+        self.call_checked(call, |_, answer| answer.map_err(PluginError::bad_output))
+    }
+}
