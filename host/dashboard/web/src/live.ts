@@ -1,5 +1,5 @@
 // What a page shows, kept current: a page of a list, one object, or an answer that is asked for again.
-import { useEffect, useState } from "preact/hooks";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { base64url, call, hasCode, lines, Refusal, request, sleep, type Json, type Options } from "./api";
 import { pathOf, type Resource } from "./resources";
 
@@ -15,7 +15,7 @@ type Show<T> = (state: Live<T>) => void;
 export function useFollowed<T>(key: unknown[], follow: (show: Show<T>, signal: AbortSignal) => Promise<unknown>) {
   const id = JSON.stringify(key);
   const [state, setState] = useState<Live<T> & { id?: string }>({});
-  useEffect(() => {
+  useLayoutEffect(() => {
     const stop = new AbortController();
     let [latest, isDue, drawn]: [Live<T>, boolean, number] = [{}, false, 0];
     const draw = () => {
@@ -24,7 +24,7 @@ export function useFollowed<T>(key: unknown[], follow: (show: Show<T>, signal: A
     };
     const show: Show<T> = (news) => {
       latest = { value: latest.value, ...news };
-      if (!isDue) setTimeout(draw, drawn + 200 - Date.now());
+      if (!isDue) setTimeout(draw, Math.max(0, drawn + 200 - Date.now()));
       isDue = true;
     };
     follow(show, stop.signal).catch((error) => show({ error }));

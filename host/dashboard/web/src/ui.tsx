@@ -184,7 +184,7 @@ export function useWork() {
       (error) => setState({ error }),
     );
   };
-  return { ...state, run };
+  return { ...state, run, forget: () => setState((now) => (now.error ? {} : now)) };
 }
 
 interface ActionProps {

@@ -10,7 +10,7 @@ const RANGES = ["1h", "6h", "24h", "7d", "30d"];
 
 function withUnit(value: number, unit: string) {
   const short = (n: number) =>
-    n.toLocaleString("en", n >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 });
+    n.toLocaleString("en", n >= 100 ? { maximumFractionDigits: 0 } : { maximumFractionDigits: n >= 10 ? 1 : 2 });
   if (unit === "seconds") return value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`;
   if (unit !== "bytes") return short(value) + ({ per_second: "/s", cores: " cores" }[unit] ?? "");
   const power = Math.min(4, Math.floor(Math.log2(Math.max(1, value)) / 10));
@@ -67,6 +67,11 @@ export function Charts() {
   const [last, setLast] = useState<Json>();
   if (value && value !== last) setLast(value);
   if (!last) return null;
+  // A young cluster's few figures take the whole width.
+  const firsts = last.series.map(({ values }: Json) => values.findIndex((value: Json) => value !== null));
+  const first = Math.min(...firsts.filter((at: number) => at >= 0));
+  if (first === Infinity) return null;
+  const start = last.start + first * last.step;
   const ranges = (
     <div class="switch" role="group" aria-label="Time">
       {RANGES.map((name) => (
@@ -77,10 +82,17 @@ export function Charts() {
     </div>
   );
   return (
-    <Card title="History" side={ranges}>
+    <Card
+      title={`History since ${new Date(start * 1000).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })}`}
+      side={ranges}>
       <div class="tiles">
         {last.series.map((series: Json) => (
-          <Chart key={series.name} {...last} series={series} />
+          <Chart
+            key={series.name}
+            start={start}
+            step={last.step}
+            series={{ ...series, values: series.values.slice(first) }}
+          />
         ))}
       </div>
     </Card>

@@ -109,7 +109,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
   const review = useRef(() => {});
   review.current = () => check.run(async () => setSteps(await planned()));
   useLayoutEffect(() => {
-    const onText = (text: string) => (current.current = text);
+    const onText = (text: string) => ((current.current = text), check.forget());
     return editor.mount(box.current!, {
       text,
       types: TYPES,

@@ -1,0 +1,98 @@
+// What the scripts share: a browser, the programs, and the checks of each page that is looked at.
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { createHash } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { promisify } from "node:util";
+import { gunzipSync } from "node:zlib";
+
+const { WEB, ORLOP_BIN, SCREENSHOTS, PAGES_FROM_DIST } = process.env;
+const require = createRequire(`${WEB}/`);
+const PATIENCE = Number(process.env.PATIENCE ?? 60_000);
+
+export const server = process.env.SERVER;
+export const dashboard = `${server}/dashboard/`;
+
+export async function run(program, args, input = "") {
+  const running = promisify(execFile)(program, args);
+  running.child.stdin.on("error", () => {}).end(input);
+  return (await running).stdout.trim();
+}
+
+export const kubectl = (line, input) => run("kubectl", line.split(" "), input);
+export const orlop = (line) => run(ORLOP_BIN, line.split(" "));
+
+export async function eventually(what, probe) {
+  for (const end = Date.now() + PATIENCE; !(await probe()); await new Promise((done) => setTimeout(done, 200)))
+    assert(Date.now() < end, `waited in vain for ${what}`);
+}
+
+export const browser = await require("playwright-core").chromium.launch({
+  executablePath: process.env.CHROMIUM ?? (await run("sh", ["-c", "command -v chromium"])),
+  args: ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"],
+});
+
+/** Shows the pages as they were last built, without a new binary. */
+async function fromDist(route) {
+  const name = route.request().url().match(/(editor|terminal)\.js$/)?.[0] ?? "index.html";
+  const body = gunzipSync(readFileSync(`${WEB}/../dist/${name}.gz`)).toString();
+  const response = await route.fetch();
+  const headers = { ...response.headers(), "content-encoding": "identity", "content-length": `${Buffer.byteLength(body)}` };
+  const digest = createHash("sha256").update(body.match(/<script>(.*)<\/script>/s)?.[1] ?? "").digest("base64");
+  headers["content-security-policy"] &&= headers["content-security-policy"].replace(/sha256-[^']+/, `sha256-${digest}`);
+  await route.fulfill({ headers, body });
+}
+
+const pages = [];
+const faults = [];
+const logged = [];
+
+/** A tab of a browser that knows nothing yet. */
+export async function visit(address, options = {}) {
+  const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: { width: 1360, height: 860 }, ...options });
+  context.setDefaultTimeout(PATIENCE);
+  if (PAGES_FROM_DIST) {
+    await context.route(/\/dashboard\/(\w+\.js|\?.*)?$/, fromDist);
+    // Such a page came from no address, so that the browser would ask the user.
+    await context.grantPermissions(["local-network-access"]);
+  }
+  const page = await context.newPage();
+  pages.push(page);
+  page.on("pageerror", (error) => faults.push(error.stack));
+  page.on("console", (message) => /Content Security Policy/.test(message.text()) && faults.push(message.text()));
+  page.on("console", (message) => logged.push(message.text()));
+  page.on("dialog", (dialog) => dialog.accept());
+  await page.goto(address);
+  const role = (role, name) => page.getByRole(role, { name, exact: true });
+  return Object.assign(page, {
+    role,
+    sees: (text) => page.getByText(text).filter({ visible: true }).first().waitFor(),
+    presses: (name) => role("button", name).last().click(),
+    follows: (name) => role("link", name).first().click(),
+    goes: (hash) => page.evaluate((hash) => (location.hash = hash), hash),
+  });
+}
+
+/** Holds what is shown to the rules of accessibility, and to the width of the window. */
+export async function look(page, name) {
+  if (SCREENSHOTS) await page.screenshot({ path: `${SCREENSHOTS}/${name}.png` });
+  if (!(await page.evaluate("!!window.axe"))) await page.evaluate(require("axe-core").source);
+  const { violations } = await page.evaluate("axe.run({ resultTypes: ['violations'], preload: false })");
+  for (const { id, nodes } of violations) faults.push(`${name}: ${id}: ${nodes[0].html} ${nodes[0].failureSummary}`);
+  if (await page.evaluate("document.documentElement.scrollWidth > innerWidth")) faults.push(`${name} is too wide`);
+}
+
+export async function scenario(steps) {
+  try {
+    await steps();
+    assert.deepEqual(faults, []);
+  } catch (error) {
+    const page = pages.findLast((page) => !page.isClosed());
+    console.error(error, faults, logged.slice(-5), page?.url(), (await page?.locator("main, dialog").allInnerTexts())?.join("\n"));
+    if (SCREENSHOTS) await page?.screenshot({ path: `${SCREENSHOTS}/failure.png` });
+    process.exitCode = 1;
+  }
+  await browser.close();
+  process.exit();
+}
