@@ -122,8 +122,11 @@ async function promotes(page) {
   await page.follows("Summary");
   await page.role("group", "Differences").waitFor();
   await look(page, "plugin");
+  const rollout = { paused: false, shadow: null, canary: { percent: 25, minimumSeconds: 3600 } };
+  await kubectl(`patch plugin guard --type=merge -p ${JSON.stringify({ spec: { rollout } })}`);
+  await page.sees("Canary: revision 2");
+  await page.sees("25 %");
   await page.presses("Promote");
-  await page.role("button", "Roll back to 1").waitFor();
   await eventually("revision 2 to decide", async () => (await field("plugin guard", ".status.activeRevision")) === "2");
 }
 

@@ -112,3 +112,48 @@ pub(super) async fn issue(
     store.urgent_txn(Txn::of(steps)).await.map_err(|e| status::from_store(&e))?;
     Ok(text)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use orlop_store::MemoryStore;
+    use tokio_util::sync::CancellationToken;
+    use tokio_util::task::TaskTracker;
+
+    #[tokio::test]
+    async fn the_store_keeps_few_passes_and_no_secret() {
+        let store = MemoryStore::new(TaskTracker::new(), CancellationToken::new());
+        let ended = Bytes::from(format!("{ROOT}0123456789abcdef/000000000007/00"));
+        store.txn(Txn::of([Op::Put { key: ended, value: Bytes::new() }])).await.unwrap();
+        let mut texts = Vec::new();
+        for (user, life) in [("bob", 999)].into_iter().chain((0..40).map(|i| ("ada", 1000 + i))) {
+            texts.push(
+                issue(&*store, (Purpose::Link, user), now() + life, b"a token".to_vec()).await.unwrap(),
+            );
+        }
+        let read =
+            async |purpose, at: usize| Pass::parse(purpose, &texts[at]).unwrap().read(&*store).await.unwrap();
+        for (at, is_kept) in [(0, true), (8, false), (9, true), (40, true)] {
+            assert_eq!(read(Purpose::Link, at).await, is_kept.then(|| b"a token".to_vec()), "{at}");
+        }
+        assert_eq!(read(Purpose::Session, 40).await, None);
+        let all = Range { start: ROOT.into(), end: prefix_end(ROOT.as_bytes()), ..Range::default() };
+        let kept = store.range(all).await.unwrap().kvs;
+        assert_eq!(kept.len(), OF_ONE_USER + 1);
+        let (kept, secret) = (format!("{kept:?}"), texts[40].rsplit('.').next().unwrap());
+        assert!(!kept.contains(secret) && !kept.contains("a token"));
+
+        // Whatever is made of a pass is none, or one that nobody knows.
+        let signs: Vec<char> = "09afF./+- é\0".chars().collect();
+        for _ in 0..5000 {
+            let mut text: Vec<char> = texts[40].chars().collect();
+            let at = rand::random_range(0..text.len());
+            let new = (0..rand::random_range(0..3)).map(|_| signs[rand::random_range(0..signs.len())]);
+            text.splice(at..rand::random_range(at..=text.len().min(at + 2)), new);
+            let text: String = text.into_iter().collect();
+            if let Some(pass) = Pass::parse(Purpose::Link, &text) {
+                assert_eq!(pass.read(&*store).await.unwrap().is_some(), text == texts[40], "{text}");
+            }
+        }
+    }
+}

@@ -61,12 +61,13 @@ export const usePolled = (path: string, query: Options["query"], pause: (value: 
     return pause(value);
   });
 
-/** Tells of changes until the watch ends or `tell` has had enough; returns the pause before it is all read again. */
-async function watch(path: string, options: Options, tell: (type: string, object: Json) => boolean | void) {
+/** Tells of changes until the watch ends or `tell` names a pause; returns the pause before it is all read again. */
+async function watch(path: string, options: Options, tell: (type: string, object: Json) => number | void) {
   try {
     for await (const line of lines(await request(path, { ...options, query: { ...options.query, watch: 1 } }))) {
       const { type, object } = JSON.parse(line);
-      if (type === "ERROR" || tell(type, object)) break;
+      const pause = type === "ERROR" ? 1000 : tell(type, object);
+      if (pause) return pause;
     }
     return 1000;
   } catch (error) {
@@ -114,15 +115,17 @@ export function useList(resource: Resource, selection: Selection) {
     const rest = { columns: list.columnDefinitions ?? [], next, remaining: list.metadata.remainingItemCount };
     const draw = () => show({ value: { ...rest, items: [...items.keys()].sort().map((key) => items.get(key)) } });
     draw();
-    const { resourceVersion } = list.metadata;
+    const [{ resourceVersion }, began] = [list.metadata, Date.now()];
+    let others = 0;
     return watch(path, { accept, signal, query: { ...query, resourceVersion } }, (type, object) => {
       const [item] = asTable ? rows(object) : [object];
       const key = item && keyOf(item);
-      if (!key || key <= after || (next && key > next)) return;
+      // A watch tells of all pages. Where the others are busy, it is cheaper to read this one again.
+      if (!key || key <= after || (next && key > next)) return ++others > 30 + (Date.now() - began) / 100 ? 4000 : 0;
       if (type === "DELETED") items.delete(key);
       else items.set(key, item);
       draw();
-      return items.size > 2 * limit || (!!next && items.size < limit / 2);
+      return items.size > 2 * limit || (next && items.size < limit / 2) ? 500 : 0;
     });
   });
 }

@@ -64,7 +64,10 @@ impl Profile {
             |slot: &Slot| table.name(*slot).is_some_and(|name| name.contains(&question.containing));
         let mut rows: Vec<Slot> = slots(table.live().iter().copied()).filter(is_meant).collect();
         let matching = rows.len();
-        rows.sort_by_cached_key(|slot| (Reverse(total(class, *slot)), table.name(*slot)));
+        // Of those that are out, the near misses first.
+        let objections =
+            |slot: Slot| class.answers.iter().filter(|a| a.filters && !bit(&a.mask, slot as usize)).count();
+        rows.sort_by_cached_key(|slot| (Reverse(total(class, *slot)), objections(*slot), table.name(*slot)));
         let rows: Vec<Slot> = rows.into_iter().skip(question.offset).take(question.limit).collect();
         let mut verdicts = Verdicts { matching: Some(matching), ..self.verdicts(class, &rows, table) };
         let pairs = rows.iter().flat_map(|slot| verdicts.voices.iter().map(|voice| (*slot, voice.plugin)));

@@ -78,3 +78,30 @@ proptest! {
         }
     }
 }
+
+#[test]
+#[ignore = "it measures what a decision costs to keep"]
+fn cost() {
+    let pod =
+        json!({"spec": {"containers": [{"resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}}]}});
+    for is_kept in [false, true].repeat(4) {
+        let (mut engine, book) = (Engine::new(vec![profile()], patient(), 7), Decisions::default());
+        is_kept.then(|| book.keep());
+        engine.explain_to(book);
+        let now = Instant::now();
+        for i in 0..5000 {
+            let room = json!({"cpu": "32", "memory": "128Gi", "pods": "110"});
+            let node = json!({"spec": {"unschedulable": i % 100 == 0}, "status": {"allocatable": room}});
+            add_node(&mut engine, &format!("n{i}"), &node, now);
+        }
+        (0..30_000).for_each(|i| add_pod(&mut engine, &named(pod.clone(), &format!("p{i}")), now));
+        let hundred = |_| {
+            let began = Instant::now();
+            assert!((0..100).all(|_| engine.cycle(now)));
+            began.elapsed() / 100
+        };
+        let mut times: Vec<_> = (0..300).map(hundred).collect();
+        times.sort_unstable();
+        println!("kept: {is_kept}, median of a cycle: {:?}", times[150]);
+    }
+}

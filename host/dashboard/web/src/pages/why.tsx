@@ -25,11 +25,11 @@ function story({ node, verdicts: { nodes, feasible, rows, plugins } }: Json) {
   return `${fit} It had ${plural(own.total - rival.total, "point")} more than ${rival.node}; ${plugins[most].name} made most of the difference.`;
 }
 
-function Cell({ cell, weight }: Json) {
+function Cell({ cell, name, weight }: Json) {
   if (cell.passes === false)
     return (
       <td class="out">
-        <Icon name="bad" /> {cell.reason ?? "rejects"}
+        <Icon name="bad" /> {cell.reason && cell.reason !== name ? cell.reason : "rejects"}
       </td>
     );
   if (cell.score !== null)
@@ -75,12 +75,17 @@ function Matrix({ verdicts, chosen, label }: Json) {
               </th>
               <td>{row.total === null ? <Badge state="out" tone="bad" /> : <strong>{number(row.total)}</strong>}</td>
               {row.cells.map((cell: Json, at: number) => (
-                <Cell cell={cell} weight={plugins[at].weight} />
+                <Cell cell={cell} {...plugins[at]} />
               ))}
             </tr>
           ))}
       </Table>
-      {silent.length > 0 && <p class="muted">Nothing to say about this pod: {silent.join(", ")}.</p>}
+      {silent.length > 0 && (
+        <details class="muted">
+          <summary>{plural(silent.length, "plugin")} had nothing to say about this pod</summary>
+          {silent.join(", ")}
+        </details>
+      )}
     </>
   );
 }
