@@ -41,6 +41,8 @@ enum Key {
     Routes,
     /// The load balancers, whose targets have changed.
     Balancers,
+    /// Credentials have changed, so that what has failed may work now.
+    Failures,
     /// There is a NodeGroup.
     Autoscaler,
     Instance(String),
@@ -150,6 +152,10 @@ impl Loops {
             Key::Nodes => self.of_plugin("ListInstancesFailed", self.nodes().await).await,
             Key::Routes => self.of_plugin("FailedToCreateRoute", self.routes().await).await,
             Key::Balancers => self.balancers(),
+            Key::Failures => {
+                self.stopped.lock().drain().for_each(|(key, _)| self.queue.add(key));
+                Ok(None)
+            }
             Key::Autoscaler => self.autoscaler().await,
             Key::Instance(name) => self.instance(name).await,
             Key::Service(namespace, name) => self.service(namespace, name).await,

@@ -74,3 +74,67 @@ pub async fn run(options: Options, mut clouds: Clouds, cancel: CancellationToken
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::{INSTANCES, NAMESPACES, SYSTEM};
+    use crate::provider::{Check, Sandbox};
+    use orlop_plugin::cloud::Https;
+    use orlop_plugin::manifest::cloud::Feature;
+    use orlop_testkit::{MemoryApi, eventually};
+    use parking_lot::Mutex;
+    use serde_json::{Value, json};
+    use std::time::Duration;
+
+    /// Notes on which master it was asked for a machine, and with which id; the machine never runs.
+    struct Noting(&'static str, Arc<Mutex<Vec<(&'static str, Value)>>>);
+
+    impl Sandbox for Noting {
+        fn perform(&self, request: &[u8], _: Box<dyn Https>, _: Check<'_>) -> Result<Vec<u8>, String> {
+            let request: Value = serde_json::from_slice(request).unwrap();
+            if request["operation"] == "listInstances" {
+                return Ok(br#"{"done": []}"#.to_vec());
+            }
+            self.1.lock().push((self.0, request["id"].clone()));
+            Ok(br#"{"done": {"id": "c://1", "name": "one", "state": "stopped"}}"#.to_vec())
+        }
+    }
+
+    #[tokio::test]
+    async fn one_master_works_and_the_next_goes_on_where_it_was() {
+        let (api, asked) = (MemoryApi::new(), Arc::<Mutex<Vec<_>>>::default());
+        api.put(&NAMESPACES, json!({ "metadata": { "name": SYSTEM } })).unwrap();
+        api.put(&INSTANCES, json!({ "metadata": { "name": "one" }, "spec": { "cloud": "c" } })).unwrap();
+        let start = |name| {
+            let sandbox = Box::new(Noting(name, asked.clone()));
+            let cloud = Cloud {
+                name: "c".into(),
+                features: vec![Feature::Instances],
+                endpoints: Vec::new(),
+                sandbox,
+            };
+            let (tell, clouds) = watch::channel([("c".to_owned(), Arc::new(cloud))].into());
+            let election =
+                LeaderConfig { retry_period: Duration::from_millis(50), ..LeaderConfig::new("", "", name) };
+            let options = Options {
+                client: api.client(),
+                election,
+                url: String::new(),
+                routed: None,
+                tasks: TaskTracker::new(),
+            };
+            let cancel = CancellationToken::new();
+            tokio::spawn(run(options, clouds, cancel.clone()));
+            (tell, cancel)
+        };
+        let first = start("a");
+        eventually("the first to ask", || !asked.lock().is_empty()).await.unwrap();
+        let _second = start("b");
+        eventually("it to ask again", || asked.lock().len() > 1).await.unwrap();
+        assert!(asked.lock().iter().all(|(master, _)| *master == "a"));
+        first.1.cancel();
+        eventually("the second to ask", || asked.lock().contains(&("b", json!("c://1")))).await.unwrap();
+        assert_eq!(asked.lock().iter().filter(|(_, id)| id == "").count(), 1, "one machine was chosen");
+    }
+}

@@ -80,7 +80,7 @@ fn every_template_for_rust_builds_and_passes_its_tests_as_it_is() -> Result<()> 
     let author = Author { cluster: None, folder: folder.path().to_owned() };
     let refused = author.fails(&["new", "a", "--kind", "scheduler", "--lang", "cobol"])?;
     says(&refused, "no template for a scheduler plugin in `cobol`; there are: ")?;
-    says(&refused, "rust (admission, controller, scheduler)")?;
+    says(&refused, "rust (admission, cloud, controller, scheduler)")?;
     for kind in ["scheduler", "controller", "admission"] {
         let name = format!("my-{kind}");
         let made = author.works(&["new", &name, "--kind", kind])?;
@@ -107,6 +107,10 @@ fn every_template_for_rust_builds_and_passes_its_tests_as_it_is() -> Result<()> 
         )?;
         ensure!(tests.success, "{kind}: cargo test failed:\n{}{}", tests.stdout, tests.stderr);
     }
+    author.works(&["new", "my-cloud", "--kind", "cloud"])?;
+    author.works(&["build", "my-cloud"])?;
+    says(&author.works(&["test", "my-cloud"])?, "1 passed, 0 failed")?;
+    says(&author.fails(&["bench", "my-cloud"])?, "a cloud plugin is not measured")?;
     Ok(())
 }
 

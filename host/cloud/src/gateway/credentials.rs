@@ -77,8 +77,8 @@ pub(super) fn redact(mut bytes: Vec<u8>, secrets: &[String]) -> Vec<u8> {
         let quoted = Value::from(secret.as_str()).to_string();
         let json = quoted.get(1..quoted.len() - 1).unwrap_or_default();
         let in_url = utf8_percent_encode(secret, RESERVED).to_string();
-        let base64 = STANDARD_NO_PAD.encode(secret);
-        for form in [secret, json, &in_url, &base64] {
+        let (padded, base64) = (STANDARD.encode(secret), STANDARD_NO_PAD.encode(secret));
+        for form in [secret, json, &in_url, &padded, &base64] {
             bytes = replace(bytes, form, "[redacted]");
             bytes = replace(bytes, &form.replace('/', "\\/"), "[redacted]");
         }

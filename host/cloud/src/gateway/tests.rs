@@ -59,7 +59,7 @@ impl Server {
             while let Ok((stream, _)) = listener.accept().await {
                 let Ok(mut stream) = acceptor.accept(stream).await else { continue };
                 let mut request = String::new();
-                while !request.ends_with(if request.contains("content-length") { "." } else { "\r\n\r\n" }) {
+                while !request.ends_with(if request.contains("content-length") { "!" } else { "\r\n\r\n" }) {
                     request.push(stream.read_u8().await.unwrap().into());
                 }
                 noted.lock().push(request.clone());
@@ -111,14 +111,14 @@ async fn through(mut passage: Passage, request: Request) -> Result<Response, Str
 async fn the_server_gets_the_credentials_and_the_plugin_does_not() {
     let server = Server::start().await;
     let request =
-        Request { method: "POST".into(), body: b"join {{token}}.".to_vec(), ..server.get("/v1/echo") };
+        Request { method: "POST".into(), body: b"join {{token}}!".to_vec(), ..server.get("/v1/echo") };
     let response = server.send(request).await.unwrap();
     let sent = server.seen.lock().concat();
     assert!(
-        sent.contains(&format!("authorization: Bearer {SECRET}")) && sent.ends_with("join abcdef.joins.")
+        sent.contains(&format!("authorization: Bearer {SECRET}")) && sent.ends_with("join abcdef.joins!")
     );
     let got = format!("{:?} {}", response.headers, String::from_utf8_lossy(&response.body));
-    assert!(got.contains("Bearer [redacted]") && got.contains("join [redacted]."), "{got}");
+    assert!(got.contains("Bearer [redacted]") && got.contains("join [redacted]!"), "{got}");
     assert!(["s3cret", "abcdef", "cookie", "session"].iter().all(|word| !got.contains(word)), "{got}");
 }
 

@@ -167,10 +167,10 @@ impl Loops {
             items(&it.spec["taints"]).iter().filter(|new| !is_there(new)).cloned().collect();
         if node.id.is_empty() || !labels.is_empty() || !missing.is_empty() {
             let taints = [node.taints.as_slice(), &missing].concat();
-            let spec = json!({ "providerID": it.id(), "taints": taints });
-            self.api
-                .patch(&NODES, &object, json!({ "metadata": { "labels": labels }, "spec": spec }))
-                .await?;
+            let mut patch = self.readying(&object);
+            patch["metadata"]["labels"] = labels.into();
+            patch["spec"] = json!({ "providerID": it.id(), "taints": taints });
+            self.api.patch(&NODES, &object, patch).await?;
         }
         Ok(Some(node))
     }

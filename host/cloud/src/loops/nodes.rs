@@ -16,6 +16,8 @@ pub(super) const OF_CLOUD: &str = "orlop.dev/cloud";
 pub(super) const LEAVING: &str = "ToBeDeletedByClusterAutoscaler";
 const SHUTDOWN: &str = "node.cloudprovider.kubernetes.io/shutdown";
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+/// Annotation of a Node without which no volume is attached to it. A driver on the node would set it.
+const ATTACHES: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
 /// How often the provider is asked while a node of it is not ready.
 pub(super) const WORRIED: Duration = Duration::from_secs(30);
 
@@ -94,9 +96,18 @@ impl Loops {
         stop.map_or(Ok(Some(again)), Err)
     }
 
+    /// The patch that readies a Node for this cloud's volumes; null where it takes none.
+    pub(super) fn readying(&self, node: &Object) -> Value {
+        let has_volumes = self.provider.cloud.features.contains(&Feature::Volumes);
+        if has_volumes && part(node, "metadata")["annotations"][ATTACHES].is_null() {
+            return json!({ "metadata": { "annotations": { ATTACHES: "true" } } });
+        }
+        Value::Null
+    }
+
     /// Says in a Node which instance it is, and whether that is off.
     async fn describe(&self, object: &Object, node: &Node, machine: &Machine) -> Result<(), Stop> {
-        let mut patch = Value::Null;
+        let mut patch = self.readying(object);
         for (key, value) in machine.labels().chain([(OF_CLOUD, self.name())]) {
             if object.label(key).is_none() {
                 patch["metadata"]["labels"][key] = value.into();

@@ -3,13 +3,15 @@
 use super::nodes::{Node, OF_CLOUD};
 use super::{Key, volumes};
 use crate::api::{
-    ATTACHMENTS, CLAIMS, GROUPS, INSTANCES, NODES, POOLS, SERVICES, VOLUMES, has_finalizer, part, text,
+    ATTACHMENTS, CLAIMS, GROUPS, INSTANCES, NODES, POOLS, SECRETS, SERVICES, SYSTEM, VOLUMES, has_finalizer,
+    part, text,
 };
 use crate::provider::Cloud;
 use crate::run::Options;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{Cache, Delta, Informer, ListOptions, WorkQueue};
 use orlop_plugin::manifest::cloud::Feature;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -103,6 +105,17 @@ impl Caches {
                 }
             }),
         );
+        let secrets: BTreeSet<String> = cloud.endpoints.iter().map(|it| it.secret_name.clone()).collect();
+        let (of_system, told) =
+            (ListOptions { namespace: SYSTEM.to_owned(), ..ListOptions::default() }, queue.clone());
+        let changed = move |delta: &Delta| {
+            if delta.new.as_ref().is_some_and(|secret| secrets.contains(secret.name())) {
+                told.add(Key::Failures);
+            }
+        };
+        let informer =
+            Informer::new(options.client.clone(), SECRETS.clone(), of_system).with_handler(Box::new(changed));
+        options.tasks.spawn(informer.start(cancel.clone()).1);
         let services = cloud.features.contains(&Feature::LoadBalancers).then(|| {
             watch(
                 &POOLS,
