@@ -116,7 +116,7 @@ impl Auditor {
         route: &Route,
         is_stream: bool,
     ) -> Arc<Record> {
-        let mut uri = encode_path(&request.path);
+        let mut uri = encode_path(&crate::pages::without_secret(&request.path));
         if !request.raw_query.is_empty() {
             uri = format!("{uri}?{}", request.raw_query);
         }

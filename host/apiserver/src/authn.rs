@@ -80,14 +80,14 @@ impl StaticTokens {
 
 /// What the certificate of a connection says.
 pub(crate) struct Certificate {
-    shown: Shown,
+    pub(crate) shown: Shown,
     /// Until when its owner may speak for others, in seconds since 1970.
     speaks_until: Option<u64>,
 }
 
 /// Tells users from their credentials.
 pub(crate) struct Authenticator {
-    clients: Arc<Clients>,
+    pub(crate) clients: Arc<Clients>,
     proxies: FrontProxies,
     tokens: Arc<TokenIssuer>,
     statics: StaticTokens,
@@ -193,7 +193,7 @@ impl Authenticator {
 }
 
 /// The token in `Authorization` or, for browsers' WebSockets, in the subprotocols.
-fn bearer(headers: &http::HeaderMap) -> Option<String> {
+pub(crate) fn bearer(headers: &http::HeaderMap) -> Option<String> {
     use base64::Engine;
     if let Some(value) = headers.get(http::header::AUTHORIZATION).and_then(|v| v.to_str().ok())
         && let Some((scheme, token)) = value.split_once(' ')

@@ -3,6 +3,7 @@
 
 mod dns;
 mod rbac;
+mod trust;
 
 use crate::core::{Core, RequestCx, Target};
 use crate::managed::WriteKind;
@@ -17,24 +18,11 @@ use std::sync::Arc;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
-/// What servers that extend the API need to know their callers: clients of `client_ca`, and `front_proxies`, who speak for
-/// others.
-///
-/// Source: `pkg/controlplane/controller/clusterauthenticationtrust`.
-fn extension_authentication(client_ca: &str, mut front_proxies: Value) -> Value {
-    front_proxies["client-ca-file"] = client_ca.into();
-    json!({
-        "apiVersion": "v1", "kind": "ConfigMap",
-        "metadata": {"name": "extension-apiserver-authentication", "namespace": "kube-system"},
-        "data": front_proxies,
-    })
-}
-
 /// Creates what is missing, and corrects the CAs.
 ///
 /// # Errors
 /// What the pipeline refused with; mostly that the store is not there.
-pub(crate) async fn run(core: &Arc<Core>, client_ca: &str) -> Result<(), Status> {
+pub(crate) async fn run(core: &Arc<Core>, _: impl AsRef<str>) -> Result<(), Status> {
     let cx = RequestCx::new(Arc::new(UserInfo::master("system:apiserver")), "kube-apiserver");
     for name in NAMESPACES {
         let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
@@ -42,8 +30,6 @@ pub(crate) async fn run(core: &Arc<Core>, client_ca: &str) -> Result<(), Status>
     }
     rbac::run(core, &cx).await?;
     let maps = row("", "v1", "configmaps")?;
-    let trust = extension_authentication(client_ca, core.authenticator.front_proxies());
-    ensure(core, &cx, maps, "kube-system", "extension-apiserver-authentication", trust, true).await?;
     let tracking = secret_tokens::tracking(cx.now);
     ensure(core, &cx, maps, "kube-system", secret_tokens::TRACKING, tracking, false).await?;
     let classes = row("scheduling.k8s.io", "v1", "priorityclasses")?;
@@ -75,16 +61,8 @@ pub(crate) async fn run(core: &Arc<Core>, client_ca: &str) -> Result<(), Status>
         });
         ensure(core, &cx, row("networking.k8s.io", "v1", "servicecidrs")?, "", name, range, false).await?;
     }
-    let server = std::net::SocketAddr::new(config.advertise_address, port);
-    let mut info = json!({
-        "apiVersion": "v1", "kind": "ConfigMap",
-        "metadata": {"name": "cluster-info", "namespace": "kube-public"},
-        "data": {"kubeconfig": orlop_pki::cluster_info(&format!("https://{server}"), client_ca)},
-    });
-    for (key, value) in &config.cluster_info {
-        info["data"][key] = value.as_str().into();
-    }
-    ensure(core, &cx, maps, "kube-public", "cluster-info", info, true).await?;
+    trust::follow(core);
+    trust::publish(core, &cx).await?;
     dns::start(core);
     respell_templates(core).await
 }

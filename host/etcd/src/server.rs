@@ -85,6 +85,7 @@ impl Server {
         let user = certificate.user(UnixTime::now()).ok_or_else(uncertified)?;
         let rights = Rights::of(&user.name, &user.groups).ok_or_else(denied)?;
         peer.welcome();
+        peer.stays_while(certificate.guard());
         Ok(Arc::new(Session { server: self.clone(), store: self.store.clone(), rights, certificate }))
     }
 }

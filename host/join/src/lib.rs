@@ -7,6 +7,7 @@
 //! On the masters, [`signer`] signs what the controller for certificate requests approved.
 #![forbid(unsafe_code)]
 
+pub mod follow;
 pub mod master;
 pub mod node;
 pub mod signer;

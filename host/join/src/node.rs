@@ -2,6 +2,7 @@
 //!
 //! The first client certificate is asked for with a token, all others with the certificate before.
 
+use crate::follow::Report;
 use crate::trust::TrustError;
 use base64::Engine;
 use bytes::Bytes;
@@ -17,6 +18,8 @@ use tokio_util::sync::CancellationToken;
 
 static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
+
+const BOTH: [NodeCertificate; 2] = [NodeCertificate::Serving, NodeCertificate::Client];
 
 /// How long a request waits for its certificate. Controllers take milliseconds once they run; a human takes longer.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -199,7 +202,7 @@ async fn registered(client: &dyn ApiClient, node: &str, addresses: &[IpAddr]) ->
 }
 
 /// Keeps both certificates of a node good until `cancel`: the serving one as soon as the node is registered, and each anew
-/// before it ends. `renewed` is called after each change of the client certificate.
+/// before it ends or when the cluster's keys say so. Its Node tells which they are. `renewed` is called after each change of the client certificate.
 pub async fn keep(
     client: &dyn ApiClient,
     keys: &NodeKeys,
@@ -210,10 +213,15 @@ pub async fn keep(
 ) {
     let spread = rand::random::<f64>();
     let mut said = String::new();
+    let mut generations = keys.clients().generation();
     loop {
         let mut wait = Duration::from_secs(3600);
-        for which in [NodeCertificate::Serving, NodeCertificate::Client] {
-            let due = match keys.due(which, spread) {
+        let generation = *generations.borrow_and_update();
+        for which in BOTH {
+            let due = match keys
+                .is_outdated(which)
+                .and_then(|is| if is { Ok(None) } else { keys.due(which, spread) })
+            {
                 Ok(due) => due,
                 Err(error) => {
                     tracing::error!(%error, "a certificate of this node cannot be read");
@@ -246,8 +254,18 @@ pub async fn keep(
                 }
             }
         }
+        // A master that lags may have signed with the former CA.
+        let is_done = BOTH.into_iter().all(|which| keys.is_outdated(which).is_ok_and(|is| !is));
+        let report = Report::new(generation, keys.listing());
+        let is_told = is_done
+            && report.certificates.len() == BOTH.len()
+            && matches!(cancel.run_until_cancelled(report.tell(client, node)).await, Some(Ok(())));
+        if !is_told {
+            wait = wait.min(RETRY);
+        }
         tokio::select! {
             () = cancel.cancelled() => return,
+            _ = generations.changed() => {}
             () = tokio::time::sleep(wait) => {}
         }
     }

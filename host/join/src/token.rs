@@ -4,7 +4,7 @@
 //! `kubeadm` has it.
 
 use base64::Engine;
-use orlop_pki::public_key_hash;
+use orlop_pki::{pinned, public_key_hash};
 use serde_json::{Value, json};
 use std::fmt;
 use std::str::FromStr;
@@ -110,10 +110,16 @@ impl JoinToken {
         format!("{}.{}", self.id, self.secret)
     }
 
-    /// Whether this is the CA (PEM) of the token's cluster.
+    /// Whether the CA of the token's cluster is among these (PEM).
     #[must_use]
-    pub fn trusts(&self, ca: &str) -> bool {
-        public_key_hash(ca).is_some_and(|hash| hash == self.ca_hash)
+    pub fn trusts(&self, authorities: &str) -> bool {
+        self.authority(authorities).is_some()
+    }
+
+    /// That one alone.
+    #[must_use]
+    pub fn authority(&self, authorities: &str) -> Option<String> {
+        pinned(authorities, &self.ca_hash)
     }
 
     /// The Secret that makes the API server accept the token.

@@ -98,7 +98,8 @@ pub async fn authority(server: &ServerAddress, token: &JoinToken, agent: &str) -
         }
     };
     let ca = ca_of(&info).ok_or_else(|| TrustError::NoClusterInfo { server: server.clone() })?;
-    if token.trusts(&ca) { Ok(ca) } else { Err(TrustError::OtherCluster { server: server.clone() }) }
+    // Whoever answered may have put a CA of his own beside the right one.
+    token.authority(&ca).ok_or_else(|| TrustError::OtherCluster { server: server.clone() })
 }
 
 /// A client that shows the token, to a server of this CA alone.

@@ -2,6 +2,8 @@
 
 pub(crate) mod audit;
 pub(crate) mod authentication;
+pub(crate) mod backup;
+pub(crate) mod certs;
 pub(crate) mod check;
 pub(crate) mod cluster;
 pub(crate) mod dashboard;
@@ -10,13 +12,16 @@ pub(crate) mod dns;
 pub(crate) mod doctor;
 pub(crate) mod image;
 pub(crate) mod kubeconfig;
+pub(crate) mod login;
 pub(crate) mod master;
 pub(crate) mod plugin;
+mod prompt;
 pub(crate) mod request_header;
 pub(crate) mod reset;
 pub(crate) mod resources;
 pub(crate) mod runtime;
 pub(crate) mod store;
+pub(crate) mod supervisor;
 pub(crate) mod telemetry;
 pub(crate) mod token;
 pub(crate) mod upgrade;
@@ -42,10 +47,14 @@ pub(crate) enum Command {
     Server(Box<ServerArgs>),
     /// Run a node of a cluster whose masters are on other machines
     Agent(Box<AgentArgs>),
+    /// Run a machine beside the cluster, which lets administrators in, keeps the audit log and takes the backups
+    Supervisor(Box<supervisor::SupervisorArgs>),
     /// Say what this machine lacks to be a node, and how to install it
     Check(check::CheckArgs),
     /// Add the administrator's context of this master to your kubeconfig
     Kubeconfig(kubeconfig::KubeconfigArgs),
+    /// Get credentials that end soon from a supervisor, into your kubeconfig
+    Login(login::LoginArgs),
     /// Open the cluster's dashboard in a browser, with a login that ends soon
     Dashboard(dashboard::DashboardArgs),
     /// Look at a sick cluster, and name causes and remedies
@@ -60,6 +69,11 @@ pub(crate) enum Command {
     /// The masters of the cluster: list, remove, choose who leads
     #[command(subcommand)]
     Master(master::MasterCommand),
+    /// Certificates and keys: their ends; renew, rotate, revoke
+    Certs(certs::CertsArgs),
+    /// Backups of the whole cluster, in a folder or a bucket
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// The store of the cluster's objects: snapshots, access by etcd's API, encryption, moving to or from etcd
     #[command(subcommand)]
     Store(store::StoreCommand),
@@ -117,13 +131,16 @@ impl ApiAccess {
     /// Where there is no kubeconfig, and whatever `work` fails with.
     pub(crate) fn run(&self, work: impl AsyncFnOnce(HttpsClient) -> Result<()>) -> Result<()> {
         let file = self.file().context("there is no kubeconfig; name one by --kubeconfig")?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
+        block_on(async {
             let client =
                 HttpsClient::from_kubeconfig(&file, None, concat!("orlop/", env!("CARGO_PKG_VERSION")))?;
             work(client).await
         })
     }
+}
+
+fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
 /// What every node is told.
@@ -226,6 +243,8 @@ pub(crate) struct ServerArgs {
     pub(crate) kubelet_certificate_authority: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) store: store::StoreArgs,
+    #[command(flatten)]
+    pub(crate) backups: backup::ScheduleArgs,
     #[command(flatten)]
     pub(crate) request_header: request_header::RequestHeaderArgs,
     #[command(flatten)]

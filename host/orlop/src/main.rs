@@ -42,8 +42,8 @@ fn run(args: cli::Args) -> Result<ExitCode> {
     // The one TLS provider of the process; a second installation would be the same one.
     let _ = rustls::crypto::ring::default_provider().install_default();
     match args.command {
-        cli::Command::Server(args) => roles::master::run(args),
-        cli::Command::Agent(args) => roles::agent::run(&args),
+        cli::Command::Server(args) => roles::notes::server(args),
+        cli::Command::Agent(args) => roles::notes::agent(&args),
         cli::Command::Check(args) => return Ok(cli::check::run(&args)),
         cli::Command::Kubeconfig(args) => cli::kubeconfig::run(&args),
         cli::Command::Completion { shell } => {
@@ -56,6 +56,10 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         cli::Command::Doctor(args) => return cli::doctor::run(&args),
         cli::Command::Cluster(args) => cli::cluster::run(&args),
         cli::Command::Upgrade(args) => cli::upgrade::run(&args),
+        cli::Command::Certs(args) => cli::certs::run(args),
+        cli::Command::Backup(command) => cli::backup::run(command),
+        cli::Command::Supervisor(args) => cli::supervisor::run(*args),
+        cli::Command::Login(args) => cli::login::run(&args),
         cli::Command::Token(command) => cli::token::run(command),
         cli::Command::Master(command) => cli::master::run(command),
         cli::Command::Store(command) => cli::store::run(command),

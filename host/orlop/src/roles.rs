@@ -2,22 +2,27 @@
 //! ([`agent`]).
 
 pub(crate) mod agent;
+mod backups;
 mod certificates;
 mod cloud;
 mod dashboard;
 mod dns;
 mod encryption;
 mod joining;
-mod log;
+mod leaving;
+pub(crate) mod log;
 pub(crate) mod master;
 mod masters;
 mod node;
+pub(crate) mod notes;
+mod paths;
 mod pod_network;
 mod runtime;
 mod settings;
 mod store;
 mod telemetry;
 mod traffic;
+mod versions;
 
 use anyhow::Result;
 use std::sync::{Arc, OnceLock};
@@ -35,6 +40,7 @@ struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
     failure: Arc<OnceLock<String>>,
+    farewell: Arc<parking_lot::Mutex<Option<futures::future::BoxFuture<'static, ()>>>>,
 }
 
 impl Tasks {
@@ -44,8 +50,17 @@ impl Tasks {
         self.cancel.cancel();
     }
 
+    /// Has `work` done before all are ended, unless a failure ends them.
+    fn before_end(&self, work: impl Future<Output = ()> + Send + 'static) {
+        *self.farewell.lock() = Some(Box::pin(work));
+    }
+
     /// Waits for the end of all, not for ever.
     async fn end(&self, what: &str) {
+        let farewell = self.farewell.lock().take();
+        if let Some(farewell) = farewell {
+            self.cancel.run_until_cancelled(farewell).await;
+        }
         self.cancel.cancel();
         self.tracker.close();
         if tokio::time::timeout(SHUTDOWN, self.tracker.wait()).await.is_err() {
@@ -99,6 +114,19 @@ async fn machine_stops() -> bool {
     let asked =
         tokio::process::Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
     matches!(tokio::time::timeout(Duration::from_secs(2), asked).await, Ok(Ok(out)) if out.stdout == b"stopping\n")
+}
+
+/// Runs a supervisor until a signal ends it.
+pub(crate) fn supervise(config: orlop_supervisor::Config) -> Result<()> {
+    block_on(async {
+        let tasks = Tasks::default();
+        let ended = tokio::select! {
+            ended = orlop_supervisor::run(config, tasks.tracker.clone(), tasks.cancel.clone()) => ended,
+            why = signalled() => why.map(|why| tracing::info!(why, "shutting down")),
+        };
+        tasks.end("the supervisor").await;
+        ended
+    })
 }
 
 /// Runs `serve` on a runtime of its own.

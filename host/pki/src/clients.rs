@@ -5,18 +5,24 @@
 //! nothing here must not keep a client from showing a token.
 
 use super::PkiError;
-use super::tls::certificates;
+use super::trust::{Roots, Strict};
+use arc_swap::ArcSwap;
 use orlop_apimachinery::UserInfo;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
+
+/// How long a connection stays whose certificate counts no more: whoever has revoked his own gets the answer.
+const LAST_WORD: Duration = Duration::from_secs(3);
 
 /// What the client certificate of a connection says.
 #[derive(Clone, Debug)]
@@ -31,6 +37,8 @@ pub enum Shown {
         user: Arc<UserInfo>,
         /// Seconds since 1970 after which it says nothing.
         until: u64,
+        /// Whether it still does.
+        standing: Arc<Standing>,
     },
 }
 
@@ -39,18 +47,48 @@ impl Shown {
     #[must_use]
     pub fn user(&self, now: UnixTime) -> Option<&Arc<UserInfo>> {
         match self {
-            Self::User { user, until } if now.as_secs() <= *until => Some(user),
+            Self::User { user, until, standing } if now.as_secs() <= *until && standing.holds() => Some(user),
             _ => None,
         }
     }
+
+    /// Says whether a connection may stay: not for long after a certificate that counted has been revoked.
+    pub fn guard(&self) -> impl Fn() -> bool + Send + Sync + 'static {
+        let standing = if let Self::User { standing, .. } = self { Some(standing.clone()) } else { None };
+        move || standing.as_ref().is_none_or(|it| it.holds() || it.roots.load().since.elapsed() < LAST_WORD)
+    }
 }
 
-/// Knows clients by certificates of the cluster's CA.
+/// Whether the certificate of a connection has been revoked, or its CA retired, since the connection began.
+#[derive(Debug)]
+pub struct Standing {
+    roots: Arc<ArcSwap<Roots>>,
+    chain: Vec<CertificateDer<'static>>,
+    at: UnixTime,
+    /// The last epoch in which it was found good.
+    good_in: AtomicU64,
+}
+
+impl Standing {
+    /// Costs two loads while nothing changes.
+    fn holds(&self) -> bool {
+        let roots = self.roots.load();
+        if self.good_in.load(Ordering::Relaxed) == roots.epoch {
+            return true;
+        }
+        let is_good = counts(&roots, &self.chain, self.at);
+        if is_good {
+            self.good_in.store(roots.epoch, Ordering::Relaxed);
+        }
+        is_good
+    }
+}
+
+/// Knows clients by certificates of the cluster's CAs.
 #[derive(Debug)]
 pub struct Clients {
-    ca: String,
-    authorities: Vec<CertificateDer<'static>>,
-    chains: Arc<dyn ClientCertVerifier>,
+    roots: Arc<ArcSwap<Roots>>,
+    generation: watch::Sender<u64>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -60,59 +98,88 @@ impl Clients {
     /// # Errors
     /// [`PkiError`]
     pub fn new(ca: &str) -> Result<Self, PkiError> {
-        let provider = Arc::new(ring::default_provider());
-        let algorithms = provider.signature_verification_algorithms;
-        let authorities = certificates(ca)?;
-        let mut roots = rustls::RootCertStore::empty();
-        for certificate in &authorities {
-            roots.add(certificate.clone()).map_err(PkiError::Tls)?;
-        }
-        let chains = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-            .allow_unauthenticated()
-            .build()
-            .map_err(PkiError::Verifier)?;
-        Ok(Self { ca: ca.to_owned(), authorities, chains, algorithms })
+        Ok(Self {
+            roots: Arc::new(ArcSwap::from_pointee(Roots::new(ca, BTreeSet::new(), None)?)),
+            generation: watch::Sender::new(0),
+            algorithms: ring::default_provider().signature_verification_algorithms,
+        })
     }
 
-    /// The CA, as PEM.
+    /// Counts from now on, also for connections that are open.
+    pub(super) fn set(&self, generation: u64, ca: &str, revoked: &BTreeSet<String>) -> Result<(), PkiError> {
+        let before = self.roots.load();
+        let is_new = before.pem != ca || before.revoked != *revoked;
+        if is_new {
+            self.roots.store(Arc::new(Roots::new(ca, revoked.clone(), Some(&before))?));
+        }
+        self.generation
+            .send_if_modified(|known| std::mem::replace(known, generation) != generation || is_new);
+        Ok(())
+    }
+
+    /// The CAs, as PEM.
     #[must_use]
-    pub fn ca(&self) -> &str {
-        &self.ca
+    pub fn ca(&self) -> String {
+        self.roots.load().pem.clone()
+    }
+
+    /// The generation of the keyring that this follows.
+    #[must_use]
+    pub fn generation(&self) -> watch::Receiver<u64> {
+        self.generation.subscribe()
+    }
+
+    /// For handshakes that are to fail without a good certificate.
+    pub(super) fn strict(&self) -> Arc<Strict> {
+        Arc::new(Strict(self.roots.clone()))
     }
 
     /// Who shows `chain`; the handshake has seen that he has the key of its first certificate.
     #[must_use]
     pub fn identify(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Shown {
-        let Some((certificate, others)) = chain.split_first() else { return Shown::Nothing };
+        let Some(certificate) = chain.first() else { return Shown::Nothing };
         let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return Shown::Unknown };
-        let trusted = match parsed.version() {
-            X509Version::V1 => self.signed_plainly(&parsed, now),
-            _ => self.chains.verify_client_cert(certificate, others, now).is_ok(),
-        };
+        let roots = self.roots.load();
         let until = u64::try_from(parsed.validity().not_after.timestamp());
-        match (trusted, until, user(certificate, &parsed)) {
-            (true, Ok(until), Some(user)) => Shown::User { user: Arc::new(user), until },
-            _ => Shown::Unknown,
-        }
+        let (true, Ok(until), Some(user)) = (counts(&roots, chain, now), until, user(certificate, &parsed))
+        else {
+            return Shown::Unknown;
+        };
+        let standing = Standing {
+            roots: self.roots.clone(),
+            chain: chain.iter().map(|one| one.clone().into_owned()).collect(),
+            at: now,
+            good_in: AtomicU64::new(roots.epoch),
+        };
+        Shown::User { user: Arc::new(user), until, standing: Arc::new(standing) }
     }
+}
 
-    /// Whether a CA itself has signed a certificate of version 1, as `openssl x509 -req` makes them.
-    /// These have no extensions, so that there is nothing more to check.
-    fn signed_plainly(&self, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
-        let valid = certificate.validity();
-        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
-        (valid.not_before.timestamp()..=valid.not_after.timestamp()).contains(&now)
-            && self.authorities.iter().any(|ca| {
-                X509Certificate::from_der(ca).is_ok_and(|(_, ca)| {
-                    ca.subject().as_raw() == certificate.issuer().as_raw()
-                        && self.algorithms.all.iter().any(|algorithm| {
-                            let key = &ca.public_key().subject_public_key.data;
-                            algorithm.verify_signature(key, signed, signature).is_ok()
-                        })
-                })
+fn counts(roots: &Roots, chain: &[CertificateDer<'_>], now: UnixTime) -> bool {
+    let Some((own, others)) = chain.split_first() else { return false };
+    X509Certificate::from_der(own).is_ok_and(|(_, parsed)| match parsed.version() {
+        X509Version::V1 => !roots.is_revoked(own) && signed_plainly(roots, &parsed, now),
+        _ => roots.client(own, others, now).is_ok(),
+    })
+}
+
+/// Whether a CA itself has signed a certificate of version 1, as `openssl x509 -req` makes them.
+/// These have no extensions, so that there is nothing more to check.
+fn signed_plainly(roots: &Roots, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
+    let valid = certificate.validity();
+    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+    let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
+    let algorithms = ring::default_provider().signature_verification_algorithms;
+    (valid.not_before.timestamp()..=valid.not_after.timestamp()).contains(&now)
+        && roots.authorities.iter().any(|ca| {
+            X509Certificate::from_der(ca).is_ok_and(|(_, ca)| {
+                ca.subject().as_raw() == certificate.issuer().as_raw()
+                    && algorithms.all.iter().any(|algorithm| {
+                        let key = &ca.public_key().subject_public_key.data;
+                        algorithm.verify_signature(key, signed, signature).is_ok()
+                    })
             })
-    }
+        })
 }
 
 /// CN is the name, each O a group.
@@ -139,7 +206,7 @@ impl ClientCertVerifier for Clients {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chains.root_hint_subjects()
+        self.roots.load().hints
     }
 
     /// Anything that can be read; see the module.

@@ -39,6 +39,11 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), PkiError> {
     std::fs::rename(&beside, path).map_err(fail)
 }
 
+/// Writes a file that does not have this text yet.
+pub(super) fn write_changed(path: &Path, text: &str) -> Result<(), PkiError> {
+    if std::fs::read_to_string(path).is_ok_and(|old| old == text) { Ok(()) } else { write(path, text) }
+}
+
 /// `None` where there is none; a certificate without its key is refused, since guessing would lock somebody out.
 pub(super) fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
     let (certificate_path, key_path) =
@@ -56,4 +61,16 @@ pub(super) fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiEr
 pub(super) fn write_pair(folder: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
     write(&folder.join(format!("{name}.key")), &pair.key)?;
     write(&folder.join(format!("{name}.crt")), &pair.certificate)
+}
+
+/// How often the cluster had told all to renew when the certificates called `name` were made.
+pub(super) fn renewals(folder: &Path, name: &str) -> Result<u64, PkiError> {
+    Ok(read(&folder.join(format!("{name}.renewals")))?.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
+}
+
+pub(super) fn note_renewals(folder: &Path, name: &str, count: u64) -> Result<(), PkiError> {
+    if renewals(folder, name)? == count {
+        return Ok(());
+    }
+    write(&folder.join(format!("{name}.renewals")), &count.to_string())
 }

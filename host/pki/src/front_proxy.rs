@@ -1,14 +1,12 @@
 //! The certificate by which servers that extend the API believe this one for whom it asks.
 
-use super::issue::{Leaf, authority, leaf};
+use super::issue::{Leaf, Round, leaf};
 use super::tls::{Current, client};
-use super::{Pair, PkiError};
+use super::{Clients, Keyring, Kind, Pair, PkiError};
 use rcgen::ExtendedKeyUsagePurpose;
 use rustls::ClientConfig;
 use rustls::client::ResolvesClientCert;
-use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// Whom the certificate names.
 pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
@@ -16,13 +14,12 @@ pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 /// What the API server shows to servers that extend the API. Clones show the certificate that is current.
 #[derive(Clone, Debug)]
 pub struct FrontProxy {
-    ca: String,
-    current: Arc<Current>,
+    pub(super) ca: Arc<Clients>,
+    pub(super) current: Arc<Current>,
 }
 
-/// The CA and the certificate, made where they are missing or end before long.
-fn pairs(folder: &Path, now: SystemTime) -> Result<(Pair, Pair), PkiError> {
-    let ca = authority(folder, "front-proxy-ca", "front-proxy-ca", now)?;
+/// The certificate, made where it is missing or ends before long.
+pub(super) fn pair(round: Round<'_>, keyring: &Keyring) -> Result<Pair, PkiError> {
     let wanted = Leaf {
         authority: "front-proxy-ca",
         file: FRONT_PROXY_CLIENT,
@@ -32,23 +29,13 @@ fn pairs(folder: &Path, now: SystemTime) -> Result<(Pair, Pair), PkiError> {
         names: Vec::new(),
         addresses: Vec::new(),
     };
-    let own = leaf(folder, &ca, &wanted, now)?;
-    Ok((ca, own))
+    leaf(round, &keyring.slot(Kind::FrontProxyCa).signing, &wanted)
 }
 
 impl FrontProxy {
-    pub(super) fn at(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
-        let (ca, own) = pairs(folder, now)?;
-        Ok(Self { ca: ca.certificate, current: Current::new(&own)? })
-    }
-
-    pub(super) fn renew(&self, folder: &Path, now: SystemTime) -> Result<(), PkiError> {
-        self.current.set(&pairs(folder, now)?.1)
-    }
-
-    /// The CA of the certificate, as PEM.
+    /// Knows the CA of the certificate.
     #[must_use]
-    pub fn ca(&self) -> &str {
+    pub const fn ca(&self) -> &Arc<Clients> {
         &self.ca
     }
 

@@ -1,13 +1,14 @@
 //! Makes certificates and says which of them still serve.
 
 use super::files::{read, read_pair, write, write_pair};
-use super::{Pair, PkiError};
+use super::{Key, Pair, PkiError, describe};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -15,9 +16,9 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
 /// Life of a CA.
-const CA_LIFE: Duration = DAY.saturating_mul(3650);
+pub(super) const CA_LIFE: Duration = DAY.saturating_mul(3650);
 /// Life of the other certificates.
-const LIFE: Duration = DAY.saturating_mul(365);
+pub(super) const LIFE: Duration = DAY.saturating_mul(365);
 /// Left life below which a certificate is made anew. Half of it, so that a kubeconfig works for at
 /// least that long from wherever it is copied to.
 const LEAST_LEFT: Duration = DAY.saturating_mul(182);
@@ -64,7 +65,15 @@ pub(super) fn authority(
         issuer(folder, file, &pair)?;
         return Ok(pair);
     }
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)?;
+    let key = new_key()?;
+    let certificate =
+        authority_params(common_name, now, CA_LIFE).self_signed(&key).map_err(PkiError::Make)?;
+    let pair = Pair { certificate: certificate.pem(), key: key.serialize_pem() };
+    write_pair(folder, file, &pair)?;
+    Ok(pair)
+}
+
+pub(super) fn authority_params(common_name: &str, now: SystemTime, life: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     let mut name = DistinguishedName::new();
     name.push(DnType::CommonName, common_name);
@@ -72,12 +81,13 @@ pub(super) fn authority(
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages =
         vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    // It cannot be made anew, so no clock that is set back may end it.
-    validity(&mut params, now.min(UNIX_EPOCH + NO_EARLIER), now, CA_LIFE);
-    let certificate = params.self_signed(&key).map_err(PkiError::Make)?;
-    let pair = Pair { certificate: certificate.pem(), key: key.serialize_pem() };
-    write_pair(folder, file, &pair)?;
-    Ok(pair)
+    // All depends on it, so no clock that is set back may end it.
+    validity(&mut params, now.min(UNIX_EPOCH + NO_EARLIER), now, life);
+    params
+}
+
+pub(super) fn new_key() -> Result<KeyPair, PkiError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)
 }
 
 pub(super) fn issuer(folder: &Path, file: &str, pair: &Pair) -> Result<Issuer<'static, KeyPair>, PkiError> {
@@ -89,15 +99,28 @@ pub(super) fn issuer(folder: &Path, file: &str, pair: &Pair) -> Result<Issuer<'s
     Issuer::from_ca_cert_pem(&pair.certificate, key).map_err(|e| damaged("crt", e))
 }
 
+/// What decides whether the certificates in a folder stay.
+#[derive(Clone, Copy)]
+pub(super) struct Round<'a> {
+    pub(super) folder: &'a Path,
+    pub(super) now: SystemTime,
+    pub(super) revoked: &'a BTreeSet<String>,
+    /// None stays.
+    pub(super) anew: bool,
+}
+
 /// The certificate in the folder, made anew where it does not serve, or not for long.
-pub(super) fn leaf(folder: &Path, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> Result<Pair, PkiError> {
+pub(super) fn leaf(round: Round<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair, PkiError> {
+    let Round { folder, now, revoked, anew } = round;
     if let Some(pair) = read_pair(folder, wanted.file)?
-        && still_good(&pair, ca, wanted, now)
+        && !anew
+        && still_good(&pair, &ca.pair(), wanted, now)
+        && describe(&pair.certificate).is_some_and(|own| !revoked.contains(&own.id))
     {
         return Ok(pair);
     }
-    let issuer = issuer(folder, wanted.authority, ca)?;
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)?;
+    let issuer = issuer(folder, wanted.authority, &ca.pair())?;
+    let key = new_key()?;
     let mut params = CertificateParams::new(wanted.names.clone()).map_err(PkiError::Make)?;
     params.subject_alt_names.extend(wanted.addresses.iter().map(|ip| SanType::IpAddress(*ip)));
     let mut name = DistinguishedName::new();
@@ -111,7 +134,7 @@ pub(super) fn leaf(folder: &Path, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime)
     params.use_authority_key_identifier_extension = true;
     validity(&mut params, now - HEAD_START, now, LIFE);
     let certificate = params.signed_by(&key, &issuer).map_err(PkiError::Make)?;
-    let pair = Pair { certificate: certificate.pem(), key: key.serialize_pem() };
+    let pair = Pair { certificate: certificate.pem() + &ca.chain(), key: key.serialize_pem() };
     write_pair(folder, wanted.file, &pair)?;
     Ok(pair)
 }
@@ -123,7 +146,7 @@ pub(super) fn key_and_request(
     names: Vec<String>,
     addresses: &[IpAddr],
 ) -> Result<(String, String), PkiError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)?;
+    let key = new_key()?;
     let mut params = CertificateParams::new(names).map_err(PkiError::Make)?;
     params.subject_alt_names.extend(addresses.iter().map(|ip| SanType::IpAddress(*ip)));
     let mut name = DistinguishedName::new();
@@ -136,7 +159,7 @@ pub(super) fn key_and_request(
 
 /// A certificate that nobody trusts.
 pub(super) fn self_signed() -> Result<Pair, PkiError> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)?;
+    let key = new_key()?;
     let certificate = CertificateParams::default().self_signed(&key).map_err(PkiError::Make)?;
     Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
 }
@@ -189,7 +212,7 @@ pub(super) fn signing_key(folder: &Path) -> Result<String, PkiError> {
     if let Some(pem) = read(&path)? {
         return Ok(pem);
     }
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)?;
+    let key = new_key()?;
     let pem = key.serialize_pem();
     write(&folder.join("sa.pub"), &key.public_key_pem())?;
     write(&path, &pem)?;

@@ -1,39 +1,43 @@
 //! Certificates and keys of a cluster: made on first start, used again afterwards, made anew long
 //! before they end, also while the server runs.
 //!
-//! The CA and its key stay: what it has signed is good until its own end, wherever it was copied to.
+//! What a CA has signed is good until its own end, wherever it was copied to, unless the [`Keyring`] says otherwise.
 #![forbid(unsafe_code)]
 
 mod clients;
+mod describe;
 mod files;
 mod front_proxy;
 mod issue;
+mod keyring;
 mod masters;
 mod node;
 mod sign;
 mod store;
 mod tls;
 pub mod token;
+mod trust;
 
-pub use clients::{Clients, Shown};
+pub use clients::{Clients, Shown, Standing};
+pub use describe::{Description, ID_LENGTH, describe, pinned, public_key_hash};
 pub use front_proxy::{FRONT_PROXY_CLIENT, FrontProxy};
+pub use keyring::{ChangeError, Former, Key, Keyring, Kind, Revoked, Root, Slot, Trust, authorities_ever};
 pub use masters::{MastersTls, shared_files, take_over};
 pub use node::{NodeCertificate, NodeKeys, NodeRequest};
 pub use sign::{Authority, SignError, Signer};
 pub use store::{STORE_GROUP, store_client};
-pub use tls::{NodeTls, mutual, trust_anyone, trusting};
+pub use tls::{NodeTls, Serving, mutual, trust_anyone, trusting};
 pub use token::TokenIssuer;
 
-use issue::{Leaf, authority, leaf};
-use rcgen::{ExtendedKeyUsagePurpose, KeyPair};
-use sha2::{Digest, Sha256};
+use arc_swap::ArcSwap;
+use issue::{Leaf, Round, leaf};
+use rcgen::ExtendedKeyUsagePurpose;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 use tls::Current;
-use token::TokenError;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use token::{TokenError, TokenKeys};
 
 /// Why the PKI cannot be used. The operator must act on all of them.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +67,14 @@ pub enum PkiError {
         /// What is wrong.
         why: String,
     },
+    /// The file of the shared keys is no longer what was written.
+    #[error("{} is damaged in line {line}; copy it from another master, or restore a backup", path.display())]
+    Keyring {
+        /// Which file.
+        path: PathBuf,
+        /// From 1.
+        line: usize,
+    },
     /// A certificate could not be made.
     #[error("a certificate could not be made")]
     Make(#[source] rcgen::Error),
@@ -78,9 +90,9 @@ pub enum PkiError {
 }
 
 /// A certificate and its key, as PEM.
-#[derive(Clone)]
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Pair {
-    /// Certificate.
+    /// The certificate, and those that lead from it to a CA.
     pub certificate: String,
     /// PKCS#8 key.
     pub key: String,
@@ -105,7 +117,7 @@ pub struct Names {
     pub cluster_domain: String,
 }
 
-/// The certificates that the CA signs.
+/// The certificates of one master.
 #[derive(Clone, Debug)]
 pub struct Leaves {
     /// The API server's serving certificate.
@@ -118,6 +130,10 @@ pub struct Leaves {
     pub node_client: Pair,
     /// The node agent's serving certificate.
     pub node_serving: Pair,
+    /// What the API server shows to servers that extend the API.
+    front_proxy: Pair,
+    /// What it shows to other masters.
+    master: Pair,
 }
 
 /// All certificates and keys of a cluster, and the TLS settings that use them.
@@ -130,14 +146,15 @@ pub struct Pki {
     /// What it has signed, as of the last [`Pki::renew`].
     pub leaves: Leaves,
     front_proxy: FrontProxy,
-    /// Private key that signs service-account tokens, PKCS#8 PEM.
-    service_account_key: String,
+    keyring: Keyring,
+    signing: Arc<ArcSwap<Key>>,
+    tokens: Arc<ArcSwap<TokenKeys>>,
     clients: Arc<Clients>,
     apiserver: Arc<Current>,
     node_serving: Arc<Current>,
     kubelet_client: Arc<Current>,
-    /// Signs masters for one another.
-    masters_ca: String,
+    /// Knows other masters.
+    masters: Clients,
     master: Arc<Current>,
 }
 
@@ -151,24 +168,65 @@ impl Pki {
     }
 
     fn at(folder: &Path, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
-        files::create_folder(folder)?;
-        let ca = authority(folder, "ca", "kubernetes", now)?;
-        let leaves = Leaves::at(folder, &ca, names, now)?;
-        let masters = masters::pair(folder, &names.node_name, now)?;
-        Ok(Self {
+        let keyring = Keyring::load_or_create(folder, now)?;
+        let leaves = Leaves::at(folder, &keyring, names, now)?;
+        let knows = |kind| Clients::new(&keyring.slot(kind).bundle());
+        let signing = keyring.slot(Kind::Ca).signing.clone();
+        let pki = Self {
             folder: folder.to_owned(),
             names: names.clone(),
-            front_proxy: FrontProxy::at(folder, now)?,
-            service_account_key: issue::signing_key(folder)?,
-            clients: Arc::new(Clients::new(&ca.certificate)?),
+            front_proxy: FrontProxy {
+                ca: Arc::new(knows(Kind::FrontProxyCa)?),
+                current: Current::new(&leaves.front_proxy)?,
+            },
+            tokens: Arc::new(ArcSwap::from_pointee(TokenKeys::of(&keyring)?)),
+            clients: Arc::new(knows(Kind::Ca)?),
             apiserver: Current::new(&leaves.apiserver)?,
             node_serving: Current::new(&leaves.node_serving)?,
             kubelet_client: Current::new(&leaves.kubelet_client)?,
-            master: masters.current()?,
-            masters_ca: masters.ca.certificate,
-            ca,
+            master: Current::new(&leaves.master)?,
+            masters: knows(Kind::MastersCa)?,
+            ca: signing.pair(),
+            signing: Arc::new(ArcSwap::from_pointee(signing)),
             leaves,
-        })
+            keyring,
+        };
+        pki.trust()?;
+        Ok(pki)
+    }
+
+    /// Tells all verifiers what the keyring says.
+    fn trust(&self) -> Result<(), PkiError> {
+        let (keyring, revoked) = (&self.keyring, self.keyring.revoked_ids());
+        let all = [
+            (Kind::MastersCa, &self.masters),
+            (Kind::FrontProxyCa, &self.front_proxy.ca),
+            (Kind::Ca, &self.clients),
+        ];
+        all.into_iter()
+            .try_for_each(|(kind, it)| it.set(keyring.generation, &keyring.slot(kind).bundle(), &revoked))
+    }
+
+    /// The keys that all masters share.
+    #[must_use]
+    pub const fn keyring(&self) -> &Keyring {
+        &self.keyring
+    }
+
+    /// Goes on with another generation of them, from now on and after a start.
+    ///
+    /// # Errors
+    /// [`PkiError`]; it may be called again.
+    pub fn adopt(&mut self, keyring: Keyring, now: SystemTime) -> Result<(), PkiError> {
+        let tokens = TokenKeys::of(&keyring)?;
+        keyring.save(&self.folder)?;
+        // Before their predecessors count no more.
+        self.show(Leaves::at(&self.folder, &keyring, &self.names, now)?)?;
+        self.tokens.store(Arc::new(tokens));
+        self.ca = keyring.slot(Kind::Ca).signing.pair();
+        self.signing.store(Arc::new(keyring.slot(Kind::Ca).signing.clone()));
+        self.keyring = keyring;
+        self.trust()
     }
 
     /// Makes anew what ends before long. Every TLS setting that this PKI gave out uses the new
@@ -177,28 +235,38 @@ impl Pki {
     /// # Errors
     /// [`PkiError`]; the old certificates stay in use.
     pub fn renew(&mut self, now: SystemTime) -> Result<bool, PkiError> {
-        let leaves = Leaves::at(&self.folder, &self.ca, &self.names, now)?;
-        self.master.set(&masters::pair(&self.folder, &self.names.node_name, now)?.own)?;
-        self.front_proxy.renew(&self.folder, now)?;
-        if leaves.certificates() == self.leaves.certificates() {
-            return Ok(false);
-        }
+        let leaves = Leaves::at(&self.folder, &self.keyring, &self.names, now)?;
+        let is_new = leaves.certificates() != self.leaves.certificates();
+        self.show(leaves)?;
+        Ok(is_new)
+    }
+
+    fn show(&mut self, leaves: Leaves) -> Result<(), PkiError> {
+        self.master.set(&leaves.master)?;
+        self.front_proxy.current.set(&leaves.front_proxy)?;
         self.apiserver.set(&leaves.apiserver)?;
         self.node_serving.set(&leaves.node_serving)?;
         self.kubelet_client.set(&leaves.kubelet_client)?;
         self.leaves = leaves;
-        Ok(true)
+        Ok(())
+    }
+
+    /// This master's certificates, by the names of their files.
+    #[must_use]
+    pub fn listing(&self) -> Vec<(&'static str, Description)> {
+        self.leaves
+            .certificates()
+            .into_iter()
+            .filter_map(|(name, pem)| Some((name, describe(pem)?)))
+            .collect()
     }
 
     /// The issuer of service-account tokens.
     ///
     /// # Errors
-    /// [`PkiError::Damaged`]
+    /// [`PkiError::Token`]
     pub fn token_issuer(&self, issuer: &str, audiences: &[String]) -> Result<TokenIssuer, PkiError> {
-        let path = self.folder.join("sa.key");
-        let key = KeyPair::from_pem(&self.service_account_key)
-            .map_err(|e| PkiError::Damaged { path, why: e.to_string() })?;
-        Ok(TokenIssuer::new(issuer, audiences, &self.service_account_key, key.public_key_raw())?)
+        Ok(TokenIssuer::new(issuer, audiences, self.tokens.clone()))
     }
 
     /// Knows who shows a certificate of this CA.
@@ -236,7 +304,7 @@ impl Pki {
     /// # Errors
     /// [`PkiError`]
     pub fn node_tls(&self, authority: Option<&str>) -> Result<NodeTls, PkiError> {
-        NodeTls::new(&self.kubelet_client, &self.names.node_name, &self.ca.certificate, authority)
+        NodeTls::new(&self.kubelet_client, &self.names.node_name, &self.clients, authority)
     }
 
     /// Writes an admin kubeconfig for `server` (`https://host:port`), mode 0600, where it is not there yet.
@@ -244,16 +312,17 @@ impl Pki {
     /// # Errors
     /// [`PkiError::Io`]
     pub fn write_kubeconfig(&self, path: &Path, server: &str) -> Result<(), PkiError> {
-        let text = kubeconfig(server, &self.ca.certificate, "kubernetes-admin", &self.leaves.admin);
-        if std::fs::read_to_string(path).is_ok_and(|old| old == text) {
-            return Ok(());
-        }
-        files::write(path, &text)
+        files::write_changed(
+            path,
+            &kubeconfig(server, &self.clients.ca(), "kubernetes-admin", &self.leaves.admin),
+        )
     }
 }
 
 impl Leaves {
-    fn at(folder: &Path, ca: &Pair, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
+    fn at(folder: &Path, keyring: &Keyring, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
+        let anew = files::renewals(folder, "master")? != keyring.renewals;
+        let round = Round { folder, now, revoked: &keyring.revoked_ids(), anew };
         let node = names.node_name.as_str();
         let node_user = format!("system:node:{node}");
         let serving: Vec<String> = [
@@ -272,7 +341,7 @@ impl Leaves {
                 addresses.push(*ip);
             }
         }
-        let leaf = |one: Leaf<'_>| leaf(folder, ca, &one, now);
+        let leaf = |one: Leaf<'_>| leaf(round, &keyring.slot(Kind::Ca).signing, &one);
         let user = |file, common_name, organization| Leaf {
             authority: "ca",
             file,
@@ -282,7 +351,9 @@ impl Leaves {
             names: Vec::new(),
             addresses: Vec::new(),
         };
-        Ok(Self {
+        let leaves = Self {
+            front_proxy: front_proxy::pair(round, keyring)?,
+            master: masters::pair(round, keyring, node)?,
             apiserver: leaf(Leaf {
                 authority: "ca",
                 file: "apiserver",
@@ -308,12 +379,22 @@ impl Leaves {
                 names: vec![node.to_owned(), "localhost".to_owned()],
                 addresses,
             })?,
-        })
+        };
+        files::note_renewals(folder, "master", keyring.renewals)?;
+        Ok(leaves)
     }
 
-    fn certificates(&self) -> [&str; 5] {
-        [&self.apiserver, &self.admin, &self.kubelet_client, &self.node_client, &self.node_serving]
-            .map(|pair| pair.certificate.as_str())
+    fn certificates(&self) -> [(&'static str, &str); 7] {
+        [
+            ("apiserver", &self.apiserver),
+            ("admin", &self.admin),
+            ("apiserver-kubelet-client", &self.kubelet_client),
+            ("node-client", &self.node_client),
+            ("node-serving", &self.node_serving),
+            (FRONT_PROXY_CLIENT, &self.front_proxy),
+            ("master", &self.master),
+        ]
+        .map(|(name, pair)| (name, pair.certificate.as_str()))
     }
 }
 
@@ -333,6 +414,9 @@ pub fn kubeconfig(server: &str, ca: &str, user: &str, pair: &Pair) -> String {
     )
 }
 
+/// The key of `kube-public/cluster-info` that has the generation of the [`Keyring`], once it has changed.
+pub const GENERATION: &str = "keyring-generation";
+
 /// What everybody may know of a cluster, in the ConfigMap `kube-public/cluster-info`: a kubeconfig without a user.
 #[must_use]
 pub fn cluster_info(server: &str, ca: &str) -> String {
@@ -342,15 +426,6 @@ pub fn cluster_info(server: &str, ca: &str) -> String {
         "apiVersion: v1\nkind: Config\nclusters:\n- name: \"\"\n  cluster:\n    server: {server}\n    \
          certificate-authority-data: {ca}\n"
     )
-}
-
-/// SHA-256 of the public key of a certificate (PEM), in hexadecimal digits, as `kubeadm` names CAs. `None` where it is no
-/// certificate.
-#[must_use]
-pub fn public_key_hash(certificate: &str) -> Option<String> {
-    let all = tls::certificates(certificate).ok()?;
-    let (_, parsed) = X509Certificate::from_der(all.first()?).ok()?;
-    Some(hex::encode(Sha256::digest(parsed.public_key().raw)))
 }
 
 #[cfg(test)]

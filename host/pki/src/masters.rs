@@ -3,24 +3,22 @@
 //! The cluster's CA signs for nodes and people, too, so that its word is not enough among those who keep the store.
 
 use super::files::{read, write};
-use super::issue::{Leaf, authority, leaf};
-use super::tls::{Current, certificates};
-use super::{Pair, Pki, PkiError};
+use super::issue::{Leaf, Round, leaf};
+use super::{Keyring, Kind, Pair, Pki, PkiError, keyring, tls};
 use rcgen::ExtendedKeyUsagePurpose;
-use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::ServerName;
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::server::NoServerSessionStorage;
+use rustls::{ClientConfig, ServerConfig};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// What every master's certificate for its peers is for.
 const NAME: &str = "master.orlop.internal";
 /// Files that all masters of a cluster share, in the order in which they are written: a certificate after its key.
-const SHARED: [&str; 8] = [
+const SHARED: [&str; 9] = [
+    keyring::FILE,
     "ca.key",
     "ca.crt",
     "front-proxy-ca.key",
@@ -42,14 +40,8 @@ pub struct MastersTls {
     pub server_name: ServerName<'static>,
 }
 
-/// The masters' CA and this master's certificate.
-pub(super) struct MastersPair {
-    pub(super) ca: Pair,
-    pub(super) own: Pair,
-}
-
-pub(super) fn pair(folder: &Path, node: &str, now: SystemTime) -> Result<MastersPair, PkiError> {
-    let ca = authority(folder, "masters-ca", "orlop-masters", now)?;
+/// This master's certificate.
+pub(super) fn pair(round: Round<'_>, keyring: &Keyring, node: &str) -> Result<Pair, PkiError> {
     let wanted = Leaf {
         authority: "masters-ca",
         file: "master",
@@ -59,8 +51,7 @@ pub(super) fn pair(folder: &Path, node: &str, now: SystemTime) -> Result<Masters
         names: vec![NAME.to_owned()],
         addresses: Vec::new(),
     };
-    let own = leaf(folder, &ca, &wanted, now)?;
-    Ok(MastersPair { ca, own })
+    leaf(round, &keyring.slot(Kind::MastersCa).signing, &wanted)
 }
 
 impl Pki {
@@ -69,31 +60,17 @@ impl Pki {
     /// # Errors
     /// [`PkiError`]
     pub fn masters_tls(&self) -> Result<MastersTls, PkiError> {
-        let provider = Arc::new(default_provider());
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(&self.masters_ca)? {
-            roots.add(certificate).map_err(PkiError::Tls)?;
-        }
-        let roots = Arc::new(roots);
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-            .build()
-            .map_err(PkiError::Verifier)?;
-        let server = ServerConfig::builder_with_provider(provider.clone())
+        let mut server = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(PkiError::Tls)?
-            .with_client_cert_verifier(clients)
+            .with_client_cert_verifier(self.masters.strict())
             .with_cert_resolver(self.master.clone());
-        let servers = WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
-            .build()
-            .map_err(PkiError::Verifier)?;
-        let client = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(PkiError::Tls)?
-            .with_webpki_verifier(servers)
-            .with_client_cert_resolver(self.master.clone());
+        // A session that is resumed would stand for a certificate that may count no more.
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        let client = tls::client(Some(&self.masters), Some(self.master.clone()))?;
         let server_name = ServerName::try_from(NAME)
             .map_err(|e| PkiError::Damaged { path: self.folder.join("master.crt"), why: e.to_string() })?;
-        Ok(MastersTls { server: Arc::new(server), client: Arc::new(client), server_name })
+        Ok(MastersTls { server: Arc::new(server), client, server_name })
     }
 }
 
@@ -111,6 +88,13 @@ pub fn shared_files(folder: &Path) -> Result<BTreeMap<String, String>, PkiError>
     Ok(files)
 }
 
+impl Keyring {
+    /// Secrets that masters alone have. The first is known to all of them; a rotation waits until the next is, too.
+    pub fn masters_secrets(&self) -> impl Iterator<Item = &str> {
+        self.slot(Kind::MastersCa).trusted().map(|key| key.secret.as_str()).filter(|key| !key.is_empty())
+    }
+}
+
 /// Puts what [`shared_files`] gave into the folder of a new master; other names are left out.
 ///
 /// # Errors
@@ -123,10 +107,4 @@ pub fn take_over(folder: &Path, files: &BTreeMap<String, String>) -> Result<(), 
         }
     }
     Ok(())
-}
-
-impl MastersPair {
-    pub(super) fn current(&self) -> Result<Arc<Current>, PkiError> {
-        Current::new(&self.own)
-    }
 }

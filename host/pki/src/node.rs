@@ -2,10 +2,13 @@
 //!
 //! The node keeps its keys to itself and asks for certificates; who asks for them and how is not known here.
 
-use super::files::{create_folder, read, read_pair, write, write_pair};
+use super::describe::is_signed_by;
+use super::files::{create_folder, read, read_pair, write, write_changed, write_pair};
 use super::issue::{key_and_request, self_signed};
+use super::keyring::write_authorities;
 use super::tls::{Current, certificates, client, server};
-use super::{Clients, Pair, PkiError};
+use super::{Clients, Description, Pair, PkiError, Trust, describe};
+use arc_swap::ArcSwap;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use std::net::IpAddr;
@@ -13,6 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// What the masters said last.
+const TRUST: &str = "trust.json";
 
 /// Which of a node's certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +50,7 @@ pub struct NodeRequest {
 #[derive(Debug)]
 pub struct NodeKeys {
     folder: PathBuf,
-    ca: String,
+    trust: ArcSwap<Trust>,
     clients: Arc<Clients>,
     client: Arc<Current>,
     serving: Arc<Current>,
@@ -81,19 +87,59 @@ impl NodeKeys {
             };
             Current::new(&pair)
         };
+        // The masters tell it again where it is damaged.
+        let told = read(&folder.join(TRUST))?.and_then(|text| serde_json::from_str::<Trust>(&text).ok());
+        let trust = Trust { authorities: ca.to_owned(), ..told.unwrap_or_default() };
+        let clients = Arc::new(Clients::new(ca)?);
+        clients.set(trust.generation, ca, &trust.revoked)?;
         Ok(Self {
             folder: folder.to_owned(),
-            ca: ca.to_owned(),
-            clients: Arc::new(Clients::new(ca)?),
+            trust: ArcSwap::from_pointee(trust),
+            clients,
             client: current(NodeCertificate::Client)?,
             serving: current(NodeCertificate::Serving)?,
         })
     }
 
-    /// The cluster's CA, as PEM.
+    /// What the masters said last.
     #[must_use]
-    pub fn ca(&self) -> &str {
-        &self.ca
+    pub fn trust(&self) -> Arc<Trust> {
+        self.trust.load_full()
+    }
+
+    /// Trusts as the masters say from now on, also after a start.
+    ///
+    /// # Errors
+    /// [`PkiError`]; all stays as it was.
+    pub fn follow(&self, trust: Trust) -> Result<(), PkiError> {
+        Clients::new(&trust.authorities)?;
+        write_authorities(&self.folder, &trust.authorities)?;
+        write_changed(&self.folder.join(TRUST), &serde_json::json!(trust).to_string())?;
+        let trust = Arc::new(trust);
+        self.trust.store(trust.clone());
+        self.clients.set(trust.generation, &trust.authorities, &trust.revoked)
+    }
+
+    /// The certificates that there are, by the names of their files.
+    #[must_use]
+    pub fn listing(&self) -> Vec<(&'static str, Description)> {
+        let one = |which: NodeCertificate| {
+            Some((which.file(), describe(&read_pair(&self.folder, which.file()).ok()??.certificate)?))
+        };
+        [NodeCertificate::Client, NodeCertificate::Serving].into_iter().filter_map(one).collect()
+    }
+
+    /// Whether a certificate is to be replaced before its time: another CA signs, it is revoked, or all were told to.
+    ///
+    /// # Errors
+    /// [`PkiError`]
+    pub fn is_outdated(&self, which: NodeCertificate) -> Result<bool, PkiError> {
+        let (trust, Some(own)) = (self.trust.load(), read_pair(&self.folder, which.file())?) else {
+            return Ok(false);
+        };
+        Ok(!trust.signing.is_empty() && !is_signed_by(&own.certificate, &trust.signing)
+            || describe(&own.certificate).is_some_and(|own| trust.revoked.contains(&own.id))
+            || super::files::renewals(&self.folder, which.file())? != trust.renewals)
     }
 
     /// Knows who shows a certificate of this CA.
@@ -130,7 +176,8 @@ impl NodeKeys {
             NodeCertificate::Client => self.client.set(&pair)?,
             NodeCertificate::Serving => self.serving.set(&pair)?,
         }
-        write_pair(&self.folder, request.which.file(), &pair)
+        write_pair(&self.folder, request.which.file(), &pair)?;
+        super::files::note_renewals(&self.folder, request.which.file(), self.trust.load().renewals)
     }
 
     /// Whether the certificate has ended, or there is none.
@@ -173,7 +220,7 @@ impl NodeKeys {
     /// # Errors
     /// [`PkiError`]
     pub fn client_config(&self) -> Result<Arc<ClientConfig>, PkiError> {
-        client(Some(&self.ca), Some(self.client.clone()))
+        client(Some(&self.clients), Some(self.client.clone()))
     }
 
     /// TLS settings of the node's listener.

@@ -5,27 +5,29 @@
 //!
 //! Source: `pkg/controller/certificates/signer`, `pkg/apis/certificates/helpers.go`.
 
-use super::issue::{DAY, issuer, validity_of};
-use super::{Pair, Pki, PkiError};
+use super::issue::{LIFE, issuer, new_key, validity_of};
+use super::{Key, Pair, Pki, PkiError};
+use arc_swap::ArcSwap;
 use rcgen::{
-    CertificateSigningRequestParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
-    SanType, SigningKey,
+    CertificateParams, CertificateSigningRequestParams, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa,
+    KeyPair, KeyUsagePurpose, SanType, SigningKey,
 };
 use rustls::pki_types::CertificateSigningRequestDer;
 use rustls::pki_types::pem::PemObject;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
 /// Longest request, in bytes of PEM.
 const LONGEST_REQUEST: usize = 64 << 10;
-/// Life of a certificate whose request names none: `--cluster-signing-duration`.
-const LIFE: Duration = DAY.saturating_mul(365);
 /// `expirationSeconds` of less are taken for this much.
 const SHORTEST_LIFE: Duration = Duration::from_secs(600);
 /// Where the subject stands in a certificate of version 3.
 const SUBJECT: usize = 5;
+const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
+const ORGANIZATION: &[u64] = &[2, 5, 4, 10];
 
 /// Why a request is not signed. Whoever made it must mend it.
 #[derive(Debug, thiserror::Error)]
@@ -137,14 +139,14 @@ fn unusable(why: impl ToString) -> SignError {
 #[derive(Clone, Debug)]
 pub struct Authority {
     folder: PathBuf,
-    ca: Pair,
+    ca: Arc<ArcSwap<Key>>,
 }
 
 impl Pki {
     /// What signs with the cluster's CA.
     #[must_use]
     pub fn signing(&self) -> Authority {
-        Authority { folder: self.folder.clone(), ca: self.ca.clone() }
+        Authority { folder: self.folder.clone(), ca: self.signing.clone() }
     }
 }
 
@@ -194,21 +196,58 @@ impl Authority {
         }
         params.use_authority_key_identifier_extension = true;
         validity_of(params, now, life.map_or(LIFE, |life| life.clamp(SHORTEST_LIFE, LIFE)));
-        let issuer = issuer(&self.folder, "ca", &self.ca)?;
+        let ca = self.ca.load();
+        let issuer = issuer(&self.folder, "ca", &ca.pair())?;
         let certificate = asked.signed_by(&issuer).map_err(unusable)?;
-        let key = issuer.key();
-        let named = with_subject(certificate.der(), &subject, |bytes| key.sign(bytes).map_err(unusable))?;
-        Ok(pem(&named))
+        Ok(pem(&with_subject(certificate.der(), &subject, issuer.key())?) + &ca.chain())
+    }
+
+    /// A new key and its certificate, for a user of the API; or, where there are `hosts` (names and addresses), for a server.
+    /// It lasts a year at most.
+    ///
+    /// # Errors
+    /// [`SignError`]
+    pub fn issue(
+        &self,
+        name: &str,
+        groups: &[String],
+        hosts: &[String],
+        life: Duration,
+        now: SystemTime,
+    ) -> Result<Pair, SignError> {
+        let mut params = CertificateParams::new(hosts).map_err(unusable)?;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![match hosts {
+            [] => ExtendedKeyUsagePurpose::ClientAuth,
+            _ => ExtendedKeyUsagePurpose::ServerAuth,
+        }];
+        params.use_authority_key_identifier_extension = true;
+        validity_of(&mut params, now, life.clamp(SHORTEST_LIFE, LIFE));
+        let parts = groups.iter().map(|group| (ORGANIZATION, group.as_str())).chain([(COMMON_NAME, name)]);
+        let subject = yasna::construct_der(|writer| {
+            writer.write_sequence(|writer| {
+                for (kind, text) in parts {
+                    writer.next().write_set(|writer| {
+                        writer.next().write_sequence(|writer| {
+                            writer.next().write_oid(&yasna::models::ObjectIdentifier::from_slice(kind));
+                            writer.next().write_utf8_string(text);
+                        });
+                    });
+                }
+            });
+        });
+        let (ca, key) = (self.ca.load(), new_key()?);
+        let issuer = issuer(&self.folder, "ca", &ca.pair())?;
+        let certificate = params.signed_by(&key, &issuer).map_err(unusable)?;
+        let certificate = pem(&with_subject(certificate.der(), &subject, issuer.key())?) + &ca.chain();
+        Ok(Pair { certificate, key: key.serialize_pem() })
     }
 }
 
 /// The certificate with `subject` (DER) as it was asked for, signed anew: `rcgen` keeps one attribute of each kind, and a
 /// user of several groups has several organizations.
-fn with_subject(
-    certificate: &[u8],
-    subject: &[u8],
-    sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, SignError>,
-) -> Result<Vec<u8>, SignError> {
+pub(super) fn with_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Result<Vec<u8>, PkiError> {
+    let unread = || PkiError::Make(rcgen::Error::CouldNotParseCertificate);
     let parts = yasna::parse_der(certificate, |reader| {
         reader.read_sequence(|reader| {
             let signed = reader.next().read_der()?;
@@ -217,7 +256,7 @@ fn with_subject(
             Ok((signed, algorithm))
         })
     });
-    let (signed, algorithm) = parts.map_err(unusable)?;
+    let (signed, algorithm) = parts.map_err(|_| unread())?;
     let mut fields = Vec::new();
     yasna::parse_der(&signed, |reader| {
         reader.read_sequence_of(|reader| {
@@ -225,15 +264,12 @@ fn with_subject(
             Ok(())
         })
     })
-    .map_err(unusable)?;
-    match fields.get_mut(SUBJECT) {
-        Some(field) => *field = subject.to_vec(),
-        None => return Err(unusable("the certificate has no subject")),
-    }
+    .map_err(|_| unread())?;
+    *fields.get_mut(SUBJECT).ok_or_else(unread)? = subject.to_vec();
     let signed = yasna::construct_der(|writer| {
         writer.write_sequence(|writer| fields.iter().for_each(|field| writer.next().write_der(field)));
     });
-    let signature = sign(&signed)?;
+    let signature = key.sign(&signed).map_err(PkiError::Make)?;
     Ok(yasna::construct_der(|writer| {
         writer.write_sequence(|writer| {
             writer.next().write_der(&signed);
@@ -243,7 +279,7 @@ fn with_subject(
     }))
 }
 
-fn pem(der: &[u8]) -> String {
+pub(super) fn pem(der: &[u8]) -> String {
     use base64::Engine;
     let text = base64::engine::general_purpose::STANDARD.encode(der);
     let lines = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line));

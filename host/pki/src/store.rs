@@ -1,8 +1,8 @@
 //! Certificates for clients of the store.
 
-use super::PkiError;
 use super::files::{create_folder, read_pair, write};
-use super::issue::{Leaf, leaf};
+use super::issue::{Leaf, Round, leaf};
+use super::{Keyring, Kind, PkiError};
 use rcgen::ExtendedKeyUsagePurpose;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -18,8 +18,8 @@ pub const STORE_GROUP: &str = "orlop:store:";
 /// [`PkiError`]; also where `out` has a certificate already.
 pub fn store_client(folder: &Path, out: &Path, user: &str, roles: &str) -> Result<(), PkiError> {
     let refused = |action, path, kind: ErrorKind| PkiError::Io { action, path, source: kind.into() };
-    let ca = read_pair(folder, "ca")?
-        .ok_or_else(|| refused("read", folder.join("ca.key"), ErrorKind::NotFound))?;
+    let keyring =
+        Keyring::load(folder)?.ok_or_else(|| refused("read", folder.join("ca.key"), ErrorKind::NotFound))?;
     if !out.exists() {
         create_folder(out)?;
     }
@@ -35,6 +35,8 @@ pub fn store_client(folder: &Path, out: &Path, user: &str, roles: &str) -> Resul
         names: Vec::new(),
         addresses: Vec::new(),
     };
-    leaf(out, &ca, &wanted, SystemTime::now())?;
-    write(&out.join("ca.crt"), &ca.certificate)
+    let ca = keyring.slot(Kind::Ca);
+    let round = Round { folder: out, now: SystemTime::now(), revoked: &keyring.revoked_ids(), anew: true };
+    leaf(round, &ca.signing, &wanted)?;
+    write(&out.join("ca.crt"), &ca.bundle())
 }

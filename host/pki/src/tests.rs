@@ -42,7 +42,7 @@ fn certificates_are_used_again_until_they_no_longer_fit() {
     let first = Pki::load_or_create(&folder, &names([192, 0, 2, 1])).unwrap();
     let second = Pki::load_or_create(&folder, &names([192, 0, 2, 1])).unwrap();
     assert_eq!(first.leaves.certificates(), second.leaves.certificates());
-    assert_eq!(first.service_account_key, second.service_account_key);
+    assert_eq!(first.keyring, second.keyring);
     let moved = Pki::load_or_create(&folder, &names([192, 0, 2, 2])).unwrap();
     assert_ne!(first.leaves.apiserver.certificate, moved.leaves.apiserver.certificate);
     assert_eq!(first.ca.certificate, moved.ca.certificate);

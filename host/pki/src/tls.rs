@@ -1,9 +1,9 @@
 //! TLS settings whose certificates may be exchanged while connections come and go.
 
-use super::{Pair, PkiError};
+use super::{Clients, Pair, PkiError};
 use arc_swap::ArcSwap;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
+use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::ring::{default_provider, sign::any_supported_type};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
@@ -73,24 +73,16 @@ pub(super) fn server(
     Ok(Arc::new(config))
 }
 
-/// TLS settings of a client that trusts the CAs of `trusted` (PEM), or whoever answers where there is none, and shows the
-/// certificate that is current.
+/// TLS settings of a client that trusts whom `trusted` trusts at the time, or whoever answers where there is none, and shows
+/// the certificate that is current.
 pub(super) fn client(
-    trusted: Option<&str>,
+    trusted: Option<&Clients>,
     current: Option<Arc<Current>>,
 ) -> Result<Arc<ClientConfig>, PkiError> {
     let provider = Arc::new(default_provider());
     let verifier: Arc<dyn ServerCertVerifier> = match trusted {
         None => Arc::new(Anybody(provider.signature_verification_algorithms)),
-        Some(pem) => {
-            let mut roots = rustls::RootCertStore::empty();
-            for certificate in certificates(pem)? {
-                roots.add(certificate).map_err(PkiError::Tls)?;
-            }
-            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone())
-                .build()
-                .map_err(PkiError::Verifier)?
-        }
+        Some(trusted) => trusted.strict(),
     };
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -120,11 +112,12 @@ impl NodeTls {
     pub(super) fn new(
         current: &Arc<Current>,
         own: &str,
-        ca: &str,
+        ca: &Clients,
         authority: Option<&str>,
     ) -> Result<Self, PkiError> {
-        let client = |trusted: Option<&str>| client(trusted, Some(current.clone()));
-        Ok(Self { own: own.to_owned(), known: client(Some(ca))?, others: client(authority)? })
+        let authority = authority.map(Clients::new).transpose()?;
+        let client = |trusted: Option<&Clients>| client(trusted, Some(current.clone()));
+        Ok(Self { own: own.to_owned(), known: client(Some(ca))?, others: client(authority.as_ref())? })
     }
 
     /// The settings for a node.
@@ -154,7 +147,7 @@ pub fn trust_anyone() -> Result<Arc<ClientConfig>, PkiError> {
 /// # Errors
 /// [`PkiError`]
 pub fn trusting(ca: &str) -> Result<Arc<ClientConfig>, PkiError> {
-    client(Some(ca), None)
+    client(Some(&Clients::new(ca)?), None)
 }
 
 /// The same for a client that shows a certificate.
@@ -162,7 +155,33 @@ pub fn trusting(ca: &str) -> Result<Arc<ClientConfig>, PkiError> {
 /// # Errors
 /// [`PkiError`]
 pub fn mutual(ca: &str, own: &Pair) -> Result<Arc<ClientConfig>, PkiError> {
-    client(Some(ca), Some(Current::new(own)?))
+    client(Some(&Clients::new(ca)?), Some(Current::new(own)?))
+}
+
+/// TLS as a server that asks for no certificate, and whose own can be exchanged.
+#[derive(Debug)]
+pub struct Serving(Arc<Current>);
+
+impl Serving {
+    /// # Errors
+    /// [`PkiError`]
+    pub fn new(own: &Pair) -> Result<Self, PkiError> {
+        Current::new(own).map(Self)
+    }
+
+    /// Counts from the next connection on.
+    ///
+    /// # Errors
+    /// [`PkiError`]
+    pub fn set(&self, own: &Pair) -> Result<(), PkiError> {
+        self.0.set(own)
+    }
+
+    /// # Errors
+    /// [`PkiError`]
+    pub fn config(&self) -> Result<Arc<ServerConfig>, PkiError> {
+        server(self.0.clone(), Arc::new(rustls::server::NoClientAuth))
+    }
 }
 
 /// Takes a server for what it says it is; that it has the key of its certificate is checked.

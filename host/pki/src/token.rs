@@ -6,24 +6,32 @@ mod secret;
 
 pub use secret::SecretToken;
 
+use super::{Keyring, Kind};
+use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use orlop_apimachinery::UserInfo;
+use rcgen::{KeyPair, PublicKeyData, SubjectPublicKeyInfo};
+use ring::rand::SystemRandom;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, UnparsedPublicKey,
+};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Why a token cannot be issued or a key cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
     /// The signing key is no P-256 key in PEM. The operator must act.
     #[error("the service-account key cannot be read")]
-    Key(#[source] jsonwebtoken::errors::Error),
+    Key,
     /// Signing failed.
     #[error("the token cannot be signed")]
-    Sign(#[source] jsonwebtoken::errors::Error),
+    Sign,
 }
 
 /// A named object with its uid.
@@ -94,14 +102,82 @@ fn one_or_many<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<
     })
 }
 
-/// Signs and checks tokens with one key.
+/// Longest token that is looked at.
+const LONGEST: usize = 16 << 10;
+/// Seconds by which the clocks of masters may differ.
+const LEEWAY: i64 = 10;
+
+/// The public half of a key.
+struct Verifying {
+    id: String,
+    /// Uncompressed.
+    point: [u8; 65],
+}
+
+impl Verifying {
+    fn new(pem: &str) -> Result<Self, TokenError> {
+        let public = SubjectPublicKeyInfo::from_pem(pem).map_err(|_| TokenError::Key)?;
+        let point: [u8; 65] = public.der_bytes().try_into().map_err(|_| TokenError::Key)?;
+        Ok(Self { id: URL_SAFE_NO_PAD.encode(Sha256::digest(point)), point })
+    }
+}
+
+/// The keys of one generation.
+pub(super) struct TokenKeys {
+    signing: EcdsaKeyPair,
+    /// The first is that of `signing`.
+    trusted: Vec<Verifying>,
+    retired: Vec<Verifying>,
+}
+
+impl TokenKeys {
+    pub(super) fn of(keyring: &Keyring) -> Result<Self, TokenError> {
+        let slot = keyring.slot(Kind::TokenKey);
+        let key = KeyPair::from_pem(&slot.signing.secret).map_err(|_| TokenError::Key)?;
+        let signing = EcdsaKeyPair::from_pkcs8(
+            &ECDSA_P256_SHA256_FIXED_SIGNING,
+            key.serialized_der(),
+            &SystemRandom::new(),
+        );
+        Ok(Self {
+            signing: signing.map_err(|_| TokenError::Key)?,
+            trusted: slot.trusted().map(|key| Verifying::new(&key.certificate)).collect::<Result<_, _>>()?,
+            retired: keyring.retired_token_keys().map(Verifying::new).collect::<Result<_, _>>()?,
+        })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Header {
+    alg: String,
+    kid: Option<String>,
+}
+
+/// The claims of a token that one of `keys` has signed. With `ring` and no library for tokens, whose arithmetic takes twenty
+/// times as long: each pod gets a token, and shows it with each request.
+fn decode<'a, T: DeserializeOwned>(token: &str, mut keys: impl Iterator<Item = &'a Verifying>) -> Option<T> {
+    let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= LONGEST)?;
+    let (header, claims) = signed.split_once('.')?;
+    let bytes = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
+    let header = serde_json::from_slice::<Header>(&bytes(header)?).ok().filter(|it| it.alg == "ES256")?;
+    let key = keys.find(|key| header.kid.as_ref().is_none_or(|id| *id == key.id))?;
+    UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key.point)
+        .verify(signed.as_bytes(), &bytes(signature)?)
+        .ok()?;
+    serde_json::from_slice(&bytes(claims)?).ok()
+}
+
+/// Signs and checks tokens, with the keys of the time.
 pub struct TokenIssuer {
     issuer: String,
     audiences: Vec<String>,
-    key_id: String,
-    signing: EncodingKey,
-    verifying: DecodingKey,
-    point: (String, String),
+    keys: Arc<ArcSwap<TokenKeys>>,
+}
+
+impl std::fmt::Debug for TokenKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TokenKeys")
+    }
 }
 
 impl std::fmt::Debug for TokenIssuer {
@@ -111,27 +187,8 @@ impl std::fmt::Debug for TokenIssuer {
 }
 
 impl TokenIssuer {
-    /// `key_pem` is a P-256 private key (PKCS#8), `public_raw` its uncompressed public point.
-    ///
-    /// # Errors
-    /// [`TokenError::Key`]
-    pub fn new(
-        issuer: &str,
-        audiences: &[String],
-        key_pem: &str,
-        public_raw: &[u8],
-    ) -> Result<Self, TokenError> {
-        let point = public_raw.strip_prefix(&[4]).filter(|p| p.len() == 64).unwrap_or_default();
-        let (x, y) = point.split_at(point.len() / 2);
-        let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
-        Ok(Self {
-            issuer: issuer.to_owned(),
-            audiences: audiences.to_vec(),
-            key_id: URL_SAFE_NO_PAD.encode(Sha256::digest(public_raw)),
-            signing: EncodingKey::from_ec_pem(key_pem.as_bytes()).map_err(TokenError::Key)?,
-            verifying: DecodingKey::from_ec_components(&x, &y).map_err(TokenError::Key)?,
-            point: (x, y),
-        })
+    pub(super) fn new(issuer: &str, audiences: &[String], keys: Arc<ArcSwap<TokenKeys>>) -> Self {
+        Self { issuer: issuer.to_owned(), audiences: audiences.to_vec(), keys }
     }
 
     /// `iss`
@@ -171,32 +228,41 @@ impl TokenIssuer {
     }
 
     fn sign(&self, claims: &impl Serialize) -> Result<String, TokenError> {
-        let mut header = Header::new(Algorithm::ES256);
-        header.typ = None;
-        header.kid = Some(self.key_id.clone());
-        jsonwebtoken::encode(&header, claims, &self.signing).map_err(TokenError::Sign)
+        let keys = self.keys.load();
+        let header = Header { alg: "ES256".to_owned(), kid: keys.trusted.first().map(|key| key.id.clone()) };
+        let part = |json: serde_json::Result<Vec<u8>>| {
+            json.map(|it| URL_SAFE_NO_PAD.encode(it)).map_err(|_| TokenError::Sign)
+        };
+        let signed = format!("{}.{}", part(serde_json::to_vec(&header))?, part(serde_json::to_vec(claims))?);
+        let signature =
+            keys.signing.sign(&SystemRandom::new(), signed.as_bytes()).map_err(|_| TokenError::Sign)?;
+        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
     /// The claims of a token of ours that is neither expired nor for others; `None` for all else.
     /// Whether its bound objects still exist is for the caller to see.
     #[must_use]
     pub fn verify(&self, token: &str, audiences: &[String]) -> Option<Claims> {
-        let mut validation = Validation::new(Algorithm::ES256);
-        validation.set_issuer(&[&self.issuer]);
-        validation.set_audience(if audiences.is_empty() { &self.audiences } else { audiences });
-        validation.set_required_spec_claims(&["exp", "nbf", "iss", "aud", "sub"]);
-        validation.validate_nbf = true;
-        validation.leeway = 10;
-        jsonwebtoken::decode::<Claims>(token, &self.verifying, &validation).ok().map(|d| d.claims)
+        let claims: Claims = decode(token, self.keys.load().trusted.iter())?;
+        let wanted = if audiences.is_empty() { &self.audiences } else { audiences };
+        let now = super::describe::seconds(std::time::SystemTime::now());
+        let is_valid = claims.iss == self.issuer
+            && claims.aud.iter().any(|audience| wanted.contains(audience))
+            && claims.nbf <= now + LEEWAY
+            && claims.exp >= now - LEEWAY;
+        is_valid.then_some(claims)
     }
 
     /// `/openid/v1/jwks`
     #[must_use]
     pub fn jwks(&self) -> Value {
-        json!({"keys": [{
-            "use": "sig", "kty": "EC", "kid": self.key_id, "crv": "P-256", "alg": "ES256",
-            "x": self.point.0, "y": self.point.1,
-        }]})
+        let shown = |key: &Verifying| {
+            json!({
+                "use": "sig", "kty": "EC", "kid": key.id, "crv": "P-256", "alg": "ES256",
+                "x": URL_SAFE_NO_PAD.encode(&key.point[1..33]), "y": URL_SAFE_NO_PAD.encode(&key.point[33..]),
+            })
+        };
+        json!({"keys": self.keys.load().trusted.iter().map(shown).collect::<Vec<_>>()})
     }
 
     /// `/.well-known/openid-configuration`

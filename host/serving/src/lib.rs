@@ -8,6 +8,9 @@
 //! service does not.
 #![forbid(unsafe_code)]
 
+mod guarded;
+
+use guarded::{Guard, Guarded};
 use http::{Request, Response};
 use hyper::body::{Body, Incoming};
 use hyper::service::Service;
@@ -68,13 +71,20 @@ pub struct Peer {
     /// the service to say.
     pub certificates: Vec<CertificateDer<'static>>,
     welcome: AtomicBool,
+    guard: Arc<Guard>,
 }
 
 impl Peer {
     /// A peer at `address` that has shown `certificates`.
     #[must_use]
     pub fn new(address: Option<IpAddr>, certificates: Vec<CertificateDer<'static>>) -> Self {
-        Self { address, certificates, welcome: AtomicBool::new(false) }
+        Self { address, certificates, welcome: AtomicBool::new(false), guard: Arc::default() }
+    }
+
+    /// Lets no byte pass either way once `is_allowed` says no, also of streams that are under way. It is asked for each
+    /// read and write. Only the first call counts.
+    pub fn stays_while(&self, is_allowed: impl Fn() -> bool + Send + Sync + 'static) {
+        self.guard.set(is_allowed);
     }
 
     /// Somebody on this connection was let in: it may stay.
@@ -224,9 +234,9 @@ pub async fn connection<I, S, B>(
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams)
-        .keep_alive_interval(Duration::from_secs(30))
-        .adaptive_window(true);
-    let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), service);
+        .keep_alive_interval(Duration::from_secs(30));
+    let connection = builder
+        .serve_connection_with_upgrades(TokioIo::new(Guarded::new(stream, peer.guard.clone())), service);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,

@@ -38,6 +38,11 @@ const TO_TEST: &[Need] = &[
     Need { program: "ssh", package: "openssh-client" },
     Need { program: "/usr/sbin/sshd", package: "openssh-server" },
     Need { program: "chromium", package: "chromium" },
+    Need { program: "promtool", package: "prometheus" },
+    Need { program: "sudo", package: "sudo" },
+    Need { program: "/lib/systemd/systemd", package: "systemd" },
+    Need { program: "oathtool", package: "oathtool" },
+    Need { program: "openssl", package: "openssl" },
     // Compilers of plugins in C, Go, Python and JavaScript, and what fetches them.
     Need { program: "clang", package: "clang" },
     Need { program: "wasm-ld", package: "lld" },

@@ -34,7 +34,7 @@ const LAYERS: &[&[&str]] = &[
         "orlop-network-policy",
         "orlop-node",
     ],
-    &["orlop-backup", "orlop-cloud", "orlop-doctor", "orlop-etcd", "orlop-machines"],
+    &["orlop-backup", "orlop-cloud", "orlop-doctor", "orlop-etcd", "orlop-keys", "orlop-machines"],
     &["orlop-plugin-manager", "orlop-supervisor"],
     &["orlop-dashboard", "orlop-plugin-tools"],
     &["orlop"],

@@ -9,6 +9,7 @@ use orlop_apimachinery::UserInfo;
 use orlop_pki::{Clients, FRONT_PROXY_CLIENT, PkiError, Shown};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// Whose word counts, and where it stands.
 pub(crate) struct FrontProxies {
@@ -18,7 +19,7 @@ pub(crate) struct FrontProxies {
 
 /// A CA, and the names that its certificates may have; any where there are none.
 struct Trusted {
-    clients: Clients,
+    clients: Arc<Clients>,
     names: Vec<String>,
 }
 
@@ -27,12 +28,12 @@ impl FrontProxies {
     ///
     /// # Errors
     /// [`PkiError`]
-    pub(crate) fn new(own: &str, configured: Option<&RequestHeader>) -> Result<Self, PkiError> {
-        let own = Trusted { clients: Clients::new(own)?, names: vec![FRONT_PROXY_CLIENT.to_owned()] };
+    pub(crate) fn new(own: &Arc<Clients>, configured: Option<&RequestHeader>) -> Result<Self, PkiError> {
+        let own = Trusted { clients: own.clone(), names: vec![FRONT_PROXY_CLIENT.to_owned()] };
         let mut trusted = vec![own];
         if let Some(other) = configured {
             trusted.push(Trusted {
-                clients: Clients::new(&other.client_ca)?,
+                clients: Arc::new(Clients::new(&other.client_ca)?),
                 names: other.allowed_names.clone(),
             });
         }
@@ -42,7 +43,9 @@ impl FrontProxies {
     /// Until when whoever shows `chain` may speak for others, in seconds since 1970.
     pub(super) fn knows(&self, chain: &[CertificateDer<'_>]) -> Option<u64> {
         self.trusted.iter().find_map(|trusted| match trusted.clients.identify(chain, UnixTime::now()) {
-            Shown::User { user, until } if trusted.names.is_empty() || trusted.names.contains(&user.name) => {
+            Shown::User { user, until, .. }
+                if trusted.names.is_empty() || trusted.names.contains(&user.name) =>
+            {
                 Some(until)
             }
             _ => None,
@@ -74,7 +77,8 @@ impl FrontProxies {
     /// What servers that extend the API must know of it: the data of `extension-apiserver-authentication`.
     pub(crate) fn published(&self) -> Value {
         let list = |texts: &[String]| Value::from(json!(texts).to_string());
-        let cas: Vec<&str> = self.trusted.iter().map(|trusted| trusted.clients.ca().trim_end()).collect();
+        let cas: Vec<String> =
+            self.trusted.iter().map(|trusted| trusted.clients.ca().trim_end().to_owned()).collect();
         let is_any = self.trusted.iter().any(|trusted| trusted.names.is_empty());
         let mut names: Vec<String> = self.trusted.iter().flat_map(|trusted| trusted.names.clone()).collect();
         if is_any {

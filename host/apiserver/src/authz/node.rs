@@ -20,6 +20,13 @@ pub(super) fn name(user: &UserInfo) -> Option<&str> {
     if user.in_group(GROUP) { user.name.strip_prefix(PREFIX).filter(|n| !n.is_empty()) } else { None }
 }
 
+/// Beyond upstream's: a node learns that the cluster's CAs have changed, and asks for them.
+fn follows_keys(a: &Attributes<'_>) -> bool {
+    let info = ("", "configmaps", "kube-public", "cluster-info");
+    matches!(a.verb, "get" | "list" | "watch")
+        && (a.path == "/orlop/v1/trust" || (a.group, a.resource, a.namespace, a.name) == info)
+}
+
 /// Decides for users `system:node:<name>` in the group `system:nodes`.
 pub(super) struct NodeAuthorizer {
     cache: Arc<WatchCache>,
@@ -32,7 +39,11 @@ impl NodeAuthorizer {
 
     pub(super) fn authorize(&self, user: &UserInfo, a: &Attributes<'_>) -> Decision {
         let Some(node) = name(user) else { return Decision::NoOpinion(String::new()) };
-        if self.allows(node, a) { Decision::Allow(String::new()) } else { Decision::NoOpinion(String::new()) }
+        if self.allows(node, a) || follows_keys(a) {
+            Decision::Allow(String::new())
+        } else {
+            Decision::NoOpinion(String::new())
+        }
     }
 
     fn allows(&self, node: &str, a: &Attributes<'_>) -> bool {

@@ -66,7 +66,7 @@ fn answer(path: &str, is_watch: bool) -> http::Response<StreamBody<Pieces>> {
 async fn extension(f: &Fixture) -> Extension {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut roots = rustls::RootCertStore::empty();
-    let ca = f.pki.front_proxy().ca().to_owned();
+    let ca = f.pki.front_proxy().ca().ca();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build().unwrap();
     let Certificates { bundle, tls } = certificates(&["api.default.svc"], Some(verifier));

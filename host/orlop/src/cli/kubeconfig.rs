@@ -17,6 +17,13 @@ const START: Duration = Duration::from_secs(5);
 pub(crate) struct KubeconfigArgs {
     #[command(flatten)]
     folders: Folders,
+    #[command(flatten)]
+    to: Destination,
+}
+
+/// Where a context goes.
+#[derive(clap::Args, Debug)]
+pub(super) struct Destination {
     /// The file to add to, or `-` to print [default: $KUBECONFIG, then ~/.kube/config; under sudo, that of who called it]
     #[arg(long, short, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -35,24 +42,32 @@ pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
     })?;
     let admin: Value =
         orlop_yaml::from_slice(&admin).with_context(|| format!("{} is damaged", from.display()))?;
-    if args.output.as_deref() == Some(Path::new("-")) {
-        return Ok(std::io::stdout().write_all(merged(b"", &admin, &args.name)?.as_bytes())?);
+    args.to.add(&admin)
+}
+
+impl Destination {
+    /// Adds the first cluster and the first user of a kubeconfig.
+    pub(super) fn add(&self, admin: &Value) -> Result<()> {
+        if self.output.as_deref() == Some(Path::new("-")) {
+            return Ok(std::io::stdout().write_all(merged(b"", admin, &self.name)?.as_bytes())?);
+        }
+        let said = env::var_os("KUBECONFIG")
+            .and_then(|all| env::split_paths(&all).find(|path| path != Path::new("")));
+        let to =
+            self.output.clone().or(said).map_or_else(|| home().map(|home| home.join(".kube/config")), Ok)?;
+        // A link stays one.
+        let to = fs::canonicalize(&to).or_else(|_| std::path::absolute(&to))?;
+        let old = match fs::read(&to) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            old => old.with_context(|| format!("cannot read {}", to.display()))?,
+        };
+        let text = merged(&old, admin, &self.name).with_context(|| {
+            format!("{} was left as it is; repair it, or name another file by --output", to.display())
+        })?;
+        replace(&to, &text).with_context(|| format!("cannot write {}", to.display()))?;
+        println!("{} has the context {}, which is the current one now", to.display(), self.name);
+        Ok(())
     }
-    let said =
-        env::var_os("KUBECONFIG").and_then(|all| env::split_paths(&all).find(|path| path != Path::new("")));
-    let to = args.output.clone().or(said).map_or_else(|| home().map(|home| home.join(".kube/config")), Ok)?;
-    // A link stays one.
-    let to = fs::canonicalize(&to).or_else(|_| std::path::absolute(&to))?;
-    let old = match fs::read(&to) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-        old => old.with_context(|| format!("cannot read {}", to.display()))?,
-    };
-    let text = merged(&old, &admin, &args.name).with_context(|| {
-        format!("{} was left as it is; repair it, or name another file by --output", to.display())
-    })?;
-    replace(&to, &text).with_context(|| format!("cannot write {}", to.display()))?;
-    println!("{} has the context {}, which is the current one now", to.display(), args.name);
-    Ok(())
 }
 
 /// Under sudo, this process goes on as the user who called it: the files are theirs.

@@ -3,9 +3,9 @@
 mod access;
 mod etcd;
 mod migrate;
-mod snapshot;
+pub(super) mod snapshot;
 
-use super::ApiAccess;
+use super::{ApiAccess, Folders, block_on};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use clap::Subcommand;
@@ -46,6 +46,8 @@ pub(crate) enum StoreCommand {
     /// All objects of the cluster in one file
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
+    /// After the loss of a majority: make this stopped master the only one, with all that it has
+    Recover(Folders),
     /// Print the variables with which etcdctl is this master's administrator: eval "$(orlop store env)"
     Env(access::Place),
     /// Make a certificate for a client of etcd's API that may use some keys only
@@ -72,16 +74,13 @@ pub(crate) enum EncryptionCommand {
 pub(crate) fn run(command: StoreCommand) -> Result<()> {
     match command {
         StoreCommand::Snapshot(command) => snapshot::run(command),
+        StoreCommand::Recover(folders) => snapshot::recover(&folders),
         StoreCommand::Env(place) => access::env(&place),
         StoreCommand::Credentials(args) => access::credentials(&args),
         StoreCommand::Encryption(EncryptionCommand::Status(api)) => encryption(&api, &Method::GET),
         StoreCommand::Encryption(EncryptionCommand::Rewrite(api)) => encryption(&api, &Method::POST),
         StoreCommand::Migrate(args) => block_on(migrate::run(&args)),
     }
-}
-
-fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work)
 }
 
 fn encryption(api: &ApiAccess, method: &Method) -> Result<()> {

@@ -43,6 +43,7 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     let mut config = HttpsConfig::new(servers, keys.client_config()?, AGENT);
     config.tracker = tasks.tracker.clone();
     let client = HttpsClient::new(config)?;
+    super::versions::of_worker(client.clone(), settings, tasks);
     let remembered = parking_lot::Mutex::new(cluster);
     let layout = settings.layout.clone();
     let told = move |masters: &[ServerAddress]| {
@@ -60,6 +61,7 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     };
     tasks.tracker.spawn(client.follow_masters(told, tasks.cancel.clone()));
 
+    tasks.tracker.spawn(orlop_join::follow::follow(client.clone(), keys.clone(), tasks.cancel.clone()));
     let (renewing, cancel) = (keys.clone(), tasks.cancel.clone());
     let (name, ip, renewer) = (settings.name.clone(), settings.ip, client.clone());
     tasks.tracker.spawn(async move {
@@ -96,7 +98,8 @@ async fn member(args: &AgentArgs, settings: &NodeSettings) -> Result<(NodeKeys, 
     let token = args.token.as_deref().map(str::parse::<JoinToken>).transpose()?;
     let known = (NodeKeys::open(&layout.pki())?, ClusterSettings::load(layout)?);
     if let (Some(keys), Some(cluster)) = known {
-        if token.as_ref().is_some_and(|token| !token.trusts(keys.ca())) {
+        let ever = orlop_pki::authorities_ever(&layout.pki()).unwrap_or_default();
+        if token.as_ref().is_some_and(|token| !token.trusts(&ever)) {
             bail!(
                 "{} belongs to a node of another cluster than the token; to change clusters, run \
                  `orlop reset` and remove the folder",

@@ -1,44 +1,56 @@
-//! Renews certificates while the server runs.
+//! A master's keys: followed, renewed, and used to sign.
 
-use orlop_apimachinery::ErrorChain;
+use super::Tasks;
+use super::master::Master;
+use async_trait::async_trait;
+use orlop_apimachinery::UserInfo;
+use orlop_apiserver::ApiServer;
+use orlop_join::signer;
+use orlop_keys::{Keys, Members};
 use orlop_pki::Pki;
+use orlop_raft::RaftStore;
+use orlop_store::Store;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
-use tokio_util::sync::CancellationToken;
+use std::sync::Arc;
+use std::time::SystemTime;
 
-/// How often the certificates' ends are looked at. They are renewed half a year before.
-const PERIOD: Duration = Duration::from_secs(3600);
+/// `None` beside an etcd.
+struct OfStore(Option<Arc<RaftStore>>);
 
-/// Renews the certificates in time, and the administrator's kubeconfig with them, until `cancel`.
-pub(super) async fn keep(mut pki: Pki, kubeconfig: PathBuf, url: String, cancel: CancellationToken) {
-    let mut unwritten = false;
-    loop {
-        tokio::select! {
-            () = cancel.cancelled() => return,
-            () = tokio::time::sleep(PERIOD) => {}
-        }
-        let (file, server) = (kubeconfig.clone(), url.clone());
-        let renewal = tokio::task::spawn_blocking(move || {
-            let renewed = pki.renew(SystemTime::now());
-            unwritten |= matches!(renewed, Ok(true));
-            let written = if unwritten { pki.write_kubeconfig(&file, &server) } else { Ok(()) };
-            unwritten &= written.is_err();
-            (pki, unwritten, renewed.and_then(|renewed| written.map(|()| renewed)))
-        });
-        let done;
-        (pki, unwritten, done) = match renewal.await {
-            Ok(back) => back,
-            Err(error) => {
-                tracing::error!(%error, "certificates will not be renewed");
-                return;
-            }
-        };
-        match done {
-            Ok(true) => tracing::info!("certificates renewed"),
-            Ok(false) => {}
-            Err(error) => {
-                tracing::error!(error = %ErrorChain(&error), "certificates cannot be renewed");
-            }
-        }
+#[async_trait]
+impl Members for OfStore {
+    async fn names(&self) -> Option<Vec<String>> {
+        Some(self.0.as_ref()?.members().await.into_iter().map(|member| member.name).collect())
     }
+}
+
+/// Looks after the keys of the master called `name`, and after the administrator's kubeconfig.
+pub(super) fn keep(
+    pki: Pki,
+    name: &str,
+    kubeconfig: (PathBuf, String),
+    (store, member): (Arc<dyn Store>, Option<Arc<RaftStore>>),
+    api: &ApiServer,
+    tasks: &Tasks,
+) -> Arc<Keys> {
+    let signing = pki.signing();
+    let sign = Box::new(move |signer, request: &str, usages: &[String], life| {
+        signing.sign(signer, request, usages, life, SystemTime::now())
+    });
+    let client = api.loopback(UserInfo::master("system:certificate-signer"));
+    tasks.tracker.spawn(signer::run(client.clone(), sign, tasks.cancel.clone()));
+    let keys = Keys::new(pki, store, client, Box::new(OfStore(member)), name, kubeconfig);
+    tasks.tracker.spawn(keys.clone().run(tasks.cancel.clone()));
+    keys
+}
+
+/// Tells the controllers that give the CAs to pods of each change.
+pub(super) fn publish(master: &Master<'_>) {
+    let (clients, tell) = (master.pki.clients(), master.plugins.root_ca());
+    let mut generations = clients.generation();
+    master.tasks.tracker.spawn(master.tasks.cancel.clone().run_until_cancelled_owned(async move {
+        while generations.changed().await.is_ok() {
+            tell(clients.ca());
+        }
+    }));
 }

@@ -3,9 +3,10 @@
 use super::dns::ClusterDns;
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
+use super::paths::Paths;
 use super::settings::{ClusterSettings, NodeSettings};
 use super::store::{Keeper, Ports};
-use super::{Tasks, block_on, certificates, log, traffic, until_signalled};
+use super::{Tasks, block_on, certificates, log, until_signalled};
 use super::{cloud, dashboard, encryption, joining, telemetry};
 use crate::cli::{Part, ServerArgs};
 use crate::embedded;
@@ -13,7 +14,6 @@ use anyhow::{Context, Result, anyhow, bail};
 use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_apiserver::{ApiServer, Config, Origin, Parts};
 use orlop_client::{ApiClient, LeaderConfig};
-use orlop_join::signer;
 use orlop_network::Cidr;
 use orlop_pki::{Names, NodeTls, Pki};
 use orlop_plugin_manager::access::user_info;
@@ -21,7 +21,6 @@ use orlop_plugin_manager::{Options as PluginOptions, PluginSystem};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
 use tokio::net::TcpListener;
 
 /// What was said on the command line, checked and completed.
@@ -188,6 +187,7 @@ async fn start(
     let listen = listener.local_addr()?;
     let reached_at = if listen.ip().is_unspecified() { settings.node.ip } else { listen.ip() };
     let (keys, is_new) = (encryption::read(&settings.args.store)?, !layout.pki().join("ca.key").exists());
+    let plan = settings.args.backups.plan(layout.data())?;
     let ports = Ports::open(&settings.args, &layout, reached_at).await?;
     let candidate = match (&settings.args.join, &settings.args.token) {
         (Some(server), Some(token)) => {
@@ -247,7 +247,7 @@ async fn start(
         }
         anyhow::Ok((pki, keeper))
     };
-    let (pki, keeper) = match opened.await {
+    let (mut pki, keeper) = match opened.await {
         Ok(opened) => opened,
         Err(error) => {
             store_tasks.end("the store").await;
@@ -258,6 +258,10 @@ async fn start(
         }
     };
     let store = encryption::wrap(keeper.store(), keys, tasks);
+    // What was revoked while this master was away does not count for a moment.
+    if let Err(error) = orlop_keys::catch_up(&mut pki, &*keeper.store()).await {
+        tracing::warn!(error = %ErrorChain(&error), "this master begins with the keys that it had");
+    }
 
     let url = format!("https://{}", SocketAddr::new(virtual_ip.unwrap_or(reached_at), listen.port()));
     let config = Config {
@@ -297,13 +301,6 @@ async fn start(
         cancel: tasks.cancel.clone(),
     };
     let api = Arc::new(ApiServer::start(config, parts).await?);
-    api.set_host_paths(Arc::new(MastersApi {
-        store: keeper.member().cloned(),
-        encrypted: store,
-        client: api.loopback(UserInfo::master("system:masters-api")),
-        pki: layout.pki(),
-        cluster: settings.cluster.clone(),
-    }));
 
     // Admission comes before the first request: nothing is let in unchecked.
     let plugins = plugins(settings, &api, &pki, tasks)?;
@@ -323,16 +320,36 @@ async fn start(
         pki: &pki,
         tasks,
     };
+    super::versions::of_master(&master).await?;
+    super::notes::of_master(&master);
     telemetry::of_master(&master)?;
     dashboard::of_master(&master)?;
     cloud::of_master(&master)?;
-    tasks.tracker.spawn(api.serve_task(listener, pki.server_config()?));
+    let backups = super::backups::of_master(&master, plan)?;
+    certificates::publish(&master);
+    let (tls, node_tls, clients) = (pki.server_config()?, pki.node_server_config()?, pki.clients());
     pki.write_kubeconfig(&layout.kubeconfig(), &url)?;
+    let (kubeconfig, stores) =
+        ((layout.kubeconfig(), url.clone()), (keeper.store(), keeper.member().cloned()));
+    let keys = certificates::keep(pki, &settings.node.name, kubeconfig, stores, &api, tasks);
+    let masters = MastersApi {
+        store: keeper.member().cloned(),
+        encrypted: store,
+        client: api.loopback(UserInfo::master("system:masters-api")),
+        pki: layout.pki(),
+        cluster: settings.cluster.clone(),
+    };
+    let audit_log = settings.args.audit.audit_log_path.clone();
+    api.set_host_paths(Arc::new(Paths { masters, keys, backups, audit_log }));
+    super::leaving::serve(
+        &api,
+        &keeper,
+        (listener, tls),
+        (settings.node.ip, settings.cluster.virtual_ip),
+        tasks,
+    )?;
     tracing::info!(%url, "serving the API");
     plugins.run();
-    if let Some(ip) = virtual_ip {
-        traffic::hold(ip, settings.node.ip, keeper.serving(tasks), tasks);
-    }
     let leads = Box::new(move || keeper.leads());
     let ingress = orlop_ingress::Ingress::new(
         api.loopback(UserInfo::master("system:ingress")),
@@ -345,18 +362,10 @@ async fn start(
         ingress,
         node: api.loopback(node_user),
         proxy: api.loopback(UserInfo::new("system:kube-proxy", ["system:node-proxier"])),
-        tls: pki.node_server_config()?,
-        clients: pki.clients(),
+        tls: node_tls,
+        clients,
     };
     machine.run(&settings.node, settings.args.listen.ip(), access, tasks)?;
-
-    let signing = pki.signing();
-    let sign = Box::new(move |signer, request: &str, usages: &[String], life| {
-        signing.sign(signer, request, usages, life, SystemTime::now())
-    });
-    let user = UserInfo::master("system:certificate-signer");
-    tasks.tracker.spawn(signer::run(api.loopback(user), sign, tasks.cancel.clone()));
-    tasks.tracker.spawn(certificates::keep(pki, layout.kubeconfig(), url, tasks.cancel.clone()));
     Ok(())
 }
 
@@ -370,7 +379,7 @@ fn plugins(settings: &Settings, api: &Arc<ApiServer>, pki: &Pki, tasks: &Tasks) 
         modules: layout.plugin_modules(),
         policy_file: settings.policy("plugins.yaml"),
         scheduler_file: settings.policy("scheduler.yaml"),
-        ca_certificate: pki.ca.certificate.clone(),
+        ca_certificate: pki.clients().ca(),
         cluster_cidr: settings.cluster.cluster_cidr.clone(),
         reserved: [
             settings.cluster.cluster_cidr.clone(),

@@ -3,7 +3,6 @@
 //! Source of the claims: `pkg/serviceaccount/legacy.go`.
 
 use super::{TokenError, TokenIssuer};
-use jsonwebtoken::{Algorithm, Validation};
 use orlop_apimachinery::UserInfo;
 use serde::{Deserialize, Serialize};
 
@@ -63,12 +62,9 @@ impl TokenIssuer {
         if !audiences.is_empty() && !audiences.iter().any(|a| self.audiences.contains(a)) {
             return None;
         }
-        let mut validation = Validation::new(Algorithm::ES256);
-        validation.set_issuer(&[ISSUER]);
-        validation.set_required_spec_claims(&["iss", "sub"]);
-        validation.validate_aud = false;
-        let claims = jsonwebtoken::decode::<Claims>(token, &self.verifying, &validation).ok()?.claims;
-        (claims.sub == claims.token.subject()).then_some(claims.token)
+        let keys = self.keys.load();
+        let claims: Claims = super::decode(token, keys.trusted.iter().chain(&keys.retired))?;
+        (claims.iss == ISSUER && claims.sub == claims.token.subject()).then_some(claims.token)
     }
 }
 

@@ -151,6 +151,7 @@ impl Disk {
         let files = self.files().map_err(io::Error::other)?;
         let mut batch = files.db.batch().durability(Some(mode));
         fill(files, &mut batch);
+        let _timed = (mode != PersistMode::Buffer).then(|| orlop_telemetry::metrics::WAL_FSYNC.start_timer());
         batch.commit().map_err(io::Error::other)
     }
 

@@ -73,7 +73,7 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
     match args.to {
         Destination::Etcd => {
             fs::write(layout.external_store(), "")?;
-            set_aside(&layout)?;
+            set_aside(&layout.store())?;
             println!("do the same on the other masters, then start all with these --etcd-* flags");
         }
         Destination::Orlop => {

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
 /// More than a cluster writes in a year.
-const BUMP: u64 = 1_000_000_000;
+pub(crate) const BUMP: u64 = 1_000_000_000;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum SnapshotCommand {
@@ -73,6 +73,25 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
     }
 }
 
+/// `orlop store recover`
+pub(super) fn recover(folders: &Folders) -> Result<()> {
+    let layout = Layout::existing(&folders.data_dir)?;
+    layout.ensure_stopped()?;
+    ensure!(
+        layout.store().exists(),
+        "{} has no store; run this on a master, or restore a backup",
+        layout.data().display()
+    );
+    let mut file = NamedTempFile::new_in(layout.data())?;
+    read_folder(&layout, file.as_file_mut())?;
+    let Summary { keys, revision, .. } = status(file.path())?;
+    restore(file.path(), &layout, BUMP)?;
+    println!(
+        "recovered {keys} keys of revision {revision}; start this master, and have the others join again"
+    );
+    Ok(())
+}
+
 fn status(file: &Path) -> Result<Summary> {
     inspect(file).with_context(|| format!("cannot use {}", file.display()))
 }
@@ -106,7 +125,7 @@ pub(super) fn read_folder(layout: &Layout, out: &mut File) -> Result<()> {
 }
 
 /// Puts a snapshot in place of the store.
-fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
+pub(crate) fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
     layout.ensure_stopped()?;
     let work = tempfile::tempdir_in(layout.data())?;
     let new = work.path().join("store");
@@ -117,20 +136,19 @@ fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
 
 /// Puts a folder in place of the store.
 pub(super) fn install(new: &Path, layout: &Layout) -> Result<()> {
-    set_aside(layout)?;
+    set_aside(&layout.store())?;
     fs::rename(new, layout.store())?;
     Ok(File::open(layout.data())?.sync_all()?)
 }
 
-/// Keeps the store under another name, where there is one.
-pub(super) fn set_aside(layout: &Layout) -> Result<()> {
-    if layout.store().exists() {
-        let kept = layout
-            .store()
-            .with_extension(format!("until-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")));
-        fs::rename(layout.store(), &kept)
-            .with_context(|| format!("cannot move the store to {}", kept.display()))?;
-        println!("the store as it was is in {}; remove it when all is well", kept.display());
+/// Keeps a folder under another name, where it is there.
+pub(crate) fn set_aside(folder: &Path) -> Result<()> {
+    if folder.exists() {
+        let kept =
+            folder.with_extension(format!("until-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")));
+        fs::rename(folder, &kept).with_context(|| format!("cannot move {} aside", folder.display()))?;
+        let name = folder.file_name().unwrap_or_default().display();
+        println!("the {name} as it was is in {}; remove it when all is well", kept.display());
     }
     Ok(())
 }

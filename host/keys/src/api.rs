@@ -1,0 +1,181 @@
+//! Answers the requests of [`crate::wire`].
+
+use crate::keeper::{Keys, KeysError, NODES};
+use crate::wire::{CREDENTIALS_PATH, Change, Listing, Machine, PATH, Shared, State, Wish, names};
+use http::Method;
+use orlop_apimachinery::{ErrorChain, Reason, Status};
+use orlop_client::ListOptions;
+use orlop_join::follow::{Report, TRUST_PATH};
+use orlop_pki::{ChangeError, ID_LENGTH, Key, Keyring, Kind, Pair, SignError, describe};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use std::time::{Duration, SystemTime};
+
+/// Nodes replace the tokens of their pods within this many seconds.
+const TOKENS: i64 = 24 * 3600;
+/// Most groups or hosts of a certificate, and most bytes of a name.
+const MOST: usize = 253;
+
+fn refusal(error: KeysError) -> Status {
+    let reason = match &error {
+        KeysError::Change(ChangeError::Busy(_)) => Reason::Conflict,
+        KeysError::Change(ChangeError::Pki(_)) | KeysError::Pki(_) | KeysError::Sealed(_) => {
+            Reason::InternalError
+        }
+        KeysError::Change(_) => Reason::BadRequest,
+        KeysError::Store(_) | KeysError::Api(_) => Reason::ServiceUnavailable,
+    };
+    Status::failure(reason, ErrorChain(&error).to_string())
+}
+
+/// Says where, and not what: the body may have a key.
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Status> {
+    serde_json::from_slice(body).map_err(|error| {
+        Status::bad_request(format!(
+            "the request is not understood at line {}, column {}",
+            error.line(),
+            error.column()
+        ))
+    })
+}
+
+fn shared(keyring: &Keyring) -> Vec<Shared> {
+    let mut all = Vec::new();
+    for kind in Kind::ALL {
+        let slot = keyring.slot(kind);
+        let mut add = |state, key: &Key| {
+            let root = key.root.as_deref().and_then(describe).map(|root| root.id);
+            all.push(Shared { kind, state, id: key.id(), subject: key.subject(), until: key.until, root });
+        };
+        slot.next.iter().for_each(|key| add(State::Next, key));
+        add(State::Signing, &slot.signing);
+        slot.former.iter().for_each(|former| add(State::Former, &former.key));
+    }
+    all
+}
+
+impl Keys {
+    /// Answers a request that is authorized; `None` where it is for something else.
+    pub async fn answer(&self, method: &Method, path: &str, body: &[u8]) -> Option<Result<Value, Status>> {
+        Some(match (method.as_str(), path) {
+            ("GET", TRUST_PATH) => Ok(json!(self.pki.lock().await.keyring().trust())),
+            ("GET", PATH) => self.listing().await.map(|listing| json!(listing)),
+            ("POST", PATH) => async { self.by_hand(parse(body)?).await }.await.map(|listing| json!(listing)),
+            ("POST", CREDENTIALS_PATH) => {
+                async { self.issue(&parse(body)?).await }.await.map(|pair| json!(pair))
+            }
+            _ => return None,
+        })
+    }
+
+    async fn listing(&self) -> Result<Listing, Status> {
+        let keyring = self.current().await.map_err(refusal)?;
+        let mut machines = self.masters().await.map_err(refusal)?;
+        let masters: Vec<String> = machines.iter().map(|master| master.name.clone()).collect();
+        let nodes = self.client.list(&NODES, &ListOptions::default()).await;
+        for node in nodes.map_err(|error| refusal(Box::new(error).into()))?.items {
+            if !masters.iter().any(|master| master == node.name()) {
+                machines.push(Machine {
+                    name: node.name().to_owned(),
+                    master: false,
+                    report: Report::of(&node),
+                });
+            }
+        }
+        Ok(Listing {
+            generation: keyring.generation,
+            shared: shared(&keyring),
+            machines,
+            revoked: keyring.revoked,
+        })
+    }
+
+    async fn by_hand(&self, change: Change) -> Result<Listing, Status> {
+        let now = SystemTime::now();
+        let mut judged = None;
+        match &change {
+            Change::Retire { kind, force: false } => judged = Some(self.may_retire(*kind).await?),
+            Change::Revoke(revoked) => {
+                let is_id = |id: &str| {
+                    id.len() == ID_LENGTH && id.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
+                };
+                if !is_id(&revoked.id) || revoked.subject.len() > MOST {
+                    return Err(Status::bad_request(format!(
+                        "an id of a key has {ID_LENGTH} hexadecimal digits"
+                    )));
+                }
+            }
+            _ => {}
+        }
+        let how = |keyring: &mut Keyring| {
+            match &change {
+                Change::Rotate { kind, key } => keyring.rotate(*kind, key.clone(), now)?,
+                Change::Retire { kind, .. }
+                    if judged.as_ref().is_some_and(|id| *id != keyring.slot(*kind).signing.id()) =>
+                {
+                    return Err(ChangeError::Busy(kind.name()));
+                }
+                Change::Retire { kind, .. } => drop(keyring.retire(*kind)),
+                Change::Revoke(revoked) => keyring.revoke(revoked.clone())?,
+                Change::Renew => keyring.renew(),
+            }
+            Ok(())
+        };
+        self.change(how).await.map_err(refusal)?;
+        tracing::info!(?change, "the keys were changed by hand");
+        self.listing().await
+    }
+
+    /// The id of the key that signs, where nothing that the cluster knows of depends on the former ones.
+    async fn may_retire(&self, kind: Kind) -> Result<String, Status> {
+        let keyring = self.current().await.map_err(refusal)?;
+        let slot = keyring.slot(kind);
+        let refuse = |why: String| Err(Status::failure(Reason::Conflict, why));
+        let Some(former) = slot.former.first() else {
+            return refuse(format!(
+                "there is no former {0}; `orlop certs rotate {0}` comes first",
+                kind.name()
+            ));
+        };
+        let listing = self.listing().await?;
+        let behind = names(listing.behind(former.generation).filter(|it| it.master || kind == Kind::Ca));
+        if !behind.is_empty() {
+            return refuse(format!(
+                "{behind} may still depend on the former {}; wait, remove them, or lock them out by --force",
+                kind.name()
+            ));
+        }
+        let left = former.since + TOKENS - jiff::Timestamp::now().as_second();
+        if kind == Kind::TokenKey && left > 0 {
+            return refuse(format!(
+                "pods may have tokens of the former key for {} more hours; wait, or say --force and restart those that use the API",
+                (left + 3599) / 3600
+            ));
+        }
+        Ok(slot.signing.id())
+    }
+
+    /// A new key with its certificate.
+    ///
+    /// # Errors
+    /// 400 for names that no certificate can have.
+    pub async fn issue(&self, wish: &Wish) -> Result<Pair, Status> {
+        let mut texts = [&wish.name].into_iter().chain(&wish.groups).chain(&wish.hosts);
+        if wish.groups.len() + wish.hosts.len() > MOST
+            || texts.any(|text| text.is_empty() || text.len() > MOST)
+        {
+            return Err(Status::bad_request(format!(
+                "a certificate has at most {MOST} names, of 1 to {MOST} bytes"
+            )));
+        }
+        let (signing, life) = (self.pki.lock().await.signing(), Duration::from_secs(wish.seconds));
+        let pair = signing.issue(&wish.name, &wish.groups, &wish.hosts, life, SystemTime::now());
+        let pair = pair.map_err(|error| match error {
+            SignError::Pki(error) => refusal(error.into()),
+            error => Status::bad_request(error.to_string()),
+        })?;
+        let id = describe(&pair.certificate).map(|it| it.id);
+        tracing::info!(name = wish.name, groups = ?wish.groups, hosts = ?wish.hosts, id, "a certificate was issued");
+        Ok(pair)
+    }
+}

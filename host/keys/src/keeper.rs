@@ -1,0 +1,240 @@
+//! Keeps one master's keys as the store says, and the store as the rotations need it.
+
+use crate::record::Record;
+use crate::wire::Machine;
+use async_trait::async_trait;
+use bytes::Bytes;
+use orlop_apimachinery::{ErrorChain, Gvr};
+use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_join::follow::Report;
+use orlop_pki::{ChangeError, Keyring, Pki, PkiError};
+use orlop_store::{Compare, Op, Span, Store, StoreError, Txn};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
+
+const ALL: &str = "/orlop/keys/";
+const KEYRING: &str = "/orlop/keys/keyring";
+/// Before the name of a master.
+const REPORTS: &str = "/orlop/keys/masters/";
+/// How often ends are looked at. Everything is renewed months before.
+const PERIOD: Duration = Duration::from_secs(3600);
+/// Pause while a rotation waits for a master, which may be removed meanwhile, and after a failure.
+const SOON: Duration = Duration::from_secs(3);
+
+/// Why keys stay as they are.
+#[derive(Debug, thiserror::Error)]
+pub enum KeysError {
+    /// This master was not there for a whole rotation of the masters' CA, or somebody wrote to the store.
+    #[error(
+        "this master cannot open generation {0} of the cluster's keys; copy pki/keyring.json from another master, and start it again"
+    )]
+    Sealed(u64),
+    /// The wish.
+    #[error(transparent)]
+    Change(#[from] ChangeError),
+    /// Files and keys.
+    #[error(transparent)]
+    Pki(#[from] PkiError),
+    /// The store.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The API.
+    #[error(transparent)]
+    Api(#[from] Box<ApiError>),
+}
+
+/// Knows the masters, living or not.
+#[async_trait]
+pub trait Members: Send + Sync {
+    /// Their names. `None` where they are no members of anything: then each counts that has reported and whose Node exists.
+    async fn names(&self) -> Option<Vec<String>>;
+}
+
+/// The keys of one master.
+pub struct Keys {
+    pub(crate) pki: Mutex<Pki>,
+    pub(crate) client: Arc<dyn ApiClient>,
+    store: Arc<dyn Store>,
+    members: Box<dyn Members>,
+    name: String,
+    /// The administrator's, and the address in it.
+    kubeconfig: (PathBuf, String),
+}
+
+/// Writes a keyring where the record is still that of `revision`.
+async fn put(store: &dyn Store, keyring: &Keyring, revision: u64) -> Result<bool, KeysError> {
+    let record = Record::seal(keyring).and_then(|record| serde_json::to_vec(&record).ok());
+    let value = record.ok_or(KeysError::Sealed(keyring.generation))?.into();
+    let compares = vec![Compare::ModRevision { key: KEYRING.into(), revision }];
+    Ok(store
+        .urgent_txn(Txn { compares, ..Txn::of([Op::Put { key: KEYRING.into(), value }]) })
+        .await?
+        .succeeded)
+}
+
+/// Gives a master and the store the newer of their two keyrings: a store that was restored may have an older one, or that of
+/// another cluster. Returns the revision of the record.
+///
+/// # Errors
+/// [`KeysError`]
+pub async fn catch_up(pki: &mut Pki, store: &dyn Store) -> Result<u64, KeysError> {
+    loop {
+        let stored = store.range(Span::single(KEYRING.into()).into()).await?.kvs.pop().unwrap_or_default();
+        let own = pki.keyring();
+        let record = serde_json::from_slice::<Record>(&stored.value).ok();
+        match record.filter(|record| record.lineage == own.lineage && record.generation >= own.generation) {
+            Some(record) => {
+                let keyring = record.open(own).ok_or(KeysError::Sealed(record.generation))?;
+                if keyring != *own {
+                    pki.adopt(keyring, SystemTime::now())?;
+                    tracing::info!(generation = record.generation, "the keys of the cluster have changed");
+                }
+                return Ok(stored.mod_revision);
+            }
+            None if own.generation == 0 => return Ok(stored.mod_revision),
+            None => drop(put(store, own, stored.mod_revision).await?),
+        }
+    }
+}
+
+impl Keys {
+    /// For the master called `name`. `kubeconfig` is the administrator's file and the address of the API in it.
+    #[must_use]
+    pub fn new(
+        pki: Pki,
+        store: Arc<dyn Store>,
+        client: Arc<dyn ApiClient>,
+        members: Box<dyn Members>,
+        name: &str,
+        kubeconfig: (PathBuf, String),
+    ) -> Arc<Self> {
+        Arc::new(Self { pki: Mutex::new(pki), client, store, members, name: name.to_owned(), kubeconfig })
+    }
+
+    /// Changes the keyring of the cluster. `how` is asked again where another master was quicker.
+    pub(crate) async fn change(
+        &self,
+        how: impl Fn(&mut Keyring) -> Result<(), ChangeError>,
+    ) -> Result<(), KeysError> {
+        let mut pki = self.pki.lock().await;
+        loop {
+            let revision = catch_up(&mut pki, &*self.store).await?;
+            let mut keyring = pki.keyring().clone();
+            how(&mut keyring)?;
+            if keyring == *pki.keyring() || put(&*self.store, &keyring, revision).await? {
+                catch_up(&mut pki, &*self.store).await?;
+                // Before whoever asked is answered: his own certificate may be the one that was revoked.
+                return Ok(pki.write_kubeconfig(&self.kubeconfig.0, &self.kubeconfig.1)?);
+            }
+        }
+    }
+
+    /// The keyring as the cluster has it now.
+    pub(crate) async fn current(&self) -> Result<Keyring, KeysError> {
+        let mut pki = self.pki.lock().await;
+        catch_up(&mut pki, &*self.store).await?;
+        Ok(pki.keyring().clone())
+    }
+
+    /// What the masters have said.
+    async fn reports(&self) -> Result<BTreeMap<String, Report>, KeysError> {
+        let all = self.store.range(Span::below(REPORTS.into()).into()).await?.kvs;
+        let one = |kv: &orlop_store::KeyValue| {
+            let name = String::from_utf8_lossy(kv.key.get(REPORTS.len()..)?).into_owned();
+            Some((name, serde_json::from_slice(&kv.value).ok()?))
+        };
+        Ok(all.iter().filter_map(one).collect())
+    }
+
+    pub(crate) async fn masters(&self) -> Result<Vec<Machine>, KeysError> {
+        let mut reports = self.reports().await?;
+        let mut names = vec![self.name.clone()];
+        match self.members.names().await {
+            Some(members) => names.extend(members.into_iter().filter(|name| !name.is_empty())),
+            None => {
+                for name in reports.keys() {
+                    match self.client.get(ResourceRef::new(&NODES, "", name)).await {
+                        Err(error) if error.is_not_found() => {}
+                        found => names.push(found.map(|_| name.clone()).map_err(Box::new)?),
+                    }
+                }
+            }
+        }
+        names.sort();
+        names.dedup();
+        Ok(names
+            .into_iter()
+            .map(|name| Machine { report: reports.remove(&name), name, master: true })
+            .collect())
+    }
+
+    /// Does what is due. Returns whether something waits for other masters.
+    pub(crate) async fn turn(&self, now: SystemTime) -> Result<bool, KeysError> {
+        let report = {
+            let mut pki = self.pki.lock().await;
+            // Also without a store.
+            if pki.renew(now)? {
+                tracing::info!("certificates renewed");
+            }
+            let caught_up = catch_up(&mut pki, &*self.store).await;
+            pki.write_kubeconfig(&self.kubeconfig.0, &self.kubeconfig.1)?;
+            caught_up?;
+            Report::new(pki.keyring().generation, pki.listing())
+        };
+        if self.reports().await?.get(&self.name) != Some(&report) {
+            let key = Bytes::from(format!("{REPORTS}{}", self.name));
+            let value = serde_json::json!(report).to_string().into();
+            self.store.urgent_txn(Txn::of([Op::Put { key, value }])).await?;
+        }
+        let masters = self.masters().await?;
+        let known =
+            masters.iter().map(|master| master.report.as_ref().map(|it| it.generation)).min().flatten();
+        self.change(|keyring| Ok(keyring.advance(known == Some(keyring.generation), now).map(drop)?)).await?;
+        Ok(self.pki.lock().await.keyring().waits_for_masters())
+    }
+
+    /// Until `cancel`.
+    pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let mut said = String::new();
+        let work = async {
+            loop {
+                let (span, revision) = (Span::below(ALL.into()), self.store.revision());
+                let pause = match self.turn(SystemTime::now()).await {
+                    Ok(waits) => {
+                        said.clear();
+                        if waits { SOON } else { PERIOD }
+                    }
+                    Err(error) => {
+                        let error = ErrorChain(&error).to_string();
+                        if error != said {
+                            tracing::warn!(
+                                error,
+                                "the keys of this master are not looked after; trying again"
+                            );
+                        }
+                        said = error;
+                        SOON
+                    }
+                };
+                let changed = async {
+                    if let Ok(mut watch) = self.store.watch(span.start, span.end, revision).await {
+                        while let Some(Ok(batch)) = watch.recv().await {
+                            if !batch.events.is_empty() {
+                                return;
+                            }
+                        }
+                    }
+                    tokio::time::sleep(SOON).await;
+                };
+                let _ = tokio::time::timeout(pause, changed).await;
+            }
+        };
+        cancel.run_until_cancelled(work).await;
+    }
+}

@@ -1,0 +1,120 @@
+use crate::wire::{Change, PATH};
+use crate::{Keys, KeysError, Members, catch_up};
+use async_trait::async_trait;
+use http::Method;
+use orlop_pki::{Kind, Names, Pki, shared_files, take_over};
+use orlop_store::{MemoryStore, Span, Store};
+use orlop_testkit::MemoryApi;
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+struct Two;
+
+#[async_trait]
+impl Members for Two {
+    async fn names(&self) -> Option<Vec<String>> {
+        Some(vec!["a".into(), "b".into()])
+    }
+}
+
+fn pki(folder: &Path, name: &str) -> Pki {
+    let local = IpAddr::from([127, 0, 0, 1]);
+    let (node_name, cluster_domain) = (name.into(), "cluster.local".into());
+    let names = Names { node_name, cluster_domain, addresses: vec![local], service_ip: local };
+    Pki::load_or_create(&folder.join(name), &names).unwrap()
+}
+
+fn empty() -> Arc<MemoryStore> {
+    MemoryStore::new(Default::default(), Default::default())
+}
+
+fn masters(folder: &Path, store: &Arc<MemoryStore>) -> [Arc<Keys>; 2] {
+    pki(folder, "a");
+    take_over(&folder.join("b"), &shared_files(&folder.join("a")).unwrap()).unwrap();
+    ["a", "b"].map(|name| {
+        let kubeconfig = (folder.join(format!("{name}.kubeconfig")), "https://127.0.0.1:6443".to_owned());
+        Keys::new(
+            pki(folder, name),
+            store.clone(),
+            Arc::new(MemoryApi::new()),
+            Box::new(Two),
+            name,
+            kubeconfig,
+        )
+    })
+}
+
+async fn ask(keys: &Keys, change: Change) -> Result<(), String> {
+    let answer = keys.answer(&Method::POST, PATH, &serde_json::to_vec(&change).unwrap()).await.unwrap();
+    answer.map(drop).map_err(|status| status.message)
+}
+
+async fn turns(all: &[&Arc<Keys>]) {
+    for keys in all.iter().cycle().take(all.len() * 5) {
+        keys.turn(SystemTime::now()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_rotation_waits_for_each_master_and_the_store_learns_no_key() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), empty());
+    let [a, b] = masters(dir.path(), &store);
+    let mut asleep = pki(dir.path(), "a");
+    let first = a.current().await.unwrap();
+    for kind in Kind::ALL {
+        ask(&a, Change::Rotate { kind, key: None }).await.unwrap();
+    }
+    turns(&[&a]).await;
+    assert!(ask(&a, Change::Rotate { kind: Kind::Ca, key: None }).await.unwrap_err().contains("waits"));
+    let waiting = a.current().await.unwrap();
+    assert!(Kind::ALL.iter().all(|kind| waiting.slot(*kind).signing == first.slot(*kind).signing));
+
+    turns(&[&b, &a]).await;
+    let done = b.current().await.unwrap();
+    assert!(
+        Kind::ALL.iter().all(|kind| Some(&done.slot(*kind).signing) == waiting.slot(*kind).next.as_ref())
+    );
+    assert_eq!(Kind::ALL.map(|kind| done.slot(kind).former.len()), [1, 0, 0, 1]);
+    assert_eq!(pki(dir.path(), "a").keyring(), &done);
+    let all = store.range(Span::all().into()).await.unwrap().kvs;
+    assert!(all.len() == 3 && all.iter().all(|kv| !String::from_utf8_lossy(&kv.value).contains("PRIVATE")));
+    assert!(matches!(catch_up(&mut asleep, &*store).await, Err(KeysError::Sealed(_))));
+
+    let retire = |kind, force| ask(&b, Change::Retire { kind, force });
+    assert!(retire(Kind::TokenKey, false).await.unwrap_err().contains("24 more hours"));
+    retire(Kind::TokenKey, true).await.unwrap();
+    retire(Kind::Ca, false).await.unwrap();
+    assert!(retire(Kind::Ca, false).await.unwrap_err().contains("no former ca"));
+}
+
+#[tokio::test]
+async fn a_restored_store_takes_nothing_back() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), empty());
+    let [a, _] = masters(dir.path(), &store);
+    let leaked = pki(dir.path(), "a").listing().remove(1).1;
+    ask(&a, Change::Revoke(leaked.into())).await.unwrap();
+    let restored = empty();
+    catch_up(&mut pki(dir.path(), "a"), &*restored).await.unwrap();
+    let mut other = pki(dir.path(), "b");
+    catch_up(&mut other, &*restored).await.unwrap();
+    assert_eq!(other.keyring().revoked[0].subject, "kubernetes-admin");
+    // The objects of one cluster with the keys of another.
+    let mut stranger = pki(dir.path(), "c");
+    catch_up(&mut stranger, &*restored).await.unwrap();
+    assert_eq!(stranger.keyring().generation, 0);
+}
+
+#[test]
+fn no_record_is_opened_that_was_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    let own = pki(dir.path(), "a").keyring().clone();
+    let text = serde_json::to_vec(&crate::record::Record::seal(&own).unwrap()).unwrap();
+    proptest::proptest!(|(at in 0..text.len(), byte: u8)| {
+        let mut changed = text.clone();
+        changed[at] = byte;
+        let opened = serde_json::from_slice::<crate::record::Record>(&changed).ok().and_then(|it| it.open(&own));
+        assert_eq!(opened.is_some(), changed == text);
+    });
+}

@@ -1,0 +1,281 @@
+//! `orlop certs`: the certificates and keys of a cluster.
+
+use super::ApiAccess;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use base64::Engine;
+use bytes::Bytes;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use http::Method;
+use orlop_client::https::HttpsClient;
+use orlop_keys::wire::{Change, Listing, PATH, State, names};
+use orlop_pki::{ID_LENGTH, Key, Kind, Revoked, describe};
+use serde_json::Value;
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// How long a command waits for the machines; they go on without it.
+const PATIENCE: Duration = Duration::from_secs(120);
+const LOOK: Duration = Duration::from_millis(500);
+const DAY: i64 = 86_400;
+
+#[derive(clap::Args, Debug)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct CertsArgs {
+    #[command(subcommand)]
+    command: Option<CertsCommand>,
+    #[command(flatten)]
+    list: ListArgs,
+}
+
+#[derive(clap::Args, Debug)]
+struct ListArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    api: ApiAccess,
+}
+
+#[derive(clap::Subcommand, Debug)]
+enum CertsCommand {
+    /// All CAs, token keys and certificates of machines, with their ends; the default
+    List(ListArgs),
+    /// Have every machine replace its certificates and their keys now; the old ones count until their ends
+    Renew(ApiAccess),
+    /// Let a new CA or token key sign; the former one is trusted until it is retired
+    Rotate {
+        #[arg(value_parser = kind())]
+        kind: Kind,
+        /// A CA of your own instead of a new one, as PEM; the root that has signed it, if any, stands after it
+        #[arg(long, value_name = "FILE", requires = "key")]
+        certificate: Option<PathBuf>,
+        /// Its key, as PKCS#8
+        #[arg(long, value_name = "FILE", requires = "certificate")]
+        key: Option<PathBuf>,
+        #[command(flatten)]
+        api: ApiAccess,
+    },
+    /// Stop trusting the former CAs or token keys, and with them all that they have signed
+    Retire {
+        #[arg(value_parser = kind())]
+        kind: Kind,
+        /// Also where machines or pods may still depend on them
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        api: ApiAccess,
+    },
+    /// Lock a certificate out, everywhere and for good
+    Revoke {
+        /// A certificate, a kubeconfig with one, or an id of `orlop certs` or `orlop supervisor logins`
+        #[arg(value_name = "FILE|ID")]
+        what: String,
+        #[command(flatten)]
+        api: ApiAccess,
+    },
+}
+
+fn kind() -> impl TypedValueParser<Value = Kind> {
+    let named = |name: String| Kind::ALL.into_iter().find(|kind| kind.name() == name).ok_or("no such key");
+    PossibleValuesParser::new(Kind::ALL.map(Kind::name)).try_map(named)
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// What the masters said.
+pub(crate) fn run(args: CertsArgs) -> Result<()> {
+    match args.command.unwrap_or(CertsCommand::List(args.list)) {
+        CertsCommand::List(ListArgs { json, api }) => api.run(async |client| {
+            let listing = ask(&client, None).await?;
+            let text = if json { serde_json::to_string_pretty(&listing)? + "\n" } else { table(&listing) };
+            // Whoever reads may have had enough.
+            let _ = std::io::stdout().write_all(text.as_bytes());
+            Ok(())
+        }),
+        CertsCommand::Renew(api) => api.run(async |client| {
+            settle(&client, ask(&client, Some(Change::Renew)).await?.generation, true).await?;
+            println!("all machines have new certificates");
+            Ok(())
+        }),
+        CertsCommand::Rotate { kind, certificate, key, api } => {
+            let key = certificate.zip(key).map(|(certificate, key)| given(&certificate, &key)).transpose()?;
+            api.run(async |client| rotate(&client, kind, key).await)
+        }
+        CertsCommand::Retire { kind, force, api } => api.run(async |client| {
+            ask(&client, Some(Change::Retire { kind, force })).await?;
+            println!("no former {} is trusted any more", kind.name());
+            Ok(())
+        }),
+        CertsCommand::Revoke { what, api } => {
+            let revoked = named(&what)?;
+            api.run(async |client| {
+                let (id, subject) = (revoked.id.clone(), revoked.subject.clone());
+                ask(&client, Some(Change::Revoke(revoked))).await?;
+                println!("{} is revoked", format!("{id} {subject}").trim_end());
+                if subject == "kubernetes-admin" {
+                    println!("the master that had it has a new one; take that by `orlop kubeconfig`");
+                }
+                Ok(())
+            })
+        }
+    }
+}
+
+async fn ask(client: &HttpsClient, change: Option<Change>) -> Result<Listing> {
+    let answer = match change {
+        Some(change) => client.raw(Method::POST, PATH, serde_json::to_vec(&change)?.into()).await,
+        None => client.raw(Method::GET, PATH, Bytes::new()).await,
+    };
+    if answer.as_ref().is_err_and(orlop_client::ApiError::is_not_found) {
+        bail!("this master is of a release that cannot do this; upgrade it");
+    }
+    serde_json::from_slice(&answer?).context("the answer cannot be read")
+}
+
+async fn rotate(client: &HttpsClient, kind: Kind, key: Option<Key>) -> Result<()> {
+    let name = kind.name();
+    let mut listing = ask(client, Some(Change::Rotate { kind, key })).await?;
+    let is_waiting =
+        |listing: &Listing| listing.shared.iter().any(|it| it.kind == kind && it.state == State::Next);
+    while is_waiting(&listing) {
+        listing = settle(client, listing.generation, false).await?;
+        tokio::time::sleep(LOOK).await;
+    }
+    println!("a new {name} signs");
+    settle(client, listing.generation, kind == Kind::Ca).await?;
+    match kind {
+        Kind::Ca => println!(
+            "all machines have certificates of it. Kubeconfigs of the former one work for a year, or until: orlop certs retire ca"
+        ),
+        Kind::TokenKey => {
+            println!("tokens of the former one count for a year, or until: orlop certs retire {name}")
+        }
+        Kind::FrontProxyCa | Kind::MastersCa => println!("all masters have certificates of it"),
+    }
+    Ok(())
+}
+
+/// Waits until the masters, and maybe the nodes that say such things, have come to a generation.
+async fn settle(client: &HttpsClient, generation: u64, nodes: bool) -> Result<Listing> {
+    let (began, mut said) = (Instant::now(), String::new());
+    loop {
+        let listing = ask(client, None).await?;
+        let behind = names(listing.behind(generation).filter(|it| it.master || nodes && it.report.is_some()));
+        if behind.is_empty() {
+            return Ok(listing);
+        }
+        ensure!(
+            began.elapsed() < PATIENCE,
+            "{behind} did not follow in time; it goes on by itself once they are back or removed, and `orlop certs` shows how far it is"
+        );
+        if behind != said && began.elapsed() > 4 * LOOK {
+            eprintln!("waiting for {behind}");
+            said = behind;
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
+fn read(path: &Path) -> Result<String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(1 << 20).read_to_end(&mut bytes));
+    read.with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+}
+
+fn given(certificate: &Path, key: &Path) -> Result<Key> {
+    let all = read(certificate)?;
+    let root = all.match_indices("-----BEGIN CERTIFICATE").nth(1).and_then(|(at, _)| all.get(at..));
+    let root = root.map(str::to_owned);
+    Ok(Key { certificate: all, secret: read(key)?, root, bridges: Vec::new(), until: 0 })
+}
+
+/// What the argument of `revoke` means.
+fn named(what: &str) -> Result<Revoked> {
+    let path = Path::new(what);
+    if what.len() == ID_LENGTH && what.bytes().all(|b| b.is_ascii_hexdigit()) && !path.exists() {
+        // Its end is not known here, and may be that of its CA.
+        let until = jiff::Timestamp::now().as_second() + 3650 * DAY;
+        return Ok(Revoked { id: what.to_ascii_lowercase(), subject: String::new(), until });
+    }
+    let text = read(path)?;
+    let config: Value = orlop_yaml::from_str(&text).unwrap_or_default();
+    let users = config["users"].as_array().into_iter().flatten().map(|it| &it["user"]);
+    let certificate = |user: &Value| match user["client-certificate"].as_str() {
+        Some(file) => read(&path.parent()?.join(file)).ok(),
+        None => {
+            let data =
+                base64::engine::general_purpose::STANDARD.decode(user["client-certificate-data"].as_str()?);
+            String::from_utf8(data.ok()?).ok()
+        }
+    };
+    let found: Vec<_> =
+        users.filter_map(certificate).chain([text]).filter_map(|pem| describe(&pem)).collect();
+    match <[_; 1]>::try_from(found) {
+        Ok([one]) => Ok(one.into()),
+        Err(none) if none.is_empty() => {
+            Err(anyhow!("{what} is neither a certificate in PEM nor a kubeconfig with one"))
+        }
+        Err(all) => {
+            let all: Vec<String> = all.iter().map(|it| format!("{} ({})", it.id, it.subject)).collect();
+            Err(anyhow!("{what} has several certificates; name one by its id: {}", all.join(", ")))
+        }
+    }
+}
+
+fn table(listing: &Listing) -> String {
+    let now = jiff::Timestamp::now().as_second();
+    let end = |until: i64| {
+        let day = jiff::Timestamp::from_second(until).map(|it| it.strftime("%Y-%m-%d").to_string());
+        format!("{} {:>5}", day.unwrap_or_default(), until.saturating_sub(now).div_euclid(DAY))
+    };
+    let mut rows = vec![["MACHINE", "NAME", "ID", "ENDS        DAYS", "STATE"].map(str::to_owned)];
+    for key in &listing.shared {
+        let state = match key.state {
+            State::Next => "signs once all masters know it",
+            State::Signing => "signs",
+            State::Former => "trusted until it is retired",
+        };
+        let root = key.root.as_ref().map(|root| format!("; below the root {root}")).unwrap_or_default();
+        rows.push([
+            "(all)".into(),
+            key.kind.name().into(),
+            key.id.clone(),
+            end(key.until),
+            format!("{state}{root}"),
+        ]);
+    }
+    for machine in &listing.machines {
+        let name = &machine.name;
+        let Some(report) = &machine.report else {
+            rows.push(
+                [name, "-", "-", "-", "does not say: an earlier release, or another agent"]
+                    .map(str::to_owned),
+            );
+            continue;
+        };
+        let lags =
+            if report.generation < listing.generation { "; has not followed the last change" } else { "" };
+        for (file, it) in &report.certificates {
+            rows.push([
+                name.clone(),
+                file.clone(),
+                it.id.clone(),
+                end(it.until),
+                format!("signed by {}{lags}", it.issuer),
+            ]);
+        }
+    }
+    for it in &listing.revoked {
+        let subject = if it.subject.is_empty() { "-" } else { &it.subject };
+        rows.push(["-".into(), subject.into(), it.id.clone(), end(it.until), "revoked".into()]);
+    }
+    let [a, b, c, d] = [0, 1, 2, 3].map(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0));
+    let line = |[machine, name, id, end, state]: &[String; 5]| {
+        format!("{machine:a$}  {name:b$}  {id:c$}  {end:d$}  {state}")
+    };
+    // Nodes write some of it.
+    rows.iter().map(|row| line(row).replace(char::is_control, "?") + "\n").collect()
+}

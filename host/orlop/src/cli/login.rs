@@ -1,0 +1,69 @@
+//! `orlop login`: credentials from a supervisor.
+
+use super::kubeconfig::Destination;
+use super::{block_on, prompt};
+use anyhow::{Context, Result};
+use orlop_supervisor::client::{Remote, Trusting};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct LoginArgs {
+    #[arg(value_name = "https://SUPERVISOR:8443")]
+    supervisor: String,
+    /// Your name there; password and code are asked for, or are two lines of the standard input
+    #[arg(long, short, value_name = "NAME")]
+    user: Option<String>,
+    /// Log in at the supervisor's issuer instead, in a browser of this machine
+    #[arg(long, conflicts_with = "user")]
+    oidc: bool,
+    /// The hash of the cluster's CA, as the supervisor's log shows it [default: trust the CAs of this machine]
+    #[arg(long, value_name = "HASH")]
+    ca_hash: Option<String>,
+    /// The CA of the supervisor's certificate, as PEM
+    #[arg(long, value_name = "FILE", conflicts_with = "ca_hash")]
+    certificate_authority: Option<PathBuf>,
+    #[command(flatten)]
+    to: Destination,
+}
+
+pub(crate) fn run(args: &LoginArgs) -> Result<()> {
+    let trusting = match (&args.ca_hash, &args.certificate_authority) {
+        (Some(hash), _) => Trusting::Hash(hash.clone()),
+        (_, Some(file)) => Trusting::Authorities(
+            std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?,
+        ),
+        _ => Trusting::System,
+    };
+    block_on(async {
+        let supervisor = Remote::connect(&args.supervisor, trusting).await?;
+        let kubeconfig = if args.oidc {
+            let show = |link: &str| {
+                eprintln!("log in at {link}");
+                let _ = Command::new("xdg-open")
+                    .arg(link)
+                    .stdin(Stdio::null())
+                    .stdout(Stdio::null())
+                    .stderr(Stdio::null())
+                    .spawn();
+            };
+            supervisor.by_browser(show).await?
+        } else {
+            let user = args.user.clone().map_or_else(|| prompt::line("Name"), Ok)?;
+            supervisor.by_password(&user, &prompt::secret("Password")?, &prompt::line("Code")?).await?
+        };
+        let said: serde_json::Value =
+            orlop_yaml::from_str(&kubeconfig).ok().context("the answer is no kubeconfig")?;
+        // Not all that a kubeconfig can say: it could name programs for kubectl to run.
+        let (cluster, user) = (&said["clusters"][0]["cluster"], &said["users"][0]["user"]);
+        let only = |of: &serde_json::Value, keys: [&str; 2]| -> Result<serde_json::Value> {
+            keys.iter()
+                .map(|key| Ok((*key, of[key].as_str().context("the answer is no kubeconfig")?)))
+                .collect()
+        };
+        args.to.add(&serde_json::json!({
+            "clusters": [{"cluster": only(cluster, ["server", "certificate-authority-data"])?}],
+            "users": [{"user": only(user, ["client-certificate-data", "client-key-data"])?}],
+        }))
+    })
+}

@@ -1,0 +1,36 @@
+//! Who answers which path below `/orlop/`.
+
+use super::masters::MastersApi;
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::Method;
+use orlop_apimachinery::Status;
+use orlop_apiserver::HostPaths;
+use orlop_backup::Giver;
+use orlop_keys::Keys;
+use orlop_supervisor::{JOIN_PATH, audit, wish};
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+pub(super) struct Paths {
+    pub(super) masters: MastersApi,
+    pub(super) keys: Arc<Keys>,
+    pub(super) backups: Arc<Giver>,
+    pub(super) audit_log: Option<PathBuf>,
+}
+
+#[async_trait]
+impl HostPaths for Paths {
+    async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status> {
+        match (method.as_str(), path) {
+            ("POST", orlop_backup::PATH) => self.backups.answer(&body).await,
+            ("POST", audit::PATH) => audit::answer(self.audit_log.as_deref(), &body).await,
+            ("POST", JOIN_PATH) => self.keys.issue(&wish()).await.map(|pair| json!(pair)),
+            _ => match self.keys.answer(method, path, &body).await {
+                Some(answer) => answer,
+                None => self.masters.answer(method, path, body).await,
+            },
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! The keyring on disk.
+//!
+//! Until its first change it is the files `ca.crt`, `ca.key` and their like, which may be somebody's own. From then on it is
+//! [`FILE`], and those are written from it, for other programs and for earlier releases.
+
+use super::{Key, Keyring, Kind, Slot};
+use crate::PkiError;
+use crate::describe::each;
+use crate::files::{create_folder, read, write, write_changed};
+use crate::issue::{authority, signing_key};
+use rcgen::KeyPair;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::SystemTime;
+
+pub(crate) const FILE: &str = "keyring.json";
+/// CAs that the cluster has had.
+const PAST: &str = "ca-past.crt";
+
+impl Keyring {
+    /// That of a master's folder; `None` where it has none.
+    ///
+    /// # Errors
+    /// [`PkiError`]
+    pub fn load(folder: &Path) -> Result<Option<Self>, PkiError> {
+        match Self::of_file(folder)? {
+            None if read(&folder.join("ca.key"))?.is_some() => {
+                Self::first(folder, SystemTime::now()).map(Some)
+            }
+            known => Ok(known),
+        }
+    }
+
+    pub(crate) fn load_or_create(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
+        create_folder(folder)?;
+        let Some(known) = Self::of_file(folder)? else { return Self::first(folder, now) };
+        known.save(folder)?;
+        Ok(known)
+    }
+
+    fn of_file(folder: &Path) -> Result<Option<Self>, PkiError> {
+        let path = folder.join(FILE);
+        // The words of the parser might quote a key.
+        let parsed = read(&path)?.map(|text| serde_json::from_str(&text)).transpose();
+        parsed.map_err(|error| PkiError::Keyring { path, line: error.line() })
+    }
+
+    fn first(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
+        let alone = |signing| Slot { signing, next: None, former: Vec::new() };
+        let slot =
+            |kind: Kind| authority(folder, kind.name(), kind.common_name(), now).map(Key::of).map(alone);
+        let (ca, masters_ca) = (slot(Kind::Ca)?, slot(Kind::MastersCa)?);
+        let tokens = KeyPair::from_pem(&signing_key(folder)?)
+            .map_err(|e| PkiError::Damaged { path: folder.join("sa.key"), why: e.to_string() })?;
+        Ok(Self {
+            lineage: ca.signing.id(),
+            generation: 0,
+            renewals: 0,
+            revoked: Vec::new(),
+            front_proxy_ca: slot(Kind::FrontProxyCa)?,
+            // It says no end of its own.
+            token_key: alone(Key::for_tokens(&tokens, masters_ca.signing.until)),
+            retired_token_keys: BTreeMap::new(),
+            ca,
+            masters_ca,
+        })
+    }
+
+    pub(crate) fn save(&self, folder: &Path) -> Result<(), PkiError> {
+        let path = folder.join(FILE);
+        let text = serde_json::to_string_pretty(self)
+            .map_err(|_| PkiError::Keyring { path: path.clone(), line: 0 })?;
+        write_changed(&path, &text)?;
+        // The other masters take this one's word that it has these keys.
+        let synced = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
+        synced.map_err(|source| PkiError::Io { action: "write", path, source })?;
+        for kind in Kind::ALL {
+            let slot = self.slot(kind);
+            let file = |name: &str, ending: &str| folder.join(format!("{name}.{ending}"));
+            if kind == Kind::TokenKey {
+                write_changed(
+                    &file("sa", "pub"),
+                    &slot.trusted().map(|key| &*key.certificate).collect::<String>(),
+                )?;
+                write_changed(&file("sa", "key"), &slot.signing.secret)?;
+                continue;
+            }
+            write_changed(&file(kind.name(), "key"), &slot.signing.secret)?;
+            // The certificate of that key comes first.
+            let own = slot.signing.root.as_ref().map_or("", |_| &slot.signing.certificate);
+            let text = format!("{own}{}", slot.bundle());
+            if kind == Kind::Ca {
+                write_authorities(folder, &text)?;
+            } else {
+                write_changed(&file(kind.name(), "crt"), &text)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Replaces `ca.crt`, and remembers what it had.
+pub(crate) fn write_authorities(folder: &Path, pem: &str) -> Result<(), PkiError> {
+    let path = folder.join("ca.crt");
+    let before = read(&path)?.unwrap_or_default();
+    if before == pem {
+        return Ok(());
+    }
+    let past = read(&folder.join(PAST))?.unwrap_or_default();
+    let gone: String = each(&before).filter(|one| !pem.contains(one) && !past.contains(one)).collect();
+    if !gone.is_empty() {
+        write(&folder.join(PAST), &(past + &gone))?;
+    }
+    write(&path, pem)
+}
+
+/// All CAs that the cluster of a machine has or had, as PEM; `None` where it is in none. They tell whether a token that still
+/// stands on a command line was of this cluster, and are not to be trusted.
+#[must_use]
+pub fn authorities_ever(folder: &Path) -> Option<String> {
+    let text = |name| read(&folder.join(name)).ok().flatten();
+    Some(format!("{}\n{}", text("ca.crt")?, text(PAST).unwrap_or_default()))
+}

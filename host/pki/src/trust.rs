@@ -1,0 +1,146 @@
+//! Which CAs count and which keys do not, for TLS settings that stay while this changes.
+
+use super::PkiError;
+use super::describe::key_id;
+use super::tls::certificates;
+use arc_swap::ArcSwap;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::ring;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+/// At one time.
+#[derive(Debug)]
+pub(super) struct Roots {
+    /// Counts changes.
+    pub(super) epoch: u64,
+    pub(super) since: Instant,
+    pub(super) pem: String,
+    pub(super) authorities: Vec<CertificateDer<'static>>,
+    pub(super) revoked: BTreeSet<String>,
+    /// Never freed, since the TLS library borrows them for as long as it likes: some bytes for each change of the CAs.
+    pub(super) hints: &'static [DistinguishedName],
+    clients: Arc<dyn ClientCertVerifier>,
+    servers: Arc<WebPkiServerVerifier>,
+}
+
+impl Roots {
+    pub(super) fn new(pem: &str, revoked: BTreeSet<String>, before: Option<&Self>) -> Result<Self, PkiError> {
+        let provider = Arc::new(ring::default_provider());
+        let authorities = certificates(pem)?;
+        let mut roots = rustls::RootCertStore::empty();
+        for certificate in &authorities {
+            roots.add(certificate.clone()).map_err(PkiError::Tls)?;
+        }
+        let roots = Arc::new(roots);
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
+        let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build();
+        Ok(Self {
+            epoch: before.map_or(0, |before| before.epoch + 1),
+            since: Instant::now(),
+            clients: clients.map_err(PkiError::Verifier)?,
+            servers: servers.map_err(PkiError::Verifier)?,
+            hints: before.filter(|it| it.pem == pem).map_or_else(|| &*roots.subjects().leak(), |it| it.hints),
+            pem: pem.to_owned(),
+            authorities,
+            revoked,
+        })
+    }
+
+    pub(super) fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
+        !self.revoked.is_empty()
+            && X509Certificate::from_der(certificate)
+                .map_or(true, |(_, parsed)| self.revoked.contains(&key_id(parsed.public_key().raw)))
+    }
+
+    /// Those of `others` through which a way to a CA may lead.
+    fn ways<'a>(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'a>],
+    ) -> Result<Vec<CertificateDer<'a>>, Error> {
+        if self.is_revoked(own) {
+            return Err(Error::InvalidCertificate(CertificateError::Revoked));
+        }
+        Ok(others.iter().filter(|other| !self.is_revoked(other)).cloned().collect())
+    }
+
+    pub(super) fn client(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.clients.verify_client_cert(own, &self.ways(own, others)?, now)
+    }
+}
+
+/// Ends each handshake, as a client or as a server, in which the other side shows no certificate that counts.
+#[derive(Debug)]
+pub(super) struct Strict(pub(super) Arc<ArcSwap<Roots>>);
+
+macro_rules! signatures {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.0.load().servers.verify_tls12_signature(message, certificate, signed)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.0.load().servers.verify_tls13_signature(message, certificate, signed)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.0.load().servers.supported_verify_schemes()
+        }
+    };
+}
+
+impl ServerCertVerifier for Strict {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let roots = self.0.load();
+        roots.servers.verify_server_cert(own, &roots.ways(own, others)?, name, ocsp, now)
+    }
+
+    signatures!();
+}
+
+impl ClientCertVerifier for Strict {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.load().hints
+    }
+
+    fn verify_client_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.0.load().client(own, others, now)
+    }
+
+    signatures!();
+}
