@@ -81,9 +81,9 @@ fn certificates(folder: &Path, now: Timestamp, report: &mut Report) {
 pub(crate) fn certificate(subject: &str, it: &orlop_pki::Description, now: Timestamp, report: &mut Report) {
     let date = |second| Timestamp::from_second(second).unwrap_or_default();
     let remedy = match it.is_ca {
-        true => "make a new CA: `orlop certs rotate`",
+        true => "make a new CA: `orlop certs rotate KIND`; `orlop certs` lists them",
         false => {
-            "check the clock; then restart the node, which renews it; a worker whose certificate has ended needs a new token"
+            "check the clock; then `orlop certs renew`, or restart the node; a worker whose certificate has ended needs a new token"
         }
     };
     let left = it.until.saturating_sub(now.as_second());

@@ -164,3 +164,19 @@ pub(crate) async fn examine(nodes: &[Value], from: Standpoint, report: &mut Repo
         report.not_examined.push(format!("the clocks of {unread} nodes that do not answer here"));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_silent_node_is_named_without_its_old_complaints() {
+        let conditions =
+            json!([{"type": "Ready", "status": "Unknown"}, {"type": "DiskPressure", "status": "True"}]);
+        let mut report = Report::default();
+        judge(&[json!({"metadata": {"name": "w"}, "status": {"conditions": conditions}})], &mut report);
+        let [only] = &report.findings[..] else { panic!("{report}") };
+        assert!(only.code == "node-not-ready" && only.remedy.contains("kubectl delete node w"));
+    }
+}

@@ -42,9 +42,9 @@ pub async fn apply(file: &File, options: &Options) -> Result<()> {
         }
         Some(Err(_)) if options.dry_run => {
             for (machine, _) in stores.iter().filter(|(_, facts)| !facts.runs) {
-                println!("{}: start", machine.name());
+                tell!("{}: start", machine.name());
             }
-            println!("What else is to be done shows when the cluster answers.");
+            tell!("What else is to be done shows when the cluster answers.");
             return Ok(());
         }
         Some(Err(_)) => Some(work.wake(file).await?),
@@ -55,7 +55,7 @@ pub async fn apply(file: &File, options: &Options) -> Result<()> {
         file.machines.iter().zip(&work.facts).map(|(wanted, facts)| (wanted, facts.as_ref().ok())).collect();
     let steps = plan(&machines, view.as_ref(), &gone)?;
     for step in &steps {
-        println!("{}: {}", step.name, step.words);
+        tell!("{}: {}", step.name, step.words);
     }
     if !options.dry_run {
         let deleted: Vec<&str> =
@@ -71,10 +71,10 @@ pub async fn apply(file: &File, options: &Options) -> Result<()> {
     let failed = Vec::from_iter(failed).join(", ");
     ensure!(failed.is_empty(), "not as the file says: {failed}; mend that, and apply again");
     match (steps.is_empty(), options.dry_run) {
-        (true, _) => println!("The cluster is as the file says; nothing was changed."),
-        (false, true) => println!("Nothing was changed."),
+        (true, _) => tell!("The cluster is as the file says; nothing was changed."),
+        (false, true) => tell!("Nothing was changed."),
         (false, false) => {
-            println!("The cluster is as the file says. `orlop cluster kubeconfig` prints the way in.")
+            tell!("The cluster is as the file says. `orlop cluster kubeconfig` prints the way in.")
         }
     }
     Ok(())
@@ -303,19 +303,19 @@ pub async fn down(file: &File, options: &Options) -> Result<()> {
         let name = machine.name();
         match facts {
             Ok(facts) if matches!(facts.holds, Holds::Nothing | Holds::Foreign) => {
-                println!("{name}: has no node; remove what `apply` has left")
+                tell!("{name}: has no node; remove what `apply` has left")
             }
             Ok(facts) => {
                 if let Some(other) = facts.name().filter(|other| *other != name) {
                     bail!("{name}: this machine is the node {other}; nothing was changed");
                 }
-                println!("{name}: end its pods, delete {}, and remove what `apply` has brought", facts.data);
+                tell!("{name}: end its pods, delete {}, and remove what `apply` has brought", facts.data);
             }
-            Err(error) => println!("{name}: left as it is: {error:#}"),
+            Err(error) => tell!("{name}: left as it is: {error:#}"),
         }
     }
     if options.dry_run {
-        println!("Nothing was changed.");
+        tell!("Nothing was changed.");
         return Ok(());
     }
     let has_data = |facts: &Facts| !matches!(facts.holds, Holds::Nothing | Holds::Foreign);

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, anyhow, bail};
 use futures::StreamExt;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
-use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
@@ -49,9 +48,9 @@ impl<'a> Fleet<'a> {
         Self { machines, options, begun: Instant::now(), asked, former_masters, questions }
     }
 
-    /// Shows progress. Work goes on where nobody reads it any more.
+    /// Shows progress.
     pub(crate) fn say(&self, who: &str, what: &str) {
-        let _ = writeln!(std::io::stdout(), "{:>6.1}s  {who}: {what}", self.begun.elapsed().as_secs_f32());
+        tell!("{:>6.1}s  {who}: {what}", self.begun.elapsed().as_secs_f32());
     }
 
     /// Does `work` for each, `width` at a time; the results are in their order.

@@ -4,6 +4,14 @@
 //! after it was broken off, and from anywhere.
 #![forbid(unsafe_code)]
 
+/// Prints a line. Work goes on where nobody reads it any more.
+macro_rules! tell {
+    ($($words:tt)*) => {{
+        use std::io::Write;
+        let _ = writeln!(std::io::stdout(), $($words)*);
+    }};
+}
+
 pub mod api;
 mod apply;
 mod file;

@@ -13,7 +13,8 @@ fail() { echo "$1" >&2; exit 1; }
 has_systemd() { [ -d /run/systemd/system ]; }
 is_packaged() { [ $program = /usr/bin/orlop ] && dpkg-query -S $program >/dev/null 2>&1; }
 setting() { sed -n "s/^$1=//p" $env 2>/dev/null | tail -n 1 | tr -d "\"'\r"; }
-digest() { sha256sum <"$1" | cut -d ' ' -f 1; }
+# openssl is several times as fast.
+digest() { { openssl dgst -sha256 -r "$1" 2>/dev/null || sha256sum "$1"; } | cut -d ' ' -f 1; }
 # Whether the process $1 has $2 in its command line.
 runs() { [ -n "$1" ] && grep -qsa "$2" "/proc/$1/cmdline"; }
 keeper() { pid=$(cat /run/orlop-keep.pid 2>/dev/null) && runs "$pid" $own/keep && echo "$pid"; }

@@ -102,7 +102,7 @@ async fn stage<'a>(
     let (from, to) = facts.version.zip(Version::parse(to)).context("that program is not Orlop")?;
     ensure!(
         from.goes_with(to),
-        "it has version {from}, and {to} is more than one release from it; go one at a time"
+        "it has version {from}, and {to} is more than one release from it; go one release at a time"
     );
     Ok((digest != running).then_some(Staged { machine, from, to }))
 }
@@ -147,13 +147,13 @@ async fn carry_out(
     staged
         .sort_by_key(|one| (one.machine.wanted.is_master == (one.to < one.from), leads(one.machine.name())));
     for Staged { machine, from, to } in &staged {
-        println!("{}: {from} -> {to}{}", machine.name(), if from == to { ", another build" } else { "" });
+        tell!("{}: {from} -> {to}{}", machine.name(), if from == to { ", another build" } else { "" });
     }
     if matches!(view.masters.len(), 1 | 2) && staged.iter().any(|one| one.machine.wanted.is_master) {
-        println!("With fewer than three masters the API pauses while one restarts; pods run on.");
+        tell!("With fewer than three masters the API pauses while one restarts; pods run on.");
     }
     if fleet.options.dry_run {
-        println!("Nothing was changed.");
+        tell!("Nothing was changed.");
         return Ok(());
     }
     let mut begun = 0;
@@ -167,11 +167,9 @@ async fn carry_out(
                     .context(one.machine.name().to_owned())
             });
             let done = done.await.into_iter().collect::<Result<()>>();
-            done.with_context(|| {
-                format!(
-                    "stopped after {begun} of {} machines; the same command goes on from there",
-                    staged.len()
-                )
+            let all = staged.len();
+            done.map_err(|error| {
+                anyhow!("{error:#}\n{begun} of {all} machines are done; the same command goes on from there")
             })?;
             begun += batch.len();
         }
@@ -185,8 +183,10 @@ async fn carry_out(
         fleet.ask::<()>(&Ask::Reopen { node: node.name.clone() }).await?;
     }
     match staged.first() {
-        Some(one) => println!("{} machines now run {}.", staged.len(), one.to),
-        None => println!("All machines run this program already."),
+        Some(one) => {
+            tell!("Done: {} of {} machines were brought to {}.", staged.len(), fleet.machines.len(), one.to)
+        }
+        None => tell!("All machines run this program already."),
     }
     Ok(())
 }
@@ -224,7 +224,9 @@ async fn replace(fleet: &Fleet<'_>, staged: &Staged<'_>, who: &str, drain: bool)
         fleet.say(who, &format!("failed: {error:#}"));
         let back = async {
             machine.run("stage_previous\ninspect").await?;
-            fleet.ready(machine, &machine.restart("swap").await?, Some(*from)).await
+            // What has failed is nothing to go back to.
+            let started = machine.restart("swap\nrm -f $own/previous $own/previous.deb").await?;
+            fleet.ready(machine, &started, Some(*from)).await
         };
         done = Err(match back.await {
             Ok(()) => anyhow!("{error:#}; it runs {from} again"),

@@ -104,7 +104,16 @@ pub fn check_folder(data: &Path, own: Version) -> Result<()> {
     Ok(())
 }
 
-/// Notes that `own` runs on the data folder. Call it before anything of a new format is written.
+/// Checks the data folder for this program, and notes its format before anything of that is written.
+///
+/// # Errors
+/// As [`check_folder`] and [`mark_folder`].
+pub fn claim_folder(data: &Path) -> Result<()> {
+    check_folder(data, Version::own())?;
+    stamp(data)?.map_or(Ok(()), |last| mark_folder(data, last.version))
+}
+
+/// Notes that `own` runs on the data folder, once its cluster has taken it.
 ///
 /// # Errors
 /// Where the file cannot be written.

@@ -65,6 +65,7 @@ async fn of_machines(file: &Path) -> Result<Report> {
             }
         }
     }
+    report.findings.sort_by_key(|finding| finding.severity);
     Ok(report)
 }
 

@@ -1,0 +1,64 @@
+//! A node whose version is too far from its cluster's does not run.
+
+use super::Tasks;
+use super::master::Master;
+use super::settings::NodeSettings;
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use orlop_apimachinery::UserInfo;
+use orlop_client::https::HttpsClient;
+use orlop_machines::api::nodes;
+use orlop_machines::version::{Version, mark_folder};
+use std::time::Duration;
+
+/// Pause before masters that gave no answer are asked again.
+const AGAIN: Duration = Duration::from_secs(5);
+
+/// On a full disk a node must start all the same.
+fn mark(data: &std::path::Path) {
+    if let Err(error) = mark_folder(data, Version::own()) {
+        tracing::warn!(error = format!("{error:#}"), "the version of the data folder is not noted");
+    }
+}
+
+/// Compares a master with all nodes that are ready, before it serves.
+pub(super) async fn of_master(master: &Master<'_>) -> Result<()> {
+    let own = Version::own();
+    let client = master.api.loopback(UserInfo::master("system:apiserver"));
+    for node in nodes(&*client, Some(0)).await? {
+        if let Some(other) = node.version.filter(|other| !own.goes_with(*other))
+            && node.is_ready
+            && node.name != master.node.name
+        {
+            bail!(
+                "this master has version {own}, the node {} has {other}; they may be one release apart: start the \
+                 version that ran here before, and bring all nodes to it first",
+                node.name
+            );
+        }
+    }
+    mark(master.node.layout.data());
+    Ok(())
+}
+
+/// Compares a worker with the first master that answers; until then it works.
+pub(super) fn of_worker(client: HttpsClient, settings: &NodeSettings, tasks: &Tasks) {
+    let (data, ends) = (settings.layout.data().to_owned(), tasks.clone());
+    tasks.tracker.spawn(tasks.cancel.clone().run_until_cancelled_owned(async move {
+        let answer = loop {
+            match client.raw(http::Method::GET, "/version", Bytes::new()).await {
+                Ok(answer) => break answer,
+                Err(_) => tokio::time::sleep(AGAIN).await,
+            }
+        };
+        let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
+        let own = Version::own();
+        match answer["gitVersion"].as_str().and_then(Version::parse) {
+            Some(other) if !own.goes_with(other) => ends.fail(format!(
+                "this machine has version {own}, the cluster {other}; they may be one release apart: install another \
+                 version of orlop here"
+            )),
+            _ => mark(&data),
+        }
+    }));
+}

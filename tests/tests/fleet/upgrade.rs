@@ -1,0 +1,170 @@
+//! `orlop upgrade`.
+
+use crate::hosts::Hosts;
+use crate::load::under_load;
+use anyhow::{Result, ensure};
+use orlop_tests::{eventually, repository, succeed};
+use std::process::Command;
+
+const OWN: &str = env!("CARGO_PKG_VERSION");
+
+/// Makes a program that is so many releases ahead: this one, with other bytes where it says its version, and `more` of sed.
+pub(crate) fn release(hosts: &Hosts, name: &str, ahead: u32, more: &str) -> Result<String> {
+    let parts: Vec<u32> = OWN.split('.').map(str::parse).collect::<Result<_, _>>()?;
+    let version = format!("{}.{}.{}", parts[0], parts[1] + ahead, parts[2]);
+    ensure!(version.len() == OWN.len(), "{version} has no room in the program");
+    let script = format!(
+        r"LC_ALL=C sed 's/\(+orlop[.-]\){OWN}/\1{version}/g; {more}' orlop >{name} && chmod +x {name}"
+    );
+    succeed(hosts.command("sh").args(["-c", &script]))?;
+    Ok(version)
+}
+
+fn versions(hosts: &Hosts) -> Result<String> {
+    Ok(hosts.kubectl("get nodes -o jsonpath={..kubeletVersion}")?.replace("v1.36.0+orlop-", ""))
+}
+
+#[test]
+fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
+    let hosts = Hosts::start(&["sshd", "systemd", "sshd", "sshd", "sshd"])?;
+    let archive = repository().join("tests/fixtures/data/4e9cf5e.tar.gz");
+    succeed(
+        Command::new("tar")
+            .arg("-C")
+            .arg(hosts.lib(0))
+            .args(["--transform=s/^data/orlop/S", "-xzf"])
+            .arg(archive),
+    )?;
+    hosts.write(
+        "virtualIP: @9\nall: {user: root, flags: [--runtime=runc]}\nallMasters: {flags: ['@CACHE']}\n\
+         masters: [{name: node-1, address: @0}, {name: node-2, address: @1}, {name: node-3, address: @2}]\n\
+         workers: [{name: worker-1, address: @3}, {name: worker-2, address: @4}]",
+    )?;
+    hosts.says("cluster apply", 0, "node-1: start")?;
+    hosts.settle(&[1, 2, 3, 4])?;
+    let container =
+        r#"{"name": "c", "image": "busybox", "imagePullPolicy": "Never", "command": ["sleep", "3600"]}"#;
+    let workers = r#"{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["worker-1", "worker-2"]}]}"#;
+    let manifest = format!(
+        "apiVersion: apps/v1\nkind: Deployment\nmetadata: {{name: work}}\nspec:\n  replicas: 2\n  selector: {{matchLabels: {{app: work}}}}\n  \
+         template:\n    metadata: {{labels: {{app: work}}}}\n    spec:\n      terminationGracePeriodSeconds: 0\n      containers: [{container}]\n      \
+         affinity: {{nodeAffinity: {{requiredDuringSchedulingIgnoredDuringExecution: {{nodeSelectorTerms: [{workers}]}}}}}}\n"
+    );
+    std::fs::write(hosts.path("work.yaml"), manifest)?;
+    hosts.kubectl("apply -f work.yaml")?;
+    hosts.kubectl("rollout status deployment/work --timeout=120s")?;
+    hosts.kubectl("create poddisruptionbudget work --selector=app=work --min-available=1")?;
+    let containers = |which: &str| {
+        hosts.kubectl(&format!("get pods {which} -o jsonpath={{..containerStatuses[0].containerID}}"))
+    };
+    eventually("the old pod to run", || {
+        let state = hosts.kubectl("get pod keeper -n kept -o jsonpath={..restartCount}{..ready}")?;
+        Ok((state == "1true").then_some(()))
+    })?;
+    let keeper = containers("-n kept")?;
+
+    // What cannot work is refused, or taken back.
+    let (next, far) = (release(&hosts, "next", 1, "")?, release(&hosts, "far", 2, "")?);
+    hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
+    hosts.says("upgrade --to machines.yaml", 1, "neither a program")?;
+    hosts.says("upgrade --rollback", 1, "no earlier version is kept")?;
+    release(&hosts, "broken", 1, "s/node-name/node-nome/g")?;
+    hosts.says("upgrade --to broken --only worker-1", 1, &format!("it runs {OWN} again"))?;
+    hosts.says("upgrade --to next --only node-1 --dry-run", 0, &format!("node-1: {OWN} -> {next}"))?;
+    ensure!(versions(&hosts)? == [OWN; 5].join(" "));
+
+    let tally = under_load(&hosts, hosts.lan.address(9), || {
+        // A worker may be ahead of the masters, but not by two releases: also where it is started by hand.
+        let before = containers("-l app=work")?;
+        hosts.orlop("upgrade --to next --only worker-2", 0)?;
+        hosts.says("doctor --strict", 1, "versions-mixed")?;
+        hosts.says("upgrade --to far --only worker-2", 1, "may be one release apart")?;
+        let stop = "kill $(cat /run/orlop-keep.pid); while [ -d /proc/$(cat /run/orlop-node.pid) ]; do sleep 0.1; done";
+        let said = hosts.on(
+            4,
+            &format!("{stop}; ! timeout 60 {} agent --node-name=worker-2 2>&1", hosts.path("far").display()),
+        )?;
+        ensure!(said.contains(&format!("this machine has version {far}, the cluster {OWN}")), "{said}");
+        hosts.says("cluster apply", 0, "worker-2: start")?;
+
+        hosts.says("upgrade --to next", 0, &format!("4 of 5 machines were brought to {next}"))?;
+        ensure!(versions(&hosts)? == [&*next; 5].join(" ") && containers("-l app=work")? == before);
+        hosts.says("upgrade --to next", 0, "already")?;
+
+        // Back, but not from a format that the old version cannot read.
+        hosts.on(2, r#"sed -i.kept 's/"dataFormat":[0-9]*/"dataFormat":99/' /var/lib/orlop/version.json"#)?;
+        hosts.says("upgrade --rollback", 1, "has written format 99")?;
+        hosts.on(2, "cd /var/lib/orlop; mv version.json.kept version.json")?;
+        let said =
+            hosts.says("upgrade --rollback --drain", 0, &format!("5 of 5 machines were brought to {OWN}"))?;
+        ensure!(said.find("worker-2 (") < said.find("node-1 ("), "workers go back first");
+        let now = containers("-l app=work")?;
+        ensure!(before.split(' ').all(|id| !now.contains(id)), "the workers were not drained");
+        Ok(())
+    })?;
+    println!("{tally:?}");
+    ensure!(tally.lost.is_empty(), "{} requests were lost: {:#?}", tally.lost.len(), tally.lost);
+    let stored = hosts.kubectl("get configmaps -l load -o name")?.lines().count();
+    ensure!(stored == tally.written && stored > 100, "{stored} of {} are there", tally.written);
+
+    ensure!(
+        versions(&hosts)? == [OWN; 5].join(" ")
+            && hosts.kubectl("get nodes -o jsonpath={..unschedulable}")?.is_empty()
+    );
+    ensure!(
+        containers("-n kept")? == keeper
+            && hosts.kubectl("exec -n kept keeper -- cat /secret/word")? == "hush"
+    );
+    hosts.kubectl("rollout status deployment/work --timeout=120s")?;
+    eventually("all masters to be endpoints", || {
+        Ok((hosts.kubectl("get endpoints kubernetes -o jsonpath={..ip}")?.split(' ').count() == 3)
+            .then_some(()))
+    })
+}
+
+/// Packs the program `$1` as the version `$2`, with the scripts and the unit of `$0`, the folder `packaging`.
+const PACK: &str = r#"
+mkdir -p $1.d/DEBIAN $1.d/usr/bin $1.d/usr/lib/systemd/system $1.d/etc/orlop/policies && cd $1.d
+ln ../$1 usr/bin/orlop && cp "$0"/debian/* DEBIAN/ && cp "$0/orlop.env" etc/orlop/
+sed -i "/^#REMOVE#/r $0/remove.sh" DEBIAN/prerm DEBIAN/postrm && chmod 755 DEBIAN DEBIAN/p*
+sed -i "/^Depends/d; s/@VERSION@/$2/; s/@ARCHITECTURE@/all/; s/@SIZE@/1/" DEBIAN/control
+for role in server:agent agent:server; do
+    sed "s/@ROLE@/${role%:*}/; s/@OTHER@/${role#*:}/; s/@FLAGS@//" "$0/orlop.service" >usr/lib/systemd/system/orlop-${role%:*}.service
+done
+dpkg-deb -Znone --build . ../$1.deb
+"#;
+
+#[test]
+fn a_machine_with_the_package_gets_packages() -> Result<()> {
+    let hosts = Hosts::start(&["systemd"])?;
+    let next = release(&hosts, "next", 1, "")?;
+    for (name, version) in [("orlop", OWN), ("next", &next)] {
+        succeed(
+            hosts.command("sh").args(["-ec", PACK]).arg(repository().join("packaging")).args([name, version]),
+        )?;
+    }
+    hosts.write("program: orlop.deb\nmasters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@CACHE']}]")?;
+    hosts.orlop("cluster apply", 0)?;
+    hosts.settle(&[])?;
+    let has = |version: &str| {
+        let installed = hosts.on(0, "dpkg-query -Wf '${Version}' orlop")?;
+        eventually(version, || {
+            Ok(versions(&hosts).ok().filter(|runs| runs == version && installed == version))
+        })
+        .map(drop)
+    };
+    hosts.says("upgrade --to next", 1, "belongs to the package manager")?;
+    hosts.says("upgrade --to next.deb", 0, "the API pauses")?;
+    has(&next)?;
+    hosts.orlop("upgrade --rollback", 0)?;
+    has(OWN)?;
+    hosts.on(0, &format!("dpkg -i {}", hosts.path("next.deb").display()))?;
+    has(&next)?;
+    hosts.orlop("cluster down --yes", 0)?;
+    hosts
+        .on(
+            0,
+            "test ! -e /usr/bin/orlop -a ! -e /etc/orlop -a ! -e /var/lib/orlop -a ! -e /usr/local/lib/orlop",
+        )
+        .map(drop)
+}
