@@ -175,7 +175,7 @@ mod tests {
         fn any_text_is_a_version_or_none(text in "(orlop)?[-+.0-9v ]{0,24}") {
             if let Some(version) = Version::parse(&text) {
                 assert_eq!(Version::parse(&version.to_string()), Some(version));
-                version.goes_with(Version::own());
+                assert_eq!(version.goes_with(Version::own()), Version::own().goes_with(version));
             }
         }
     }
