@@ -18,6 +18,9 @@ use orlop_store::{Range, StoreError};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
+/// A list with so many objects beyond the next two pages is not read to its end for each page.
+const LONG: u64 = 200;
+
 /// A page of objects.
 #[derive(Debug)]
 pub(crate) struct Page {
@@ -190,7 +193,6 @@ impl Core {
     /// The state at one revision: from the cache where it remembers what changed since, else from the store.
     async fn list_at(&self, look: &Look<'_>, revision: u64, after: &str) -> Result<Page, Status> {
         let (target, filter, limit) = (look.target, look.filter, look.limit());
-        let continued = !after.is_empty();
         if !self.cache.wait_for(revision).await {
             return Err(status::too_large_revision(revision, self.cache.revision()));
         }
@@ -202,8 +204,31 @@ impl Core {
         {
             return self.page(look, snapshot.entries, snapshot.remaining, revision).await;
         }
-        let stored = match self.stored_at(target.row, filter, revision, after).await {
-            Err(StoreError::Compacted { .. }) if continued => return Err(status::continue_expired()),
+        // Of a long list, as much is read as two pages take now. That mostly fills one, and what lies beyond is estimated.
+        if limit > 0
+            && let ahead = cacher.list(filter, after, limit.saturating_mul(2))
+            && let (Some(beyond @ LONG..), Some(last)) =
+                (ahead.remaining, ahead.entries.last().map(|e| e.object()))
+            && let until = crate::core::cache_key(target.row, last.namespace(), last.name())
+            && let (entries, left @ 1..) = self.stored_page(look, revision, after, Some(&until)).await?
+        {
+            return self.page(look, entries, Some(left + beyond), revision).await;
+        }
+        let (entries, left) = self.stored_page(look, revision, after, None).await?;
+        self.page(look, entries, (left > 0).then_some(left), revision).await
+    }
+
+    /// A page from the store, and how many keys follow it up to `until`.
+    async fn stored_page(
+        &self,
+        look: &Look<'_>,
+        revision: u64,
+        after: &str,
+        until: Option<&str>,
+    ) -> Result<(Vec<Arc<Entry>>, u64), Status> {
+        let (filter, limit, cacher) = (look.filter, look.limit(), self.cacher(look.target.row)?);
+        let stored = match self.stored_at(look.target.row, filter, revision, after, until).await {
+            Err(StoreError::Compacted { .. }) if !after.is_empty() => return Err(status::continue_expired()),
             Err(error) => return Err(status::from_store(&error)),
             Ok(stored) => stored,
         };
@@ -225,8 +250,7 @@ impl Core {
                 entries.push(entry);
             }
         }
-        let remaining = (remaining > 0).then_some(remaining);
-        self.page(look, entries, remaining, revision).await
+        Ok((entries, remaining))
     }
 
     async fn stored_at(
@@ -235,6 +259,7 @@ impl Core {
         filter: &Filter,
         revision: u64,
         after: &str,
+        until: Option<&str>,
     ) -> Result<Vec<orlop_store::KeyValue>, StoreError> {
         let root = format!("{}{}/", crate::storage::ROOT, row.storage().unwrap_or_default());
         let (prefix, single) = match &filter.scope {
@@ -242,7 +267,11 @@ impl Core {
             Scope::Namespace(ns) => (format!("{root}{ns}/"), false),
             Scope::Key(key) => (format!("{root}{key}"), true),
         };
-        let end = if single { Default::default() } else { crate::storage::prefix_end(prefix.as_bytes()) };
+        let end = match until {
+            _ if single => Default::default(),
+            Some(until) => format!("{root}{until}\0").into(),
+            None => crate::storage::prefix_end(prefix.as_bytes()),
+        };
         let start = if after.is_empty() || single { prefix } else { format!("{root}{after}\0") };
         let range = Range { start: start.into(), end, revision, ..Range::default() };
         self.store.range(range).await.map(|r| r.kvs)

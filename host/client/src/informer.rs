@@ -168,7 +168,7 @@ impl Writer {
         self.revision.send_replace(revision);
     }
 
-    fn replace(&self, items: Vec<Arc<Object>>, revision: u64) {
+    async fn replace(&self, items: Vec<Arc<Object>>, revision: u64) {
         let fresh: HashSet<Key> = items.iter().map(|o| key_of(o)).collect();
         let gone: Vec<Key> =
             self.cache.state.read().objects.keys().filter(|k| !fresh.contains(*k)).cloned().collect();
@@ -176,6 +176,8 @@ impl Writer {
             self.change(key, None);
         }
         for object in items {
+            // A large cluster takes seconds, in which Leases are to be renewed on the same threads.
+            tokio::task::coop::consume_budget().await;
             let key = key_of(&object);
             let known = self.cache.state.read().objects.get(&key).map(|o| o.meta().resource_version);
             if known != Some(object.meta().resource_version) {
@@ -245,5 +247,28 @@ impl Cache {
     pub async fn reached(&self, revision: u64) -> bool {
         let mut seen = self.revision.clone();
         seen.wait_for(|r| *r >= revision).await.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use orlop_apimachinery::ObjectMeta;
+
+    #[tokio::test]
+    async fn others_have_their_turns_while_a_long_list_is_taken_in() {
+        let (told, revision) = watch::channel(0);
+        let state = State { objects: HashMap::new(), indexes: Vec::new(), resource_version: 0, changes: 0 };
+        let cache = Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::default(), revision };
+        let writer = Writer { cache: cache.clone(), handlers: Vec::new(), revision: told };
+        let meta = |at: u32| ObjectMeta { name: at.to_string().into(), ..ObjectMeta::default() };
+        let objects = (0..5_000).map(|at| Arc::new(Object::from_parts("{}".into(), meta(at)))).collect();
+        let taking = tokio::spawn(async move { writer.replace(objects, 7).await });
+        while cache.is_empty() {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(cache.resource_version(), 0, "it is not through yet");
+        taking.await.unwrap();
+        assert_eq!((cache.len(), cache.resource_version()), (5_000, 7));
     }
 }

@@ -268,14 +268,17 @@ impl Shared {
     }
 
     /// Calls `f` for every change from now on, and once for every object that there is.
-    pub(crate) fn subscribe(&self, f: impl Fn(&Delta) + Send + Sync + 'static) -> Subscription {
+    pub(crate) async fn subscribe(&self, f: impl Fn(&Delta) + Send + Sync + 'static) -> Subscription {
         let subscriber: Subscriber = Arc::new(f);
         let id = self.hub.serial.fetch_add(1, Ordering::Relaxed);
         Arc::make_mut(&mut self.hub.subscribers.write()).push((id, subscriber.clone()));
+        let subscription = Subscription { hub: self.hub.clone(), id };
         for object in self.cache.list() {
             subscriber(&Delta { old: None, new: Some(object) });
+            // A large cluster takes seconds, in which Leases are to be renewed on the same threads.
+            tokio::task::coop::consume_budget().await;
         }
-        Subscription { hub: self.hub.clone(), id }
+        subscription
     }
 
     /// The selector of one of this resource's objects at `path`, parsed once per revision; selects

@@ -130,6 +130,10 @@ impl Controller {
             };
             let Some(keys) = keys else { return };
             let (asked, items) = self.gather(keys, &mut failures).await;
+            if items.is_empty() {
+                // Keys about which the plugin is not asked wait for nothing, and there may be one for each pod.
+                tokio::task::yield_now().await;
+            }
             let mut rest = asked.into_iter().zip(items).peekable();
             while rest.peek().is_some() {
                 let mut size = 0;

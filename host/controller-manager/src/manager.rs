@@ -191,7 +191,7 @@ impl ControllerManager {
         let tasks = TaskTracker::new();
         let watching = CancellationToken::new();
         let caches = Arc::new(Caches::new(client.clone(), resources, tasks.clone(), watching.clone()));
-        let _definitions = definitions(&caches, client, &tasks, &watching);
+        let _definitions = definitions(&caches, client, &tasks, &watching).await;
         let shared = Term { caches: caches.clone(), leader, fence, tasks: tasks.clone() };
         let mut specs = self.specs.subscribe();
         let mut running: BTreeMap<String, Running> = BTreeMap::new();
@@ -297,7 +297,7 @@ async fn discover(client: &dyn ApiClient) -> Vec<ApiResource> {
 
 /// Discovers again after every change of a CustomResourceDefinition or an APIService, and twice a minute: other servers do not
 /// say when they get new types.
-fn definitions(
+async fn definitions(
     caches: &Arc<Caches>,
     client: Arc<dyn ApiClient>,
     tasks: &TaskTracker,
@@ -308,11 +308,11 @@ fn definitions(
         Gvr::new("apiregistration.k8s.io", "v1", "apiservices"),
     ];
     let defined = Arc::new(Notify::new());
-    let watched = DEFINITIONS.iter().filter(|gvr| caches.served().serves(gvr)).map(|gvr| {
+    let mut watched = Vec::new();
+    for gvr in DEFINITIONS.iter().filter(|gvr| caches.served().serves(gvr)) {
         let (shared, defined) = (caches.resource(gvr), defined.clone());
-        (shared.subscribe(move |_| defined.notify_one()), shared)
-    });
-    let watched = watched.collect();
+        watched.push((shared.subscribe(move |_| defined.notify_one()).await, shared));
+    }
     let caches = caches.clone();
     tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
         loop {

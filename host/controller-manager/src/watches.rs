@@ -77,8 +77,10 @@ impl Watches {
         for name in &watches.plugin.declaration().start {
             watches.queue.add(Key::named(name));
         }
-        watches.named.extend(used.into_iter().map(|shared| subscribe(shared, Vec::new())));
-        watches.named.extend(mapped.into_iter().map(|(shared, mappers)| subscribe(shared, mappers)));
+        mapped.extend(used.into_iter().map(|shared| (shared, Vec::new())));
+        for (shared, mappers) in mapped {
+            watches.named.push(subscribe(shared, mappers).await);
+        }
         watches.changes.mark_changed();
         watches.follow().await.then_some(watches)
     }
@@ -116,7 +118,7 @@ impl Watches {
                 let mappers: Vec<Mapper> = watches.map(|w| self.mapper(w, resource.gvr.clone())).collect();
                 if resource.aggregated {
                     // A server that is away does not stop the work on all other types.
-                    self.everything.insert(resource.gvr.clone(), (subscribe(shared, mappers), true));
+                    self.everything.insert(resource.gvr.clone(), (subscribe(shared, mappers).await, true));
                     continue;
                 }
                 fresh.push((resource.gvr.clone(), shared, mappers));
@@ -136,7 +138,7 @@ impl Watches {
                 Ok(()) = changes.changed() => continue,
             }
             for (gvr, shared, mappers) in fresh {
-                self.everything.insert(gvr, (subscribe(shared, mappers), false));
+                self.everything.insert(gvr, (subscribe(shared, mappers).await, false));
             }
             self.caches.sweep();
             return true;
@@ -170,8 +172,10 @@ impl Watches {
     }
 }
 
-fn subscribe(shared: Arc<Shared>, mappers: Vec<Mapper>) -> Watched {
-    let subscriptions =
-        mappers.into_iter().map(|mapper| shared.subscribe(move |delta| mapper.change(delta))).collect();
+async fn subscribe(shared: Arc<Shared>, mappers: Vec<Mapper>) -> Watched {
+    let mut subscriptions = Vec::new();
+    for mapper in mappers {
+        subscriptions.push(shared.subscribe(move |delta| mapper.change(delta)).await);
+    }
     Watched { _subscriptions: subscriptions, shared }
 }

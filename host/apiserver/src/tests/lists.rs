@@ -238,3 +238,32 @@ fn large_answers_are_compressed_for_who_asks() {
         assert_eq!(f.get(at).await.ok()["items"][0]["metadata"]["name"], "big");
     });
 }
+
+#[test]
+fn a_long_list_that_the_cache_has_forgotten_comes_whole_from_the_store() {
+    run(async {
+        let f = start().await;
+        let names: Vec<String> = (0..260).map(|at| format!("m{at:03}")).collect();
+        for name in &names {
+            f.post(MAPS, &config_map(name, json!({}), "1")).await.ok();
+        }
+        let mut page = f.get(&format!("{MAPS}?limit=10")).await.ok();
+        // The second page has lost an object, and where the third would be there are only new ones.
+        f.delete(&format!("{MAPS}/m012"), None).await.ok();
+        for at in 0..30 {
+            f.post(MAPS, &config_map(&format!("m020-{at}"), json!({}), "1")).await.ok();
+        }
+        f.server.core.cache.load().await.unwrap();
+        let mut seen = Vec::new();
+        loop {
+            seen.extend(
+                page["items"].as_array().unwrap().iter().map(|item| item["metadata"]["name"].clone()),
+            );
+            let Some(token) = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()) else {
+                break;
+            };
+            page = f.get(&format!("{MAPS}?limit=10&continue={token}")).await.ok();
+        }
+        assert_eq!(json!(seen), json!(names));
+    });
+}

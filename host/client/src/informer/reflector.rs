@@ -102,7 +102,7 @@ impl Reflector {
             None => {
                 let options = ListOptions { resource_version: None, ..self.options.clone() };
                 let list = self.client.list(&self.gvr, &options).await?;
-                self.writer.replace(list.items, list.resource_version);
+                self.writer.replace(list.items, list.resource_version).await;
                 self.revision = Some(list.resource_version);
                 self.revision
             }
@@ -146,6 +146,8 @@ impl Reflector {
                 WatchEvent::Bookmark { resource_version, .. } => resource_version,
             };
             self.progress(revision);
+            // Events that wait already come without a pause.
+            tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }
@@ -167,7 +169,7 @@ impl Reflector {
                     initial.remove(&key_of(&object));
                 }
                 WatchEvent::Bookmark { resource_version, initial_events_end: true } => {
-                    self.writer.replace(initial.into_values().collect(), resource_version);
+                    self.writer.replace(initial.into_values().collect(), resource_version).await;
                     self.progress(resource_version);
                     return Ok(());
                 }
