@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::process::Command;
 use std::sync::Arc;
 
 /// The machine that is the provider: its API, its router and its load balancer. 1 and 2 are there to be rented.
@@ -155,6 +156,7 @@ fn pods_bring_servers_with_routes_balancers_and_volumes_and_take_them_away() -> 
     growth(&machines, &provider)?;
     balancing(&machines, &provider)?;
     volumes(&machines, &provider)?;
+    devices(&machines, &provider)?;
     machines.kill(0)?;
     machines.restart(&[0])?;
     shrinking(&machines, &provider)?;
@@ -311,6 +313,44 @@ fn volumes(machines: &Machines, provider: &Provider) -> Result<()> {
     none_left(machines, "pv")?;
     ensure!(provider.0.lock().all("volumes").is_empty(), "the volume is still paid for");
     Ok(())
+}
+
+/// A disk that has something else on it is not formatted, and one can be had as a device.
+fn devices(machines: &Machines, provider: &Provider) -> Result<()> {
+    let class = json!({ "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "at-once" },
+        "provisioner": "hetzner.cloud.orlop.dev" });
+    machines.apply(0, &class.to_string())?;
+    let claims = [
+        ("used", "Filesystem", json!({ "volumeMounts": [{ "name": "disk", "mountPath": "/disk" }] })),
+        ("raw", "Block", json!({ "volumeDevices": [{ "name": "disk", "devicePath": "/disk" }] })),
+    ];
+    for (name, mode, _) in &claims {
+        let spec = json!({ "storageClassName": "at-once", "volumeMode": mode, "accessModes": ["ReadWriteOnce"],
+            "resources": { "requests": { "storage": "1Gi" } } });
+        let claim = json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": name }, "spec": spec });
+        machines.apply(0, &claim.to_string())?;
+    }
+    becomes(machines, "pvc", "{.items[*].status.phase}", "Bound Bound")?;
+    for volume in provider.0.lock().all("volumes") {
+        succeed(Command::new("mkswap").arg(volume["linux_device"].as_str().context("it has no device")?))?;
+    }
+    for (name, _, mut container) in claims {
+        container["name"] = "c".into();
+        container["image"] = "busybox".into();
+        container["imagePullPolicy"] = "Never".into();
+        container["command"] = json!(["sh", "-c", "head -c 65536 /disk | grep -q SWAPSPACE2"]);
+        let spec = json!({ "restartPolicy": "Never", "nodeSelector": { "pool": "rented" }, "containers": [container],
+            "tolerations": [{ "operator": "Exists" }], "volumes": [{ "name": "disk", "persistentVolumeClaim": { "claimName": name } }] });
+        machines.apply(
+            0,
+            &json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name }, "spec": spec })
+                .to_string(),
+        )?;
+    }
+    becomes(machines, "pod/raw", "{.status.phase}", "Succeeded")?;
+    says(machines, "describe pod used", r#"has "swap" on it, not ext4; it is left as it is"#)?;
+    kubectl(machines, "delete pod,pvc used raw --timeout=60s")?;
+    none_left(machines, "pv")
 }
 
 fn shrinking(machines: &Machines, provider: &Provider) -> Result<()> {

@@ -62,8 +62,8 @@ pub(crate) struct Project {
     pub(crate) loses_an_answer: bool,
     /// The next attachment begins, and fails.
     pub(crate) fails_to_attach: bool,
-    /// How the last action of each resource has ended.
-    ended: BTreeMap<(String, u64), Value>,
+    /// The last action of each resource.
+    latest: BTreeMap<(String, u64), Value>,
     /// What a client that follows the documentation would not have done.
     pub(crate) faults: Vec<String>,
 }
@@ -85,7 +85,7 @@ impl Project {
         let foreign = json!({ "destination": "192.0.2.0/24", "gateway": router.1 });
         let resources =
             [(("networks".to_owned(), NETWORK), json!({ "id": NETWORK, "routes": [foreign] }))].into();
-        let (actions, booted, ended, faults, loses_an_answer, fails_to_attach) = Default::default();
+        let (actions, booted, latest, faults, loses_an_answer, fails_to_attach) = Default::default();
         Self {
             resources,
             actions,
@@ -96,7 +96,7 @@ impl Project {
             folder,
             loses_an_answer,
             fails_to_attach,
-            ended,
+            latest,
             faults,
         }
     }
@@ -153,7 +153,7 @@ impl Project {
             } else {
                 self.finish(&key, &action, body).with_context(|| format!("{action} of {key:?}"))?;
             }
-            self.ended.insert(key, end);
+            self.latest.insert(key, end);
         }
         let path: Vec<&str> =
             request.path.strip_prefix("/v1/").context("no path of the API")?.split('/').collect();
@@ -188,7 +188,7 @@ impl Project {
                 request.query.get("sort").is_some_and(|by| by == "id:desc"),
                 "only the latest is kept here"
             );
-            return Ok(Some((200, json!({ "actions": Vec::from_iter(self.ended.get(&key)) }))));
+            return Ok(Some((200, json!({ "actions": Vec::from_iter(self.latest.get(&key)) }))));
         }
         if request.method == "GET" {
             return Ok(Some((200, json!({ one: resource }))));
@@ -208,6 +208,7 @@ impl Project {
             }
             _ => {}
         }
+        self.latest.insert(key.clone(), json!({ "command": action, "status": "running", "error": null }));
         self.actions.push((Instant::now(), key, action.to_owned(), body.clone()));
         let running = json!({ "action": { "command": action, "status": "running", "error": null } });
         Ok(Some((if action == "delete" { 200 } else { 201 }, running)))

@@ -255,6 +255,8 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let mut complete = manager.complete();
     complete.wait_for(|c| *c).await.unwrap();
     let active: Vec<String> = manager.sets().borrow().plugins.keys().cloned().collect();
-    assert_eq!(active.len(), builtins.len(), "{active:?}");
+    let unloaded: Vec<&str> =
+        builtins.iter().map(|(name, _)| *name).filter(|name| !active.iter().any(|it| it == name)).collect();
+    assert_eq!(unloaded, ["cloud-hetzner", "cloud-redfish", "cluster-autoscaler"], "those on demand");
     cancel.cancel();
 }

@@ -19,6 +19,13 @@ pub(crate) fn id_of(resource: &Value) -> Outcome<u64> {
     resource["id"].as_u64().ok_or_else(|| "the API answers with something that has no id".into())
 }
 
+/// What actions change of a resource.
+fn outline(resource: &Value) -> Vec<&Value> {
+    let whole =
+        ["server", "routes", "services", "private_net", "load_balancer_type"].map(|field| &resource[field]);
+    whole.into_iter().chain(items(&resource["targets"]).map(|target| &target["server"])).collect()
+}
+
 pub(crate) struct Api<'a> {
     pub(crate) cx: &'a Context<'a>,
     pub(crate) config: &'a Hetzner,
@@ -123,12 +130,20 @@ impl Api<'_> {
     }
 
     /// Starts actions, one after the other. Done only where there is none: whether they have worked shows at the next look.
-    pub(crate) fn act(&self, kind: &str, id: u64, actions: &[(&str, Value)]) -> Outcome<()> {
+    pub(crate) fn act(&self, kind: &str, found: &Value, actions: &[(&str, Value)]) -> Outcome<()> {
         if actions.is_empty() {
             return Ok(());
         }
+        let id = id_of(found)?;
         let latest =
             self.call("GET", &format!("{kind}s/{id}/actions?sort=id:desc&per_page=1"), &Value::Null)?;
+        let under_way = Stop::Wait(format!("changes of the {kind} that are under way: {}", actions.len()));
+        // One that runs, or has ended since the resource was read, may be one of these.
+        if latest["actions"][0]["status"] == "running"
+            || self.get(kind, id)?.is_none_or(|now| outline(&now) != outline(found))
+        {
+            return Err(under_way);
+        }
         let mut refused = None;
         for (action, body) in actions {
             match self.call("POST", &format!("{kind}s/{id}/actions/{action}"), body) {
@@ -144,7 +159,6 @@ impl Api<'_> {
         let failed = latest["actions"][0]["error"]["message"]
             .as_str()
             .map(|why| format!("an action of the {kind} failed: {why}"));
-        let under_way = Stop::Wait(format!("changes of the {kind} that are under way: {}", actions.len()));
         Err(refused.or(failed.map(Stop::Error)).unwrap_or(under_way))
     }
 }

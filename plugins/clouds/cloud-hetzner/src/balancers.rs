@@ -1,6 +1,6 @@
 //! Load balancers: one for each Service, which passes TCP to the node ports.
 
-use crate::api::{Api, id_of, items, text};
+use crate::api::{Api, items, text};
 use crate::servers;
 use orlop_sdk::cloud::{Ingress, LoadBalancer, Outcome, Port, Stop};
 use serde_json::{Value, json};
@@ -90,7 +90,7 @@ pub(crate) fn ensure(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Vec<Ingres
         let target = json!({ "type": "server", "server": { "id": id }, "use_private_ip": api.config.network.is_some() });
         changes.push(("add_target", target));
     }
-    api.act(KIND, id_of(&found)?, &changes)?;
+    api.act(KIND, &found, &changes)?;
     let addresses = ["ipv4", "ipv6"].map(|family| text(&found["public_net"][family]["ip"]));
     let ingress = |ip| Ingress { ip, ip_mode: "Proxy".into(), ..Ingress::default() };
     let all: Vec<Ingress> = addresses.into_iter().filter(|ip| !ip.is_empty()).map(ingress).collect();

@@ -50,7 +50,7 @@ pub(crate) fn ensure(api: &Api<'_>, wanted: &Routes) -> Outcome<()> {
     let gone =
         has.iter().filter(|route| !routes.contains(route)).map(|route| ("delete_route", route.clone()));
     let new = routes.iter().filter(|route| !has.contains(route)).map(|route| ("add_route", route.clone()));
-    api.act("network", id, &gone.chain(new).collect::<Vec<_>>())?;
+    api.act("network", &network, &gone.chain(new).collect::<Vec<_>>())?;
     outside.map_or(Ok(()), |server| {
         Err(format!("the server {server} is not attached to the network {id}").into())
     })

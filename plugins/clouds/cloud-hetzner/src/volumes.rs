@@ -43,14 +43,14 @@ pub(crate) fn attach(api: &Api<'_>, id: u64, server: u64) -> Outcome<String> {
     match found["server"].as_u64() {
         Some(has) if has == server => {}
         Some(has) => return Err(format!("the volume {id} is attached to another server, {has}").into()),
-        None => api.act(KIND, id, &[("attach", json!({ "server": server, "automount": false }))])?,
+        None => api.act(KIND, &found, &[("attach", json!({ "server": server, "automount": false }))])?,
     }
     Ok(text(&found["linux_device"]))
 }
 
 pub(crate) fn detach(api: &Api<'_>, id: u64, server: u64) -> Outcome<()> {
     match api.get(KIND, id)? {
-        Some(found) if found["server"] == server => api.act(KIND, id, &[("detach", Value::Null)]),
+        Some(found) if found["server"] == server => api.act(KIND, &found, &[("detach", Value::Null)]),
         _ => Ok(()),
     }
 }

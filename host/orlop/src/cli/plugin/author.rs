@@ -49,7 +49,10 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
         println!("{}", folder.join(file).display());
     }
     let dir = folder.display();
-    println!("\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test\n  orlop plugin bench");
+    println!("\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test");
+    if kind != orlop_plugin::Kind::Cloud {
+        println!("  orlop plugin bench");
+    }
     Ok(Verdict::Yes)
 }
 
