@@ -2,6 +2,7 @@
 //! and when somebody asks. The engine merges tables only as others come, and deletions bring hardly any.
 
 use crate::space::Space;
+use crate::state::disk::MEMTABLE_BYTES;
 use crate::state::{Job, chain};
 use fjall::{AbstractTree, Keyspace};
 use std::sync::Arc;
@@ -23,6 +24,32 @@ const RETRY: Duration = Duration::from_secs(10);
 /// How long the engine may take to write out a memtable.
 const FLUSH: Duration = Duration::from_secs(30);
 
+/// Bytes that a merge gets through in a second, on a machine that has other things to do.
+const MERGED_PER_SECOND: u64 = 16 << 20;
+
+/// How fast the tables are written to.
+#[derive(Default)]
+struct Pace {
+    /// Superseded bytes and the size of all, at the last look.
+    before: Option<(u64, u64)>,
+    per_second: u64,
+}
+
+impl Pace {
+    /// Takes the figures of one [`LOOK`]. A busy moment is forgotten slowly.
+    fn see(&mut self, garbage: u64, size: u64) {
+        let (old_garbage, old_size) = self.before.replace((garbage, size)).unwrap_or((garbage, size));
+        let written = garbage.saturating_sub(old_garbage).max(size.saturating_sub(old_size));
+        self.per_second = (written / LOOK.as_secs()).max(self.per_second / 4 * 3);
+    }
+
+    /// Whether writes would go on during a merge of so many bytes. The engine writes out no memtable meanwhile, and halts all
+    /// writes when four are full. Where that many come, it merges tables by itself.
+    const fn bears(&self, size: u64) -> bool {
+        self.per_second.saturating_mul(size / MERGED_PER_SECOND) < 2 * MEMTABLE_BYTES
+    }
+}
+
 /// What the thread is told.
 pub(crate) enum Order {
     /// Merges now, and says whether there was room for that.
@@ -41,6 +68,7 @@ impl Reclaimer {
     pub(crate) fn run(self, orders: &Receiver<Order>) {
         let space = &self.space;
         let (mut last, mut is_whole) = (Instant::now(), true);
+        let mut pace = Pace::default();
         loop {
             let asked = match orders.recv_timeout(LOOK) {
                 Ok(Order::Merge(reply)) => Some(reply),
@@ -50,10 +78,11 @@ impl Reclaimer {
             space.measure(&self.keyspaces);
             let (garbage, compacted) =
                 (space.garbage.load(Ordering::Relaxed), space.compacted.load(Ordering::Relaxed));
+            pace.see(garbage, space.size());
             let is_worth = if space.is_short() {
                 garbage >= if last.elapsed() < PATIENCE { WORTH } else { WORTH_LATER }
             } else {
-                compacted >= WORTH_WITH_ROOM.max(space.size() / 3)
+                compacted >= WORTH_WITH_ROOM.max(space.size() / 3) && pace.bears(space.size())
             };
             if asked.is_none() && (!is_worth || !is_whole && last.elapsed() < RETRY) {
                 continue;
@@ -107,5 +136,20 @@ impl Reclaimer {
             keyspace.major_compact()?;
         }
         Ok(fits)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_store_is_merged_when_it_is_quiet() {
+        let (mut pace, large) = (Pace::default(), 700 << 20);
+        pace.see(0, large);
+        pace.see(10 << 20, large);
+        assert!(!pace.bears(large) && pace.bears(32 << 20));
+        (0..15).for_each(|_| pace.see(10 << 20, large));
+        assert!(pace.bears(large));
     }
 }

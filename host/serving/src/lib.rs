@@ -154,7 +154,8 @@ pub async fn serve<S, B>(
         let (on, until) = (tasks.clone(), cancel.clone());
         tasks.spawn(async move {
             let _permit = permit;
-            let greeted = until.run_until_cancelled(handshake(stream, &acceptor)).await;
+            // Boxed, so that the task does not keep its room for as long as the connection lasts.
+            let greeted = until.run_until_cancelled(Box::pin(handshake(stream, &acceptor))).await;
             let Some((stream, peer)) = greeted.flatten() else { return };
             let service = service(&peer);
             connection(stream, &peer, service, limits, on, until).await;
