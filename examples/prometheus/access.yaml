@@ -1,4 +1,4 @@
-# Who Prometheus is, and what it may: find masters and nodes, and read their metrics.
+# Who Prometheus is, and what it may: read the metrics of masters and nodes.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: prometheus, namespace: kube-system}
@@ -17,7 +17,6 @@ metadata: {name: prometheus}
 rules:
   - {nonResourceURLs: [/metrics], verbs: [get]}
   - {apiGroups: [""], resources: [nodes/metrics], verbs: [get]}
-  - {apiGroups: [""], resources: [nodes, endpoints, services, pods], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -1,4 +1,5 @@
-# Put the address of a master for MASTER. `token` and `ca.crt` lie beside this file: see docs/metrics.md.
+# List the addresses of all masters for MASTER, and those of all machines for NODE.
+# `token` and `ca.crt` lie beside this file: see docs/metrics.md.
 global:
   scrape_interval: 30s
   evaluation_interval: 30s
@@ -8,19 +9,15 @@ scrape_configs:
     scheme: https
     authorization: &token {credentials_file: token}
     tls_config: &ca {ca_file: ca.crt}
-    kubernetes_sd_configs:
-      - {role: endpoints, namespaces: {names: [default]}, api_server: "https://MASTER:6443", authorization: *token, tls_config: *ca}
-    relabel_configs:
-      - {source_labels: [__meta_kubernetes_service_name], regex: kubernetes, action: keep}
+    static_configs: [{targets: ["MASTER:6443"]}]
   - job_name: kubelet
     scheme: https
     authorization: *token
     tls_config: *ca
-    kubernetes_sd_configs: &nodes
-      - {role: node, api_server: "https://MASTER:6443", authorization: *token, tls_config: *ca}
+    static_configs: &nodes [{targets: ["NODE:10250"]}]
   - job_name: cadvisor
     scheme: https
     metrics_path: /metrics/cadvisor
     authorization: *token
     tls_config: *ca
-    kubernetes_sd_configs: *nodes
+    static_configs: *nodes

@@ -17,7 +17,7 @@ const ASKED: [&str; 22] = [
     r#"count(up == 1) == 3"#,
     r#"apiserver_request_total{verb="POST",resource="pods",scope="resource",code="201"} == 3"#,
     r#"apiserver_request_total{verb="APPLY",resource="configmaps",dry_run="All"}"#,
-    r#"apiserver_request_sli_duration_seconds_bucket{verb="LIST",scope="cluster",resource="nodes",le="30"}"#,
+    r#"apiserver_request_sli_duration_seconds_bucket{verb="GET",scope="resource",resource="nodes",le="30"}"#,
     r#"apiserver_flowcontrol_dispatched_requests_total{flow_schema="kube-system-service-accounts"}"#,
     r#"apiserver_longrunning_requests{resource="nodes",verb="WATCH"} > 0"#,
     r#"etcd_request_duration_seconds_count{operation="create",resource="pods"} == 3"#,
@@ -50,8 +50,9 @@ fn prometheus(c: &Cluster) -> Result<Running> {
         fs::write(folder.join(file), STANDARD.decode(value)?)?;
     }
     fs::copy(examples.join("alerts.yaml"), folder.join("alerts.yaml"))?;
+    let address = c.netns().address().to_string();
     let config = fs::read_to_string(examples.join("prometheus.yaml"))?;
-    let config = config.replace("MASTER", &c.netns().address().to_string()).replace("30s", "3s");
+    let config = config.replace("MASTER", &address).replace("NODE", &address).replace("30s", "3s");
     fs::write(folder.join("prometheus.yaml"), config)?;
     succeed(Command::new("promtool").args(["check", "config", "prometheus.yaml"]).current_dir(&folder))?;
     let mut command = c.command("prometheus");
@@ -107,7 +108,7 @@ fn prometheus_finds_what_dashboards_and_alerts_ask_for_and_the_history_outlives_
             .concat(),
     )?;
     let map = c.dir().join("map.yaml");
-    fs::write(&map, "{apiVersion: v1, kind: ConfigMap, metadata: {name: map}}")?;
+    fs::write(&map, "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: map}}")?;
     c.kubectl(&["apply", "--server-side", "--dry-run=server", "-f", &map.to_string_lossy()])?;
     ASKED.into_iter().try_for_each(|query| finds(&c, query))?;
 
