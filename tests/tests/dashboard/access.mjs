@@ -21,15 +21,22 @@ function issuer() {
   let asked;
   createServer({ cert, key }, async (request, response) => {
     const { pathname, searchParams } = new URL(request.url, ISSUER);
-    const json = (value, code = 200) => response.writeHead(code, { "Access-Control-Allow-Origin": server }).end(JSON.stringify(value));
+    const json = (value, code = 200) =>
+      response.writeHead(code, { "Access-Control-Allow-Origin": server }).end(JSON.stringify(value));
     if (pathname === "/.well-known/openid-configuration")
-      return json({ issuer: ISSUER, jwks_uri: `${ISSUER}/keys`, authorization_endpoint: `${ISSUER}/auth`, token_endpoint: `${ISSUER}/token` });
+      return json({
+        issuer: ISSUER,
+        jwks_uri: `${ISSUER}/keys`,
+        authorization_endpoint: `${ISSUER}/auth`,
+        token_endpoint: `${ISSUER}/token`,
+      });
     if (pathname === "/keys") return json({ keys: [{ ...publicKey.export({ format: "jwk" }), alg: "RS256" }] });
     if (pathname === "/auth") {
       asked = Object.fromEntries(searchParams);
       return response.writeHead(302, { Location: `${asked.redirect_uri}?code=c&state=${asked.state}` }).end();
     }
-    if (pathname !== "/token") return response.writeHead(200, { "Content-Type": "text/html" }).end("<main>Elsewhere</main>");
+    if (pathname !== "/token")
+      return response.writeHead(200, { "Content-Type": "text/html" }).end("<main>Elsewhere</main>");
     const verifier = new URLSearchParams((await request.toArray()).join("")).get("code_verifier");
     const isHis = createHash("sha256").update(verifier).digest("base64url") === asked.code_challenge;
     return isHis ? json({ id_token: token(asked.nonce) }) : json({ error: "invalid_grant" }, 400);
@@ -40,7 +47,14 @@ function issuer() {
 /** The status and the body of an answer, as `403 {…}`. */
 async function ask(path, token, ...more) {
   const credentials = token ? ["-H", `Authorization: Bearer ${token}`] : [];
-  const said = await run("curl", ["-sk", "-w", "%{http_code}", ...credentials, ...more, path.startsWith(server) ? path : dashboard + path]);
+  const said = await run("curl", [
+    "-sk",
+    "-w",
+    "%{http_code}",
+    ...credentials,
+    ...more,
+    path.startsWith(server) ? path : dashboard + path,
+  ]);
   return `${said.slice(-3)} ${said.slice(0, -3)}`;
 }
 const answer = async (...request) => JSON.parse((await ask(...request)).slice(4));
@@ -78,7 +92,10 @@ async function byToken() {
 
   assert.deepEqual(Object.keys(await answer("api/overview?namespace=team", token)), ["pods"]);
   assert.deepEqual(await answer("api/overview?namespace=kube-system", token), {});
-  assert.deepEqual((await answer("api/search?q=site&namespace=team", token)).items.map(({ kind }) => kind), ["Pod"]);
+  assert.deepEqual(
+    (await answer("api/search?q=site&namespace=team", token)).items.map(({ kind }) => kind),
+    ["Pod"],
+  );
   const why = await answer("api/decisions?namespace=team&pod=site&now", token);
   assert.deepEqual([why.now, why.recorded.at(-1).verdicts.rows.map(({ node }) => node)], [undefined, ["node-1"]]);
   assert.match(await ask("api/decisions?namespace=default&pod=site", token), /^403/);
@@ -122,13 +139,17 @@ async function byCommand() {
   await page.presses("Log out");
   await page.sees("Log in to Orlop");
   for (const ended of [await ask("api/user", token), await ask(site.url())]) assert.match(ended, /^401/);
-  const short = (await answer("redeem", "", "-d", (await orlop("dashboard --no-browser --duration 8s")).split("=")[1])).token;
-  return () => eventually("a short login to end", async () => !short || (await ask("api/user", short)).startsWith("401"));
+  const short = (await answer("redeem", "", "-d", (await orlop("dashboard --no-browser --duration 8s")).split("=")[1]))
+    .token;
+  return () =>
+    eventually("a short login to end", async () => !short || (await ask("api/user", short)).startsWith("401"));
 }
 
 async function byCertificate() {
   const config = readFileSync(process.env.KUBECONFIG, "utf8");
-  const [cert, key] = ["certificate", "key"].map((name) => Buffer.from(config.match(`client-${name}-data: (.*)`)[1], "base64"));
+  const [cert, key] = ["certificate", "key"].map((name) =>
+    Buffer.from(config.match(`client-${name}-data: (.*)`)[1], "base64"),
+  );
   const page = await visit(dashboard, { clientCertificates: [{ origin: server, cert, key }] });
   await page.sees("by certificate");
   await page.goes("#/core/pods/team/site/terminal");
@@ -159,7 +180,8 @@ async function byIssuer(token) {
 
 await scenario(async () => {
   const token = issuer();
-  const serve = "mkdir /www; cd /www; echo '<main>Hello from the pod</main>' > index.html; echo its own data > data.txt; httpd -f -p 8080";
+  const serve =
+    "mkdir /www; cd /www; echo '<main>Hello from the pod</main>' > index.html; echo its own data > data.txt; httpd -f -p 8080";
   await kubectl("create namespace team");
   await kubectl("create serviceaccount reader -n team");
   await kubectl("create secret generic site -n team");
@@ -167,7 +189,10 @@ await scenario(async () => {
   await kubectl("create rolebinding pods -n team --role=pods --serviceaccount=team:reader --user=ada");
   await kubectl("create -f -", '{"apiVersion":"v1","kind":"Node","metadata":{"name":"hidden"}}');
   await eventually("an account", () => kubectl("get serviceaccount default -n team --ignore-not-found"));
-  await run("kubectl", [..."run site -n team --image=busybox --image-pull-policy=Never --port=8080 -- sh -c".split(" "), serve]);
+  await run("kubectl", [
+    ..."run site -n team --image=busybox --image-pull-policy=Never --port=8080 -- sh -c".split(" "),
+    serve,
+  ]);
   await eventually("the pod to serve", () => kubectl(`get --raw ${new URL(PROXY).pathname}`).catch(() => {}));
   const ended = await byCommand();
   await byToken();

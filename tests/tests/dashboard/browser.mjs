@@ -1,7 +1,7 @@
 // What the scripts share: a browser, the programs, and the checks of each page that is looked at.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { createHash } from "node:crypto";
+import { createHash, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { promisify } from "node:util";
@@ -28,18 +28,35 @@ export async function eventually(what, probe) {
     assert(Date.now() < end, `waited in vain for ${what}`);
 }
 
+// The user trusts the master's certificate.
+const { publicKey } = new X509Certificate(readFileSync("data/pki/apiserver.crt"));
+const trusted = createHash("sha256")
+  .update(publicKey.export({ type: "spki", format: "der" }))
+  .digest("base64");
+const quiet = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"];
+
 export const browser = await require("playwright-core").chromium.launch({
   executablePath: process.env.CHROMIUM ?? (await run("sh", ["-c", "command -v chromium"])),
-  args: ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"],
+  args: [...quiet, `--ignore-certificate-errors-spki-list=${trusted}`],
 });
 
 /** Shows the pages as they were last built, without a new binary. */
 async function fromDist(route) {
-  const name = route.request().url().match(/(editor|terminal)\.js$/)?.[0] ?? "index.html";
+  const name =
+    route
+      .request()
+      .url()
+      .match(/(editor|terminal)\.js$/)?.[0] ?? "index.html";
   const body = gunzipSync(readFileSync(`${WEB}/../dist/${name}.gz`)).toString();
   const response = await route.fetch();
-  const headers = { ...response.headers(), "content-encoding": "identity", "content-length": `${Buffer.byteLength(body)}` };
-  const digest = createHash("sha256").update(body.match(/<script>(.*)<\/script>/s)?.[1] ?? "").digest("base64");
+  const headers = {
+    ...response.headers(),
+    "content-encoding": "identity",
+    "content-length": `${Buffer.byteLength(body)}`,
+  };
+  const digest = createHash("sha256")
+    .update(body.match(/<script>(.*)<\/script>/s)?.[1] ?? "")
+    .digest("base64");
   headers["content-security-policy"] &&= headers["content-security-policy"].replace(/sha256-[^']+/, `sha256-${digest}`);
   await route.fulfill({ headers, body });
 }
@@ -50,7 +67,11 @@ const logged = [];
 
 /** A tab of a browser that knows nothing yet. */
 export async function visit(address, options = {}) {
-  const context = await browser.newContext({ ignoreHTTPSErrors: true, viewport: { width: 1360, height: 860 }, ...options });
+  const context = await browser.newContext({
+    ignoreHTTPSErrors: true,
+    viewport: { width: 1360, height: 860 },
+    ...options,
+  });
   context.setDefaultTimeout(PATIENCE);
   if (PAGES_FROM_DIST) {
     await context.route(/\/dashboard\/(\w+\.js|\?.*)?$/, fromDist);
@@ -89,7 +110,13 @@ export async function scenario(steps) {
     assert.deepEqual(faults, []);
   } catch (error) {
     const page = pages.findLast((page) => !page.isClosed());
-    console.error(error, faults, logged.slice(-5), page?.url(), (await page?.locator("main, dialog").allInnerTexts())?.join("\n"));
+    console.error(
+      error,
+      faults,
+      logged.slice(-5),
+      page?.url(),
+      (await page?.locator("main, dialog").allInnerTexts())?.join("\n"),
+    );
     if (SCREENSHOTS) await page?.screenshot({ path: `${SCREENSHOTS}/failure.png` });
     process.exitCode = 1;
   }

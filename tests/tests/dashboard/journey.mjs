@@ -21,6 +21,13 @@ spec:
 const field = (object, path) => kubectl(`get ${object} -o jsonpath={${path}}`);
 const pod = (name) => kubectl(`run ${name} --image=busybox --image-pull-policy=Never -- sleep 999`);
 
+/** A suggestion that is being looked up again takes no click. */
+const takes = (page, name) =>
+  eventually(`${name} to be written`, async () => {
+    await page.getByRole("option", { name }).click();
+    return (await page.role("textbox", "YAML").innerText()).includes(name);
+  });
+
 async function creates(page) {
   await page.keyboard.type("gc");
   const editor = page.role("textbox", "YAML");
@@ -34,7 +41,7 @@ async function creates(page) {
   await page.keyboard.type("imageP");
   await page.getByRole("option", { name: "imagePullPolicy" }).waitFor();
   await look(page, "editor");
-  await page.getByRole("option", { name: "imagePullPolicy" }).click();
+  await takes(page, "imagePullPolicy");
   await page.keyboard.type("Never");
   await page.keyboard.press("Control+Enter");
   await page.sees(/\+ +imagePullPolicy: Never/);
@@ -82,7 +89,11 @@ async function operates(page) {
   await look(page, "diff");
   await page.presses("Apply");
   await page.sees("Applied: Deployment web.");
-  assert.equal(await field("deployment web", ".spec['minReadySeconds','replicas']"), "1 1", "what another changed stays");
+  assert.equal(
+    await field("deployment web", ".spec['minReadySeconds','replicas']"),
+    "1 1",
+    "what another changed stays",
+  );
 
   const restarted = () => field("deployment web", ".spec.template.metadata.annotations");
   await page.presses("Restart");
@@ -97,8 +108,43 @@ async function operates(page) {
   assert.equal(await restarted(), "");
 }
 
+async function defines(page) {
+  const spec = { type: "object", properties: { rig: { type: "string", enum: ["sloop", "ketch"] } } };
+  const version = {
+    name: "v1",
+    served: true,
+    storage: true,
+    schema: { openAPIV3Schema: { type: "object", properties: { spec } } },
+  };
+  const type = {
+    group: "example.com",
+    scope: "Namespaced",
+    names: { kind: "Boat", plural: "boats" },
+    versions: [version],
+  };
+  await page.goes("#/create");
+  const editor = page.role("textbox", "YAML");
+  await editor.fill(`apiVersion: v1\nkind: Namespace\nmetadata: { name: port }\n---
+apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: { name: boats.example.com }\nspec: ${JSON.stringify(type)}`);
+  await page.presses("Review the changes");
+  await page.presses("Apply");
+  await page.role("rowheader", "Established").waitFor();
+  await page.goes("#/create");
+  await editor.fill("apiVersion: example.com/v1\nkind: Boat\nmetadata: { name: b, namespace: port }\nspec:\n  rig: k");
+  await page.sees("Line 5: one of sloop, ketch expected");
+  await page.keyboard.press("Control+Space");
+  await takes(page, "ketch");
+  await page.presses("Review the changes");
+  await page.presses("Apply");
+  await page.presses("Delete");
+  assert.equal(await field("boat b -n port", ".spec.rig"), "ketch");
+  await page.presses("Delete");
+  await page.sees("No Boats here.");
+}
+
 async function promotes(page) {
-  for (const line of ["apply passes.wasm", "enable guard", "apply --shadow rejects.wasm"]) await orlop(`plugin ${line}`);
+  for (const line of ["apply passes.wasm", "enable guard", "apply --shadow rejects.wasm"])
+    await orlop(`plugin ${line}`);
   await page.goes("#/orlop.dev/plugins");
   await page.role("cell", "Shadow").waitFor();
   await look(page, "plugins");
@@ -107,8 +153,14 @@ async function promotes(page) {
   await page.presses("Record");
   await page.sees("recorded");
   let made = 0;
-  const differs = async () => (await pod(`tried-${made++}`), (await field("plugin guard", ".status.shadow.differences")) > 0);
-  await eventually("the shadow to differ", async () => (await differs()) && /^[1-9]/.test(await page.getByText("recorded").innerText()));
+  const differs = async () => (
+    await pod(`tried-${made++}`),
+    (await field("plugin guard", ".status.shadow.differences")) > 0
+  );
+  await eventually(
+    "the shadow to differ",
+    async () => (await differs()) && /^[1-9]/.test(await page.getByText("recorded").innerText()),
+  );
   await page.presses("Stop");
   await page.getByLabel("Revision").selectOption("guard-1");
   await page.presses("Replay");
@@ -132,7 +184,13 @@ async function promotes(page) {
 
 async function asksWhy(page) {
   const room = { cpu: "4", memory: "8Gi", pods: "9" };
-  const node = { apiVersion: "v1", kind: "Node", metadata: { name: "far" }, spec: { unschedulable: true }, status: { allocatable: room } };
+  const node = {
+    apiVersion: "v1",
+    kind: "Node",
+    metadata: { name: "far" },
+    spec: { unschedulable: true },
+    status: { allocatable: room },
+  };
   await kubectl("create -f -", JSON.stringify(node));
   await pod("late");
   await page.goes("#/");
@@ -149,7 +207,10 @@ async function asksWhy(page) {
   await page.presses("Roll back to 1");
   await page.goes("#/core/pods/default/late/why");
   await page.sees("Placed on node-1");
-  await then.first().getByRole("row", { name: /node-1 chosen/ }).waitFor();
+  await then
+    .first()
+    .getByRole("row", { name: /node-1 chosen/ })
+    .waitFor();
   await page.presses("Replay now");
   await page.sees("1 of 2 nodes fits now.");
   await page.presses("Switch between dark and light");
@@ -157,8 +218,15 @@ async function asksWhy(page) {
 }
 
 async function pagesOnAPhone(page) {
-  const map = (i) => ({ apiVersion: "v1", kind: "ConfigMap", metadata: { name: `m${100 + i}`, labels: { many: "yes" } } });
-  await kubectl("create -f -", JSON.stringify({ apiVersion: "v1", kind: "List", items: [...Array(60).keys()].map(map) }));
+  const map = (i) => ({
+    apiVersion: "v1",
+    kind: "ConfigMap",
+    metadata: { name: `m${100 + i}`, labels: { many: "yes" } },
+  });
+  await kubectl(
+    "create -f -",
+    JSON.stringify({ apiVersion: "v1", kind: "List", items: [...Array(60).keys()].map(map) }),
+  );
   await page.setViewportSize({ width: 360, height: 740 });
   await look(page, "phone-why");
   await page.presses("Menu");
@@ -189,5 +257,5 @@ await scenario(async () => {
   assert(!page.url().includes("login"));
   await page.sees("History");
   await look(page, "overview");
-  for (const step of [creates, operates, promotes, asksWhy, pagesOnAPhone]) await step(page);
+  for (const step of [creates, operates, defines, promotes, asksWhy, pagesOnAPhone]) await step(page);
 });

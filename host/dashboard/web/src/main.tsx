@@ -24,6 +24,13 @@ const GO: Record<string, [string, string]> = {
   c: ["Create", "#/create"],
 };
 
+const Failed = ({ error }: { error: Error }) => (
+  <>
+    <Head title="This page cannot be shown" />
+    <Problem error={error} />
+  </>
+);
+
 function Page({ address, namespace }: { address: string; namespace: string }) {
   const [path, search] = address.split("?");
   const [, group = "", type, scope, name, tab = ""] = path.split("/").map(decodeURIComponent);
@@ -40,6 +47,7 @@ function Page({ address, namespace }: { address: string; namespace: string }) {
   if (!group) return <Overview namespace={namespace} />;
   if (group === "create") return <Create namespace={namespace || "default"} />;
   if (group === "kinds") return <Kinds />;
+  if (found.error) return <Failed error={found.error} />;
   return (
     <Loaded live={found}>
       {(resource) =>
@@ -59,7 +67,7 @@ function Page({ address, namespace }: { address: string; namespace: string }) {
 function Guarded(props: { address: string; namespace: string }) {
   const [error, reset] = useErrorBoundary();
   useEffect(() => void (error && reset()), [props.address]);
-  return error ? <Problem error={new Error(`This page cannot be shown: ${error.message}`)} /> : <Page {...props} />;
+  return error ? <Failed error={error} /> : <Page {...props} />;
 }
 
 /** A field, not a menu: who may not list namespaces still knows his own. */

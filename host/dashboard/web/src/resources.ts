@@ -56,9 +56,9 @@ export const apiVersion = ({ group, version }: Resource) => (group ? `${group}/$
 
 let discovered: { at: number; all: Promise<Resource[]> } | undefined;
 
-/** All that can be listed, as of the last ten seconds. */
-export function discover() {
-  if (discovered && Date.now() - discovered.at < 10_000) return discovered.all;
+/** All that can be listed, as of at most so many milliseconds ago. */
+export function discover(age = 10_000) {
+  if (discovered && Date.now() - discovered.at < age) return discovered.all;
   const accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
   const ofGroup = ({ metadata, versions = [] }: Json): Resource[] =>
     versions.flatMap(({ version, resources = [] }: Json, at: number) =>
@@ -81,7 +81,7 @@ export function discover() {
 }
 
 export async function find(is: (resource: Resource) => boolean) {
-  return KNOWN.find(is) ?? (await discover()).find(is);
+  return KNOWN.find(is) ?? (await discover()).find(is) ?? (await discover(0)).find(is);
 }
 
 export const ofKind = (version: string, kind: string) => find((r) => apiVersion(r) === version && r.kind === kind);

@@ -9,7 +9,8 @@ import { Badge, Dialog, Head, Loaded, Problem, tell, useEvent, useWork } from ".
 import type { Shown } from "./object";
 import { TEMPLATES } from "./templates";
 
-const documents: Record<string, Promise<Json>> = {};
+/** For as long as one editor is open: types come and change. */
+let documents: Record<string, Promise<Json>> = {};
 
 const TYPES: Types = {
   all: async () => (await discover()).map((resource) => ({ apiVersion: apiVersion(resource), kind: resource.kind })),
@@ -109,6 +110,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
   const review = useRef(() => {});
   review.current = () => check.run(async () => setSteps(await planned()));
   useLayoutEffect(() => {
+    documents = {};
     const onText = (text: string) => ((current.current = text), check.forget());
     return editor.mount(box.current!, {
       text,

@@ -130,7 +130,7 @@ export function List({ resource, namespace, query }: { resource: Resource; names
 }
 
 export function Kinds() {
-  const live = useAnswer([], discover);
+  const live = useAnswer([], () => discover(0));
   return (
     <>
       <Head title="All kinds" />
