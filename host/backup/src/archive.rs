@@ -114,7 +114,7 @@ pub(crate) fn unpack(file: &Path, secret: Option<&Secret>, to: &Path) -> Result<
                 manifest = Some(said);
             }
             tar::EntryType::Regular if manifest.is_some() => {
-                drop(io::copy(&mut entry, &mut create(to, &name)?)?)
+                io::copy(&mut entry, &mut create(to, &name)?)?;
             }
             _ => bail!("it is no backup: it has {name:?}"),
         }

@@ -115,7 +115,7 @@ impl Keys {
                 {
                     return Err(ChangeError::Busy(kind.name()));
                 }
-                Change::Retire { kind, .. } => drop(keyring.retire(*kind)),
+                Change::Retire { kind, .. } => _ = keyring.retire(*kind),
                 Change::Revoke(revoked) => keyring.revoke(revoked.clone())?,
                 Change::Renew => keyring.renew(),
             }

@@ -98,7 +98,7 @@ pub async fn catch_up(pki: &mut Pki, store: &dyn Store) -> Result<u64, KeysError
                 return Ok(stored.mod_revision);
             }
             None if own.generation == 0 => return Ok(stored.mod_revision),
-            None => drop(put(store, own, stored.mod_revision).await?),
+            None => _ = put(store, own, stored.mod_revision).await?,
         }
     }
 }

@@ -7,7 +7,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use reqwest::{Client, RequestBuilder, Url, header};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -41,11 +41,13 @@ struct Discovery {
     authorization_endpoint: String,
     token_endpoint: String,
     jwks_uri: String,
+    userinfo_endpoint: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct Tokens {
     id_token: String,
+    access_token: Option<String>,
 }
 
 /// The secrets of one login that is under way.
@@ -127,9 +129,21 @@ impl Issuer {
             let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
             request = request.basic_auth(encoded(&self.client_id), Some(encoded(&self.client_secret)));
         }
-        let Tokens { id_token } = json(request, "token").await?;
+        let Tokens { id_token, access_token } = json(request, "token").await?;
         let keys: JwkSet = json(client.get(found.jwks_uri), "keys").await?;
-        self.judge(&self.claims(&id_token, &keys)?, attempt)
+        let mut claims = self.claims(&id_token, &keys)?;
+        ensure!(claims["nonce"] == *attempt.nonce, "the token is of another login");
+        // An issuer may keep all but `sub` out of the token.
+        let lacks = |claim: &str| claims.get(claim).is_none();
+        if (lacks(&self.username_claim) || lacks(&self.groups_claim) && !self.admin_groups.is_empty())
+            && let Some((url, token)) = found.userinfo_endpoint.zip(access_token)
+        {
+            let more: Map<String, Value> =
+                json(client.get(url).bearer_auth(token), "word of the user").await?;
+            ensure!(more.get("sub") == claims.get("sub"), "the issuer tells of another user than the token");
+            claims = more.into_iter().chain(claims.as_object().cloned().unwrap_or_default()).collect();
+        }
+        self.judge(&claims)
     }
 
     fn claims(&self, token: &str, keys: &JwkSet) -> Result<Value> {
@@ -147,8 +161,7 @@ impl Issuer {
         Ok(jsonwebtoken::decode(token, &key, &validation).context("the token does not count")?.claims)
     }
 
-    fn judge(&self, claims: &Value, attempt: &Attempt) -> Result<(String, bool)> {
-        ensure!(claims["nonce"] == *attempt.nonce, "the token is of another login");
+    fn judge(&self, claims: &Value) -> Result<(String, bool)> {
         let name = claims[&self.username_claim].as_str().filter(|name| (1..200).contains(&name.len()));
         let name = name.with_context(|| {
             format!("the token has no claim `{}`; see --oidc-username-claim", self.username_claim)
