@@ -71,6 +71,11 @@ fn main() -> Result<()> {
     let ran = bench.run(nodes).with_context(|| bench.cluster.log_tail());
     let (failures, last) = locked(&TALLY.failures).clone();
     println!("requests that failed and were repeated: {failures} {last}");
+    let log = std::fs::read_to_string(bench.cluster.dir().join("orlop.log"))?;
+    println!(
+        "times that scheduler or controllers lost their Lease: {}",
+        log.matches("lost leadership").count()
+    );
     ran
 }
 
@@ -217,6 +222,12 @@ impl Bench {
             "at rest: {cores:.2} cores, {:.0} MiB resident, {:.0} of them no files (goal: 2 GB)",
             used.resident / MIB,
             used.heap / MIB
+        );
+        let events: Value =
+            serde_json::from_slice(&self.call("list", "/api/v1/events?limit=1", &Value::Null)?)?;
+        println!(
+            "Events by then: {}",
+            events.pointer("/metadata/remainingItemCount").unwrap_or(&Value::Null)
         );
         Ok(())
     }
