@@ -24,7 +24,7 @@ install_all() {
     [ -e /etc/orlop/orlop.env ] || install -m 600 $own/orlop.env /etc/orlop/
     if has_systemd; then
         systemctl daemon-reload
-        systemctl try-restart orlop-server.service orlop-agent.service
+        systemctl try-restart orlop-server.service orlop-agent.service orlop-supervisor.service
     fi
     bin/orlop check | grep -v '^ok' || true
     echo "Start a cluster: sudo systemctl enable --now orlop-server && sudo orlop kubeconfig"

@@ -11,7 +11,7 @@ data_dir() {
 # Ends the node and its pods; objects, keys, images and volumes stay. $1 is the program.
 stop_node() {
     if [ -d /run/systemd/system ]; then
-        systemctl disable --quiet --now orlop-server.service orlop-agent.service
+        systemctl disable --quiet --now orlop-server.service orlop-agent.service orlop-supervisor.service
     fi
     "$1" reset --keep-images --data-dir "$(data_dir)"
 }

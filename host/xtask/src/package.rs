@@ -75,6 +75,7 @@ fn gather(binary: &Path, tree: &Path) -> Result<()> {
     }
     for (from, to) in [
         ("packaging/install.sh", "install.sh"),
+        ("packaging/orlop-supervisor.service", "lib/systemd/system/orlop-supervisor.service"),
         ("packaging/orlop.env", "share/orlop/orlop.env"),
         ("packaging/remove.sh", "share/orlop/remove.sh"),
         ("LICENSE", "share/doc/orlop/copyright"),

@@ -131,6 +131,7 @@ sed -i "/^Depends/d; s/@VERSION@/$2/; s/@ARCHITECTURE@/all/; s/@SIZE@/1/" DEBIAN
 for role in server:agent agent:server; do
     sed "s/@ROLE@/${role%:*}/; s/@OTHER@/${role#*:}/; s/@FLAGS@//" "$0/orlop.service" >usr/lib/systemd/system/orlop-${role%:*}.service
 done
+cp "$0/orlop-supervisor.service" usr/lib/systemd/system/
 dpkg-deb -Znone --build . ../$1.deb
 "#;
 

@@ -14,7 +14,7 @@ const SLOW: Duration = Duration::from_mins(10);
 const INSTALL: &str = "
 apt-get update
 apt-get install -y --no-install-recommends ./orlop_*.deb systemd-sysv linux-image-cloud-amd64 zstd nfs-kernel-server
-systemd-analyze verify --man=no orlop-server.service orlop-agent.service
+systemd-analyze verify --man=no orlop-server.service orlop-agent.service orlop-supervisor.service
 orlop image import busybox.tar
 systemctl enable orlop-agent
 echo '/srv 10.214.0.0/24(rw,no_root_squash,no_subtree_check)' >/etc/exports
