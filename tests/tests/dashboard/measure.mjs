@@ -85,18 +85,17 @@ await scenario(async () => {
     );
     await page.goto(`https://127.0.0.1:7443/dashboard/${hash === login ? await login() : hash}`);
     const took = await page.evaluate(() => window.took);
-    const connected = await page.evaluate(() => performance.getEntriesByType("navigation")[0].connectEnd);
     await page.close();
-    return `${Math.round(took)} (${Math.round(connected)})`;
+    return Math.round(took);
   };
-  console.log("milliseconds until it is drawn (of which to connect)");
+  console.log("milliseconds until it is drawn");
   for (const [what, hash, text] of [
     ["overview", "#/", "5,000 ready"],
     ["list of nodes", "#/core/nodes", "4,950 more"],
     ["overview by `orlop dashboard`", login, "5,000 ready"],
   ]) {
     const [first, later] = [[], []];
-    for (let round = 0; round < 5; round++) {
+    for (let round = 0; round < 3; round++) {
       const page = await visit("about:blank");
       first.push(await view(page, hash, text));
       later.push(await view(await page.context().newPage(), hash, text));
