@@ -43,6 +43,7 @@ const TO_TEST: &[Need] = &[
     Need { program: "/lib/systemd/systemd", package: "systemd" },
     Need { program: "oathtool", package: "oathtool" },
     Need { program: "openssl", package: "openssl" },
+    Need { program: "mkfs.ext4", package: "e2fsprogs" },
     // Compilers of plugins in C, Go, Python and JavaScript, and what fetches them.
     Need { program: "clang", package: "clang" },
     Need { program: "wasm-ld", package: "lld" },
