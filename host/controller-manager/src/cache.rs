@@ -522,7 +522,9 @@ mod tests {
         let put = |namespace: &str, name: &str, value: &str| {
             let labels: Value = (0..=MOST_LABELS).map(|at| (format!("l{at}"), value)).collect();
             let metadata = serde_json::json!({"namespace": namespace, "name": name, "labels": labels});
-            api.put(&PODS, serde_json::json!({"metadata": metadata})).unwrap().meta().resource_version
+            let changed = api.modify(&PODS, namespace, name, |pod| pod["metadata"]["labels"] = labels);
+            let pod = changed.or_else(|| api.put(&PODS, serde_json::json!({"metadata": metadata})).ok());
+            pod.unwrap().meta().resource_version
         };
         let caches = Caches::new(api.client(), Vec::new(), TaskTracker::new(), CancellationToken::new());
         let pods = caches.resource(&PODS);
