@@ -22,7 +22,7 @@ const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-no
 ///
 /// # Errors
 /// What the pipeline refused with; mostly that the store is not there.
-pub(crate) async fn run(core: &Arc<Core>, _: impl AsRef<str>) -> Result<(), Status> {
+pub(crate) async fn run(core: &Arc<Core>) -> Result<(), Status> {
     let cx = RequestCx::new(Arc::new(UserInfo::master("system:apiserver")), "kube-apiserver");
     for name in NAMESPACES {
         let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});

@@ -197,7 +197,7 @@ impl ApiServer {
             core.metrics.join(Box::new(move || auditor.metrics()));
         }
         core.tracker.spawn(core.cache.clone().pump(from, core.cancel.clone()));
-        bootstrap::run(&core, parts.clients.ca()).await.map_err(StartError::Bootstrap)?;
+        bootstrap::run(&core).await.map_err(StartError::Bootstrap)?;
         let own = LoopbackClient::new(core.clone(), UserInfo::master("system:apiserver"));
         let (address, port) = (core.config.advertise_address, core.config.secure_port);
         let mut masters = Masters::new(audit::client(own), address, port);

@@ -12,7 +12,8 @@ import ssl
 import subprocess
 import sys
 import time
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler
+from socketserver import TCPServer
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 URL = f"https://{sys.argv[1]}:9443"
@@ -80,7 +81,8 @@ class Issuer(BaseHTTPRequestHandler):
             self.answer(400, {"error": "invalid_grant"})
 
 
-server = HTTPServer((sys.argv[1], 9443), Issuer)
+# Not an HTTPServer, which asks the DNS for its own name.
+server = TCPServer((sys.argv[1], 9443), Issuer)
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 context.load_cert_chain("issuer.crt", "issuer.key")
 server.socket = context.wrap_socket(server.socket, server_side=True)

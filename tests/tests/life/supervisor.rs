@@ -174,6 +174,8 @@ fn by_password(site: &Site) -> Result<()> {
 fn by_issuer(site: &Site) -> Result<()> {
     let is = |claims: Value| fs::write(site.machines.dir().join("claims.json"), claims.to_string());
     let begin = format!("{}/login/oidc", site.url);
+    let issuer = format!("https://{}:9443/keys", site.machines.address(BESIDE));
+    eventually("the issuer to answer", || Ok(site.browse(&issuer).ok()))?;
     let eve = json!({"email": "eve@example.com", "groups": ["ops"]});
     for (claim, wrong) in [("groups", json!(["<b>"])), ("aud", json!("other")), ("nonce", json!("old"))] {
         let mut claims = eve.clone();

@@ -51,7 +51,7 @@ fn templates_of_the_first_release_stay_equal_to_those_made_of_them() {
             .unwrap();
         let at = "/apis/apps/v1/namespaces/default/deployments/d";
         assert_eq!(f.get(at).await.ok()["spec"], spec);
-        crate::bootstrap::run(core, &f.pki.ca.certificate).await.unwrap();
+        crate::bootstrap::run(core).await.unwrap();
         let set = f
             .post(
                 "/apis/apps/v1/namespaces/default/replicasets",

@@ -33,7 +33,6 @@ struct Settings {
 }
 
 /// A master that is about to serve, for the parts that stand on its API.
-#[allow(dead_code, reason = "each part takes what it needs")]
 pub(super) struct Master<'a> {
     pub(super) args: &'a ServerArgs,
     pub(super) node: &'a NodeSettings,
