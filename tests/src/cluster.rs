@@ -1,7 +1,7 @@
 //! One node, started from the real binary and removed without a trace.
 
 use crate::containerd::Containerd;
-use crate::{NetNs, PATIENCE, artifact, eventually, succeed, watched, within};
+use crate::{ANY_DISK, NetNs, PATIENCE, artifact, eventually, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::io::Write;
@@ -135,6 +135,9 @@ impl Cluster {
             cluster.containerd = Some(containerd);
         }
         cluster.args.push(format!("--runtime={runtime}"));
+        if !cluster.args.iter().any(|arg| arg.starts_with("--eviction-hard")) {
+            cluster.args.push(ANY_DISK.to_owned());
+        }
         cluster.spawn()?;
         if !options.without_image {
             let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;

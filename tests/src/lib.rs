@@ -29,6 +29,10 @@ use std::time::{Duration, Instant};
 /// where a test fails anyhow.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// For every node. By default one takes no pods where less than a tenth of its disk is free, and the disk of a machine that
+/// builds often has less than that, with many gigabytes left.
+pub const ANY_DISK: &str = "--eviction-hard=nodefs.available<64Mi";
+
 /// Whether the command line asks for the bench of this name, or for all.
 #[must_use]
 pub fn is_wanted(bench: &str) -> bool {

@@ -382,6 +382,7 @@ impl Machines {
         let log = File::options().create(true).append(true).open(machine.folder.join("log"))?;
         command.arg(role).arg("--data-dir").arg(data).args([
             "--runtime=runc",
+            crate::ANY_DISK,
             "--node-name",
             &machine.name,
             "--node-ip",

@@ -97,7 +97,11 @@ impl Provider {
             machines.import(at)?;
             let (data, address) = (machines.data(at), machines.address(at));
             let (mut shell, mut reset) = (lan.command(at, "sh"), lan.command(at, binary()?));
-            let flags = format!("--runtime=runc --node-ip {address} --data-dir {}", data.display());
+            let flags = format!(
+                "--runtime=runc {} --node-ip {address} --data-dir {}",
+                orlop_tests::ANY_DISK,
+                data.display()
+            );
             shell
                 .arg("-c")
                 .env("ORLOP", binary()?)

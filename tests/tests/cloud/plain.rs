@@ -95,6 +95,7 @@ fn a_plain_machine_is_on_while_it_is_needed() -> Result<()> {
     boot.args([
         "agent",
         "--runtime=runc",
+        orlop_tests::ANY_DISK,
         "--node-name=worker-1",
         "--node-ip",
         &machines.address(1).to_string(),

@@ -19,7 +19,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     let mut hosts = Hosts::start(&["systemd", "sshd", "sshd", "sshd"])?;
     let write = |hosts: &Hosts, workers_have: &str, masters: &str, workers: &str| {
         hosts.write(&format!(
-            "all: {{user: admin, flags: [--runtime=runc], prepare: 'touch /run/prepared'}}\n\
+            "all: {{user: admin, flags: [--runtime=runc, '@DISK'], prepare: 'touch /run/prepared'}}\n\
              allMasters: {{flags: ['@CACHE'], files: {{tokens.csv: tokens.csv}}}}\n\
              allWorkers: {workers_have}\nmasters: [{masters}]\nworkers: [{workers}]"
         ))

@@ -139,13 +139,16 @@ impl Hosts {
         succeed(self.command("kubectl").args(line.split(' ')))
     }
 
-    /// Writes `machines.yaml`, in which `@N` is the address of a host, and `@CACHE` where plugins are compiled for all tests.
+    /// Writes `machines.yaml`, in which `@N` is the address of a host, `@CACHE` where plugins are compiled for all tests, and
+    /// `@DISK` [`orlop_tests::ANY_DISK`].
     pub(crate) fn write(&self, text: &str) -> Result<()> {
         let cache = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?.with_file_name("plugin-cache");
         let text = (0..10).fold(text.to_owned(), |text, at| {
             text.replace(&format!("@{at}"), &self.lan.address(at).to_string())
         });
-        let text = text.replace("@CACHE", &format!("--plugin-cache={}", cache.display()));
+        let text = text
+            .replace("@DISK", orlop_tests::ANY_DISK)
+            .replace("@CACHE", &format!("--plugin-cache={}", cache.display()));
         Ok(fs::write(self.path("machines.yaml"), format!("ssh: {{configFile: ssh}}\n{text}"))?)
     }
 

@@ -36,7 +36,7 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
             .arg(archive),
     )?;
     hosts.write(
-        "virtualIP: @9\nall: {user: root, flags: [--runtime=runc]}\nallMasters: {flags: ['@CACHE']}\n\
+        "virtualIP: @9\nall: {user: root, flags: [--runtime=runc, '@DISK']}\nallMasters: {flags: ['@CACHE']}\n\
          masters: [{name: node-1, address: @0}, {name: node-2, address: @1}, {name: node-3, address: @2}]\n\
          workers: [{name: worker-1, address: @3}, {name: worker-2, address: @4}]",
     )?;
@@ -144,7 +144,7 @@ fn a_machine_with_the_package_gets_packages() -> Result<()> {
             hosts.command("sh").args(["-ec", PACK]).arg(repository().join("packaging")).args([name, version]),
         )?;
     }
-    hosts.write("program: orlop.deb\nmasters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@CACHE']}]")?;
+    hosts.write("program: orlop.deb\nmasters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@DISK', '@CACHE']}]")?;
     hosts.orlop("cluster apply", 0)?;
     hosts.settle(&[])?;
     let has = |version: &str| {

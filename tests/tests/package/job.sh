@@ -4,7 +4,7 @@ orlop check
 test -f $prefix/share/man/man1/orlop-plugin-enable.1.gz
 test -f $prefix/share/doc/orlop/sdk/orlop_sdk/index.html
 (. $prefix/share/bash-completion/completions/orlop && complete -p orlop)
-ORLOP_FLAGS="--node-name=fresh"
+ORLOP_FLAGS="--node-name=fresh $any_disk"
 eval "exec $(sed -n 's/^ExecStart=//p' $prefix/lib/systemd/system/orlop-server.service)" 2>log &
 soon 'orlop kubeconfig && kubectl get serviceaccount default'
 orlop plugin apply first/target/orlop/first.wasm

@@ -4,7 +4,7 @@ mod booted;
 mod root;
 
 use anyhow::{Result, ensure};
-use orlop_tests::{NetNs, repository, succeed};
+use orlop_tests::{ANY_DISK, NetNs, repository, succeed};
 use root::Root;
 use std::process::Command;
 
@@ -13,7 +13,7 @@ const JOB: &str = include_str!("job.sh");
 #[test]
 fn both_packages_run_a_cluster_and_ask_before_they_delete_it() -> Result<()> {
     let (root, host) = (Root::new()?, NetNs::new()?);
-    let run = |script: &str| root.run(host.command("unshare"), script);
+    let run = |script: &str| root.run(host.command("unshare"), &format!("any_disk='{ANY_DISK}'\n{script}"));
     let said = run(
         "tar -xf orlop-*.tar.gz; orlop-*/install.sh; orlop check && exit 1; /usr/local/share/orlop/install.sh --remove",
     )?;
