@@ -67,7 +67,7 @@ proptest! {
             if let Some(node) = chosen {
                 pod["spec"]["nodeName"] = json!(node);
                 add_pod(&mut engine, &pod, now);
-                state.placed.insert(name, (node, pod));
+                state.placed.insert(name.clone(), (node, pod));
             }
             let question = Question { uid, limit: 200, ..Question::default() };
             let answer = engine.answer(&question, now).unwrap().to_json();
@@ -75,6 +75,10 @@ proptest! {
             let mut cells = items(&answer, "rows").iter().flat_map(|row| items(row, "cells"));
             prop_assert!(cells.all(|cell| (cell["passes"] == false) == cell["reason"].is_string()));
             prop_assert!(engine.take_actions().is_empty());
+            // One that waits could be placed because of the next.
+            if !state.placed.contains_key(&name) {
+                engine.pod("ns", &name, None, now);
+            }
         }
     }
 }
