@@ -20,11 +20,27 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::{self, Thread};
+use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
-/// Changes that one step of a compaction removes.
-const GARBAGE_STEP: usize = 1000;
+/// Changes that one step of a compaction removes. A write may have to wait for it: a millisecond.
+const GARBAGE_STEP: usize = 100;
+/// Changes that are removed for each that is applied, so that writes without a pause do not keep a compaction from ending.
+const GARBAGE_PACE: usize = 3;
+/// Time without a job after which a step is made. At full speed a compaction of five minutes would take a processor for seconds.
+const GARBAGE_PAUSE: Duration = Duration::from_millis(4);
+
+/// Wakes the worker's thread.
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
 
 /// Where the state lies. Every call may block.
 pub(crate) trait Engine: Send {
@@ -79,6 +95,8 @@ pub(crate) struct Worker {
     pub(crate) published: Arc<Published>,
     /// Changes up to this revision were removed by a compaction.
     collected: u64,
+    /// Changes that the compaction is to remove for those that were applied.
+    owed: usize,
     /// Bytes of states that were superseded, and stay until a compaction.
     superseded: u64,
 }
@@ -109,16 +127,30 @@ pub(crate) fn new(
     let (jobs, work) = mpsc::unbounded_channel();
     let machine =
         StateMachine { jobs, progress: progress.clone(), spool, built: Arc::default(), begun: false };
-    Ok((machine, Worker { engine, work, progress, counters, published, collected: 0, superseded: 0 }))
+    Ok((
+        machine,
+        Worker { engine, work, progress, counters, published, collected: 0, owed: 0, superseded: 0 },
+    ))
 }
 
 impl Worker {
     /// Does jobs until the last one; blocks.
     pub(crate) fn run(mut self) {
+        let waker = Waker::from(Arc::new(Unpark(thread::current())));
         loop {
-            while self.work.is_empty() && self.tidy() {}
-            if self.work.blocking_recv().is_none_or(|job| self.step(job).is_break()) {
-                break;
+            match self.work.poll_recv(&mut Context::from_waker(&waker)) {
+                Poll::Ready(job) => {
+                    if job.is_none_or(|job| self.step(job).is_break()) {
+                        break;
+                    }
+                }
+                Poll::Pending if self.collected < self.counters.compacted => {
+                    thread::park_timeout(GARBAGE_PAUSE);
+                    if self.work.is_empty() {
+                        self.tidy();
+                    }
+                }
+                Poll::Pending => thread::park(),
             }
         }
         // The views hold tables: without them the engine can close.
@@ -146,8 +178,9 @@ impl Worker {
                     self.published.write_failed(&chain(&e));
                     StorageIOError::write_state_machine(&e)
                 }));
-                // Writes without a pause must not keep a compaction from ending.
-                self.tidy();
+                while self.owed >= GARBAGE_STEP {
+                    self.owed = if self.tidy() { self.owed - GARBAGE_STEP } else { 0 };
+                }
             }
             // A snapshot is a view: building one costs a sync at most.
             Job::Build { durable, reply } => {
@@ -205,6 +238,7 @@ impl Worker {
         // Once as the current state, and once as a past one.
         self.published.space.garbage.fetch_add(garbage as u64, Ordering::Relaxed);
         self.superseded += garbage as u64;
+        self.owed += applied.events.len() * GARBAGE_PACE;
         self.engine.commit(applied.writes, &self.progress)?;
         self.counters = applied.counters;
         self.published.show(self.view());
