@@ -21,7 +21,7 @@ pub mod user;
 
 pub use error_chain::ErrorChain;
 pub use gvk::{Gvk, Gvr};
-pub use object::{Object, ObjectError, ObjectMeta, OwnerReference};
+pub use object::{Object, ObjectError, ObjectMeta, OwnerReference, Packed};
 pub use quantity::Quantity;
 pub use schema::SchemaSet;
 pub use selector::{FieldSelector, NodeSelector, Selector};

@@ -2,22 +2,43 @@
 //! part of the system asks for, parsed once.
 //!
 //! An object is immutable and shared as `Arc<Object>`; there is one copy of it per process. The
-//! body is parsed on demand and not kept.
+//! body is parsed on demand and not kept. Its text may be [packed](Object::pack) while it is shared: nobody borrows it.
 
 use crate::raw;
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::ops::Range;
-use std::sync::OnceLock;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// Immutable API object.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Object {
-    bytes: Bytes,
+    text: Mutex<Text>,
     meta: ObjectMeta,
     parts: OnceLock<Parts>,
+}
+
+#[derive(Debug)]
+enum Text {
+    Plain(Bytes),
+    Packed(Box<dyn Packed>),
+}
+
+/// The text of an object in less room.
+pub trait Packed: std::fmt::Debug + Send + Sync {
+    /// The text, byte for byte.
+    fn unpack(&self) -> Bytes;
+
+    /// Its length.
+    fn size(&self) -> usize;
+}
+
+impl Clone for Object {
+    fn clone(&self) -> Self {
+        Self::from_parts(self.bytes(), self.meta.clone())
+    }
 }
 
 /// Top-level fields that are asked for all the time, and lie behind one another.
@@ -25,6 +46,21 @@ const PARTS: [&str; 3] = ["metadata", "spec", "status"];
 
 /// Where the values of [`PARTS`] stand in the JSON; nowhere where a field is absent.
 type Parts = [Range<u32>; PARTS.len()];
+
+fn find_parts(text: &[u8]) -> Parts {
+    let mut parts = Parts::default();
+    let mut members = raw::members(text);
+    while let Some((key, value)) = members.next() {
+        let end = members.end();
+        if let Some(at) = PARTS.iter().position(|part| part.as_bytes() == key)
+            && let (Some(part), Ok(start), Ok(end)) =
+                (parts.get_mut(at), (end - value.len()).try_into(), end.try_into())
+        {
+            *part = start..end;
+        }
+    }
+    parts
+}
 
 /// The parsed part of `metadata`. What is not here is read from [`Object::to_value`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -139,7 +175,7 @@ impl Object {
     /// Joins canonical JSON and its metadata, which is not checked.
     #[must_use]
     pub const fn from_parts(bytes: Bytes, meta: ObjectMeta) -> Self {
-        Self { bytes, meta, parts: OnceLock::new() }
+        Self { text: Mutex::new(Text::Plain(bytes)), meta, parts: OnceLock::new() }
     }
 
     /// Serialises `value` canonically (keys sorted) and parses its metadata.
@@ -153,33 +189,67 @@ impl Object {
 
     /// The canonical JSON, with `apiVersion`, `kind` and `metadata.resourceVersion`.
     #[must_use]
-    pub fn bytes(&self) -> &Bytes {
-        &self.bytes
+    pub fn bytes(&self) -> Bytes {
+        match &*self.text() {
+            Text::Plain(bytes) => bytes.clone(),
+            Text::Packed(packed) => packed.unpack(),
+        }
+    }
+
+    fn text(&self) -> MutexGuard<'_, Text> {
+        self.text.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The length of [`Self::bytes`].
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match &*self.text() {
+            Text::Plain(bytes) => bytes.len(),
+            Text::Packed(packed) => packed.size(),
+        }
+    }
+
+    /// Keeps the text in this form from now on, for all who share the object.
+    pub fn pack(&self, packed: Box<dyn Packed>) {
+        *self.text() = Text::Packed(packed);
+    }
+
+    /// Whether [`Self::bytes`] takes room of its own.
+    #[must_use]
+    pub fn is_packed(&self) -> bool {
+        matches!(*self.text(), Text::Packed(_))
     }
 
     /// The JSON of a top-level field as it stands in [`Self::bytes`]; `None` where it is absent.
     #[must_use]
-    pub fn part(&self, name: &str) -> Option<&[u8]> {
-        let Some(at) = PARTS.iter().position(|part| *part == name) else {
-            return raw::member(&self.bytes, name);
-        };
-        let place = self.parts.get_or_init(|| self.find_parts()).get(at)?;
-        self.bytes.get(place.start as usize..place.end as usize).filter(|value| !value.is_empty())
+    pub fn part(&self, name: &str) -> Option<Bytes> {
+        self.find(name, std::iter::empty())
     }
 
-    fn find_parts(&self) -> Parts {
-        let mut parts = Parts::default();
-        let mut members = raw::members(&self.bytes);
-        while let Some((key, value)) = members.next() {
-            let end = members.end();
-            if let Some(at) = PARTS.iter().position(|part| part.as_bytes() == key)
-                && let (Some(part), Ok(start), Ok(end)) =
-                    (parts.get_mut(at), (end - value.len()).try_into(), end.try_into())
-            {
-                *part = start..end;
-            }
-        }
-        parts
+    /// The same for a field at a dotted path.
+    #[must_use]
+    pub fn written(&self, path: &str) -> Option<Bytes> {
+        let mut names = path.split('.');
+        self.find(names.next()?, names)
+    }
+
+    fn find<'n>(&self, part: &str, mut below: impl Iterator<Item = &'n str>) -> Option<Bytes> {
+        let mut text = self.bytes();
+        let found = below.try_fold(self.part_in(&text, part)?, raw::member)?;
+        let (start, length) = (found.as_ptr().addr() - text.as_ptr().addr(), found.len());
+        text.advance(start);
+        text.truncate(length);
+        Some(text)
+    }
+
+    /// As [`Self::part`], for who holds [`Self::bytes`] as `text` and reads several.
+    #[must_use]
+    pub fn part_in<'t>(&self, text: &'t [u8], name: &str) -> Option<&'t [u8]> {
+        let Some(at) = PARTS.iter().position(|part| *part == name) else {
+            return raw::member(text, name);
+        };
+        let place = self.parts.get_or_init(|| find_parts(&self.bytes())).get(at)?;
+        text.get(place.start as usize..place.end as usize).filter(|value| !value.is_empty())
     }
 
     /// The parsed metadata.
@@ -228,7 +298,7 @@ impl Object {
     /// Parses the whole object; the result is not kept.
     #[must_use]
     pub fn to_value(&self) -> Value {
-        serde_json::from_slice(&self.bytes).unwrap_or(Value::Null)
+        serde_json::from_slice(&self.bytes()).unwrap_or(Value::Null)
     }
 
     /// Parses the object but for `metadata.managedFields`, often its larger half and of use to few; the result is not
@@ -241,13 +311,14 @@ impl Object {
 
     /// `None` where there are none, or no field stands before them.
     fn without_managed_fields(&self) -> Option<Vec<u8>> {
-        let metadata = self.part("metadata")?;
+        let text = self.bytes();
+        let metadata = self.part_in(&text, "metadata")?;
         let mut members = raw::members(metadata);
         let (key, value) = members.find(|(key, _)| *key == b"managedFields")?;
         let behind = self.parts.get()?.first()?.start as usize + members.end();
         let before = behind - value.len() - key.len() - ",\"\":".len();
-        let (before, behind) = (self.bytes.get(..before)?, self.bytes.get(behind..)?);
-        (self.bytes.get(before.len()) == Some(&b',')).then(|| [before, behind].concat())
+        let (before, behind) = (text.get(..before)?, text.get(behind..)?);
+        (text.get(before.len()) == Some(&b',')).then(|| [before, behind].concat())
     }
 
     /// Parses the object as `T`; the result is not kept.
@@ -255,7 +326,7 @@ impl Object {
     /// # Errors
     /// What serde says where the object does not have the shape of `T`.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
-        serde_json::from_slice(&self.bytes)
+        serde_json::from_slice(&self.bytes())
     }
 }
 

@@ -97,7 +97,8 @@ impl<'b> Binding<'b> {
 
     /// Why the pod cannot be bound.
     fn refusal(&self, target: &Target<'_>, pod: &Object) -> Option<Status> {
-        let spec = |name| raw::member(pod.part("spec")?, name);
+        let text = pod.bytes();
+        let spec = |name| raw::member(pod.part_in(&text, "spec")?, name);
         let assigned: String =
             spec("nodeName").and_then(|name| serde_json::from_slice(name).ok()).unwrap_or_default();
         let why = if !self.uid.is_empty() && self.uid != pod.uid() {
@@ -128,7 +129,8 @@ impl<'b> Binding<'b> {
     /// The pod on its node, as canonical JSON without resourceVersion. Of thousands of bindings a second none needs
     /// all of the pod parsed.
     fn apply(&self, pod: &Object, now: &str, topology: &Labels) -> Vec<u8> {
-        let part = |name| pod.part(name).unwrap_or(b"{}");
+        let text = pod.bytes();
+        let part = |name| pod.part_in(&text, name).unwrap_or(b"{}");
         let (metadata, spec) = (part("metadata"), part("spec"));
         let mut status =
             json!({"status": serde_json::from_slice::<Value>(part("status")).unwrap_or_default()});
@@ -170,7 +172,7 @@ impl<'b> Binding<'b> {
         let status = status.get("status").unwrap_or(&Value::Null).to_string();
         let parts =
             [("metadata", Some(&*metadata)), ("spec", Some(&*spec)), ("status", Some(status.as_bytes()))];
-        raw::with_members(pod.bytes(), &parts)
+        raw::with_members(&text, &parts)
     }
 }
 

@@ -5,26 +5,64 @@ use futures::Stream;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
+use orlop_apimachinery::Object;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 /// Several buffers that are sent as if they were one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chain {
+    /// Empty only where nothing is left.
     parts: VecDeque<Bytes>,
+    /// What comes behind them.
+    later: VecDeque<Later>,
     left: usize,
 }
+
+/// Packed objects are unpacked as their turn comes, so that a list of all pods takes no room.
+#[derive(Clone, Debug)]
+enum Later {
+    Bytes(Bytes),
+    Object(Arc<Object>),
+}
+
+impl Later {
+    fn into_bytes(self) -> Bytes {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Object(object) => object.bytes(),
+        }
+    }
+}
+
+/// Parts that are made ready at once.
+const AHEAD: usize = 32;
 
 impl Chain {
     /// Appends a buffer.
     pub(crate) fn push(&mut self, part: impl Into<Bytes>) {
         let part = part.into();
-        if !part.is_empty() {
-            self.left += part.len();
-            self.parts.push_back(part);
+        if part.is_empty() {
+            return;
         }
+        self.left += part.len();
+        if self.later.is_empty() {
+            self.parts.push_back(part);
+        } else {
+            self.later.push_back(Later::Bytes(part));
+        }
+    }
+
+    /// Appends the text of an object.
+    pub(crate) fn push_object(&mut self, object: &Arc<Object>) {
+        if self.parts.is_empty() || !object.is_packed() {
+            return self.push(object.bytes());
+        }
+        self.left += object.size();
+        self.later.push_back(Later::Object(object.clone()));
     }
 
     /// Whether nothing is left.
@@ -36,17 +74,11 @@ impl Chain {
     /// Joins what is left.
     #[must_use]
     pub(crate) fn into_bytes(mut self) -> Bytes {
-        match self.parts.len() {
-            0 => Bytes::new(),
-            1 => self.parts.pop_front().unwrap_or_default(),
-            _ => {
-                let mut all = Vec::with_capacity(self.left);
-                for part in &self.parts {
-                    all.extend_from_slice(part);
-                }
-                Bytes::from(all)
-            }
+        // Where it is one buffer, that is not copied.
+        if self.chunk().len() == self.left {
+            return self.parts.pop_front().unwrap_or_default();
         }
+        self.copy_to_bytes(self.left)
     }
 }
 
@@ -77,6 +109,9 @@ impl Buf for Chain {
             }
             count -= front.len();
             self.parts.pop_front();
+            if self.parts.is_empty() {
+                self.parts.extend(self.later.drain(..AHEAD.min(self.later.len())).map(Later::into_bytes));
+            }
         }
     }
 

@@ -12,6 +12,9 @@ mod cacher;
 mod drafts;
 mod entry;
 mod objects;
+mod packer;
+mod queue;
+mod recall;
 mod watcher;
 
 pub(crate) use cacher::Cacher;
@@ -174,7 +177,11 @@ impl WatchCache {
             let Some((cacher, key)) = self.locate(&kv.key) else { continue };
             match Entry::decode(&kv.value, kv.mod_revision) {
                 Ok(entry) => {
-                    loads.entry(Arc::as_ptr(&cacher)).or_default().push((key.into(), Arc::new(entry)));
+                    let (loaded, entry) = (loads.entry(Arc::as_ptr(&cacher)).or_default(), Arc::new(entry));
+                    if loaded.len() >= cacher::MANY {
+                        cacher.pack(std::slice::from_ref(&entry));
+                    }
+                    loaded.push((key.into(), entry));
                 }
                 Err(error) => {
                     tracing::error!(key = %String::from_utf8_lossy(&kv.key), %error, "stored object cannot be read");

@@ -15,7 +15,7 @@ use crate::webhooks::HookClient;
 use bytes::Bytes;
 use futures::future::{BoxFuture, OptionFuture};
 use futures::{StreamExt, TryStreamExt, stream};
-use orlop_apimachinery::{Object, Status, raw};
+use orlop_apimachinery::{Object, Status};
 use orlop_registry::apiextensions::{Conversion, custom::structural};
 use orlop_registry::{Resource, Row};
 use parking_lot::Mutex;
@@ -75,7 +75,7 @@ fn shown(row: &Row, mut value: Value) -> Result<Arc<Object>, Status> {
 }
 
 fn has_version(object: &Object, api_version: &str) -> bool {
-    let said = raw::member(object.bytes(), "apiVersion");
+    let said = object.part("apiVersion");
     said.is_some_and(|said| said.get(1..said.len() - 1) == Some(api_version.as_bytes()))
 }
 
@@ -130,7 +130,7 @@ impl Core {
         conversion: &Arc<Conversion>,
         batch: Vec<Arc<Entry>>,
     ) -> Result<(), Status> {
-        let texts: Vec<Bytes> = batch.iter().map(|entry| entry.object().bytes().clone()).collect();
+        let texts: Vec<Bytes> = batch.iter().map(|entry| entry.object().bytes()).collect();
         let values = self.convert(conversion, &row.gvr.api_version(), &texts).await?;
         for (entry, value) in batch.iter().zip(values) {
             entry.keep_converted(row, shown(row, value)?);
@@ -205,7 +205,7 @@ fn batches(entries: Vec<Arc<Entry>>) -> Vec<Vec<Arc<Entry>>> {
     let mut out: Vec<Vec<Arc<Entry>>> = Vec::new();
     let mut bytes = 0;
     for entry in entries {
-        let size = entry.object().bytes().len();
+        let size = entry.object().size();
         match out.last_mut() {
             Some(batch) if batch.len() < MOST && bytes + size <= BYTES => {
                 bytes += size;

@@ -35,7 +35,8 @@ pub(crate) async fn run(core: Arc<Core>) {
                 last = now;
             }
             _ = expiry.tick() => {
-                core.cache.cachers().iter().for_each(|s| s.sweep());
+                let cachers = core.cache.cachers();
+                let _ = tokio::task::spawn_blocking(move || cachers.iter().for_each(|s| s.sweep())).await;
                 expire(&core).await;
             }
         }

@@ -159,7 +159,7 @@ impl Mould {
     /// From an object that was made under a generated name just now. `None` where more of it than that name, the uid and
     /// the time may be its own.
     fn of(object: &Object, declared: &[SelectableField], grounds: Arc<dyn Grounds>) -> Option<Self> {
-        let json = object.bytes();
+        let json = &object.bytes();
         let metadata = raw::with_members(raw::member(json, "metadata")?, &[("resourceVersion", None)]);
         let value = storage::encode_json(&raw::with_members(json, &[("metadata", Some(&metadata))])).ok()?;
         let body = object.to_value();

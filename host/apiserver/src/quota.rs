@@ -239,7 +239,7 @@ impl Core {
             objects.extend(found.into_iter().map(|entry| (&row.gvr, entry)));
         }
         let now = jiff::Timestamp::now();
-        let size = objects.iter().map(|(_, entry)| entry.object().bytes().len()).sum();
+        let size = objects.iter().map(|(_, entry)| entry.object().size()).sum();
         let used = decode::in_place(size, || {
             let footprint = |(gvr, entry): (_, Arc<Entry>)| {
                 // Most types are only counted.

@@ -48,7 +48,7 @@ impl View<'_> {
     /// One object.
     pub(crate) fn object(&self, object: &Object) -> Result<Chain, Status> {
         let chain = match self.accepted.shape {
-            Shape::Object => Chain::from(object.bytes().clone()),
+            Shape::Object => Chain::from(object.bytes()),
             Shape::Partial(version) => Chain::from(Bytes::from(partial(object, version)?)),
             Shape::Table(version) => {
                 let revision = object.meta().resource_version;
@@ -90,7 +90,7 @@ impl View<'_> {
                 );
                 let items: Result<Vec<Bytes>, Status> =
                     page.items.iter().map(|o| partial(o, version).map(Bytes::from)).collect();
-                joined(head, items?)
+                joined(head, items?, Chain::push)
             }
             Shape::Object => {
                 let head = format!(
@@ -98,7 +98,7 @@ impl View<'_> {
                     self.row.list_kind(),
                     self.row.gvr.api_version()
                 );
-                joined(head, page.items.iter().map(|o| o.bytes().clone()))
+                joined(head, &page.items, Chain::push_object)
             }
         };
         self.encode(chain)
@@ -147,7 +147,7 @@ impl View<'_> {
             match self.include {
                 IncludeObject::None => out.extend_from_slice(b"null"),
                 IncludeObject::Metadata => out.extend_from_slice(&partial(object, version)?),
-                IncludeObject::Object => out.extend_from_slice(object.bytes()),
+                IncludeObject::Object => out.extend_from_slice(&object.bytes()),
             }
             out.push(b'}');
         }
@@ -158,7 +158,7 @@ impl View<'_> {
     /// An object inside a watch event; `first` adds the heads of a Table.
     pub(crate) fn event_object(&self, object: &Arc<Object>, first: bool) -> Result<Bytes, Status> {
         match self.accepted.shape {
-            Shape::Object => Ok(object.bytes().clone()),
+            Shape::Object => Ok(object.bytes()),
             Shape::Partial(version) => partial(object, version).map(Bytes::from),
             Shape::Table(version) => {
                 let meta = json!({"resourceVersion": object.meta().resource_version.to_string()});
@@ -218,14 +218,14 @@ fn head(column: &Column) -> Value {
     })
 }
 
-fn joined(head: String, items: impl IntoIterator<Item = Bytes>) -> Chain {
+fn joined<T>(head: String, items: impl IntoIterator<Item = T>, push: impl Fn(&mut Chain, T)) -> Chain {
     const COMMA: Bytes = Bytes::from_static(b",");
     let mut chain = Chain::from(Bytes::from(head));
     for (at, item) in items.into_iter().enumerate() {
         if at > 0 {
             chain.push(COMMA);
         }
-        chain.push(item);
+        push(&mut chain, item);
     }
     chain.push(Bytes::from_static(b"]}"));
     chain
@@ -238,8 +238,9 @@ struct OnlyMetadata<'a> {
 }
 
 fn partial(object: &Object, version: &str) -> Result<Vec<u8>, Status> {
+    let text = object.bytes();
     let only: OnlyMetadata<'_> =
-        serde_json::from_slice(object.bytes()).map_err(|e| Status::internal(e.to_string()))?;
+        serde_json::from_slice(&text).map_err(|e| Status::internal(e.to_string()))?;
     Ok(format!(
         "{{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"{version}\",\"metadata\":{}}}",
         only.metadata.map_or("{}", RawValue::get)

@@ -174,7 +174,7 @@ mod tests {
         let value = json!({"apiVersion":"v1","kind":"Pod","metadata":{"annotations":{"a":"}\"{","resourceVersion":"x"},
             "name":"n","namespace":"d","uid":"u"},"spec":{"metadata":{}}});
         let object = round(&value);
-        let text = std::str::from_utf8(object.bytes()).unwrap();
+        let text = String::from_utf8(object.bytes().into()).unwrap();
         assert!(text.contains(r#""namespace":"d","resourceVersion":"42","uid":"u""#), "{text}");
         assert_eq!(object.meta().resource_version, 42);
         let mut expected = value;

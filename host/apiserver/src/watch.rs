@@ -184,7 +184,8 @@ impl Flow {
             let mut next = flow.next().await;
             let mut left = batch;
             loop {
-                if let Some(shown) = flow.show(next).await {
+                // Boxed, so that an idle watch does not keep the room for a conversion.
+                if let Some(shown) = Box::pin(flow.show(next)).await {
                     if !writer.write(&flow, &mut chain, shown) {
                         return (!chain.is_empty()).then_some((chain, None));
                     }

@@ -114,7 +114,7 @@ fn reindex(
 ) {
     if let (IndexKind::Field { path, .. }, Some(old), Some(new)) = (kind, old, new)
         && names::is_plain(path)
-        && paths::written(old, path) == paths::written(new, path)
+        && old.written(path) == new.written(path)
     {
         return;
     }

@@ -200,8 +200,16 @@ impl Controller {
                 .collect()
         };
         let (most, held) = (self.spec.plugin.room(), AtomicUsize::new(0));
-        let held = &held;
+        let (held, turn) = (&held, &tokio::sync::Mutex::new(0));
         let gathering = asked.iter().map(|asked| async move {
+            {
+                // Requests get the thread in between: a workload of a hundred pods takes a millisecond.
+                let (mut at_last_pause, bytes) = (turn.lock().await, held.load(Ordering::Relaxed));
+                if bytes - *at_last_pause > LARGE {
+                    *at_last_pause = bytes;
+                    tokio::task::yield_now().await;
+                }
+            }
             if held.load(Ordering::Relaxed) > REQUEST {
                 return None;
             }

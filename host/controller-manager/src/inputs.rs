@@ -13,7 +13,6 @@ use collectors::{content, dependents, owners};
 use orlop_apimachinery::Object;
 use orlop_client::{ApiError, ResourceRef};
 use serde_json::{Value, json};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -125,7 +124,7 @@ pub(crate) async fn gather(
     }
     json.extend_from_slice(name.to_string().as_bytes());
     json.extend_from_slice(b",\"object\":");
-    json.extend_from_slice(object.as_ref().map_or(b"null".as_slice(), |o| o.bytes()));
+    json.extend_from_slice(&object.as_ref().map_or_else(|| "null".into(), |o| o.bytes()));
     json.extend_from_slice(b",\"inputs\":{");
     let mut lists: Vec<(&str, Vec<Arc<Object>>)> = Vec::new();
     let mut answers = Answers::new();
@@ -164,8 +163,8 @@ pub(crate) async fn gather(
             Paths::new(&input.fields.iter().cloned().chain(identity).collect::<Vec<_>>())
         });
         let texts = list.iter().map(|o| match &picked {
-            Some(fields) => Cow::Owned(fields.pick(o)),
-            None => Cow::Borrowed(o.bytes().as_ref()),
+            Some(fields) => fields.pick(o).into(),
+            None => o.bytes(),
         });
         join(&mut json, texts, most).ok_or_else(too_large)?;
         json.push(b']');

@@ -25,19 +25,19 @@ pub(crate) fn is_plain(path: &str) -> bool {
     !path.contains('[') && path != REQUESTED_CLAIMS
 }
 
-/// The fields at a path, in which `[]` goes through the items of a list.
-pub(crate) fn fields<'o>(object: &'o Object, path: &str) -> Vec<&'o [u8]> {
+/// The fields at a path, in which `[]` goes through the items of a list. `text` is the object's.
+pub(crate) fn fields<'o>(object: &Object, text: &'o [u8], path: &str) -> Vec<&'o [u8]> {
     let mut found = Vec::new();
-    if mentions(object, path.rsplit('.').next().unwrap_or(path).trim_end_matches("[]")) {
-        walk(&|name| object.part(name), path, &mut found);
+    if mentions(text, path.rsplit('.').next().unwrap_or(path).trim_end_matches("[]")) {
+        walk(&|name| object.part_in(text, name), path, &mut found);
     }
     found
 }
 
 /// Every change of a pod is asked for a dozen fields that few pods have: to search for a key is many times quicker than to walk
 /// to where it would be.
-fn mentions(object: &Object, key: &str) -> bool {
-    memchr::memmem::find(object.bytes(), key.as_bytes()).is_some()
+fn mentions(text: &[u8], key: &str) -> bool {
+    memchr::memmem::find(text, key.as_bytes()).is_some()
 }
 
 fn walk<'o>(member: &dyn Fn(&str) -> Option<&'o [u8]>, path: &str, found: &mut Vec<&'o [u8]>) {
@@ -73,15 +73,16 @@ pub(crate) fn at(object: &Object, path: &str) -> Vec<Name> {
         let namespace = part("namespace").unwrap_or_else(|| object.namespace().to_owned());
         Some(Name { namespace, name: part("name")?, uid: part("uid").unwrap_or_default() })
     };
+    let bytes = object.bytes();
     match path {
         "" => vec![here(object.name().to_owned())],
-        REQUESTED_CLAIMS if !mentions(object, "claimName") && !mentions(object, "\"ephemeral\"") => {
+        REQUESTED_CLAIMS if !mentions(&bytes, "claimName") && !mentions(&bytes, "\"ephemeral\"") => {
             Vec::new()
         }
         REQUESTED_CLAIMS => {
-            fields(object, "spec.volumes[]").into_iter().filter_map(claim).map(here).collect()
+            fields(object, &bytes, "spec.volumes[]").into_iter().filter_map(claim).map(here).collect()
         }
-        _ => fields(object, path).into_iter().filter_map(named).collect(),
+        _ => fields(object, &bytes, path).into_iter().filter_map(named).collect(),
     }
 }
 

@@ -31,10 +31,10 @@ impl Paths {
     }
 
     /// The text of each field as it stands, `None` where it is absent.
-    fn read<'o>(&self, object: &'o Object) -> Vec<Option<&'o [u8]>> {
+    fn read<'o>(&self, object: &Object, text: &'o [u8]) -> Vec<Option<&'o [u8]>> {
         let mut found = vec![None; self.count];
         for step in &self.steps {
-            if let Some(value) = object.part(&step.name) {
+            if let Some(value) = object.part_in(text, &step.name) {
                 step.take(value, &mut found);
             }
         }
@@ -43,9 +43,9 @@ impl Paths {
 
     /// The object with nothing but these fields.
     pub(crate) fn pick(&self, object: &Object) -> Vec<u8> {
-        let mut out = vec![b'{'];
+        let (text, mut out) = (object.bytes(), vec![b'{']);
         for step in &self.steps {
-            if let Some(value) = object.part(&step.name) {
+            if let Some(value) = object.part_in(&text, &step.name) {
                 step.pick(step.name.as_bytes(), value, &mut out);
             }
         }
@@ -55,7 +55,7 @@ impl Paths {
 
     /// Whether at least one field differs between two objects.
     pub(crate) fn differ(&self, a: &Object, b: &Object) -> bool {
-        self.read(a) != self.read(b)
+        self.read(a, &a.bytes()) != self.read(b, &b.bytes())
     }
 }
 
@@ -124,19 +124,13 @@ impl Step {
 
 /// Whether an object has a field at one of the paths.
 pub(crate) fn has_any(object: &Object, paths: &[String]) -> bool {
-    paths.iter().any(|path| !crate::names::fields(object, path).is_empty())
+    let text = object.bytes();
+    paths.iter().any(|path| !crate::names::fields(object, &text, path).is_empty())
 }
 
 /// One field of an object; `None` where it is absent.
 pub(crate) fn field(object: &Object, path: &str) -> Option<Value> {
-    serde_json::from_slice(written(object, path)?).ok()
-}
-
-/// The same as it stands in the object.
-pub(crate) fn written<'o>(object: &'o Object, path: &str) -> Option<&'o [u8]> {
-    let (first, rest) = path.split_once('.').map_or((path, None), |(first, rest)| (first, Some(rest)));
-    let mut names = rest.into_iter().flat_map(|rest| rest.split('.'));
-    names.try_fold(object.part(first)?, raw::member)
+    serde_json::from_slice(&object.written(path)?).ok()
 }
 
 /// One text field of an object; empty where it is absent or no text.
@@ -225,7 +219,7 @@ mod tests {
         for object in objects {
             let text = Object::from_value(&object).unwrap();
             let expected = |path: &str| path.split('.').try_fold(&object, |at, key| at.get(key)).cloned();
-            for (path, found) in all.iter().zip(Paths::new(&paths).read(&text)) {
+            for (path, found) in all.iter().zip(Paths::new(&paths).read(&text, &text.bytes())) {
                 let found = found.map(|raw| serde_json::from_slice(raw).unwrap());
                 assert_eq!(found, expected(path), "{path} of {object}");
                 assert_eq!(field(&text, path), expected(path), "{path} alone of {object}");

@@ -65,7 +65,7 @@ impl Sources {
                 if n > 0 {
                     out.write_all(b",\n")?;
                 }
-                out.write_all(object.bytes())?;
+                out.write_all(&object.bytes())?;
             }
             out.write_all(b"]")?;
         }

@@ -84,7 +84,7 @@ pub(crate) struct Watches {
 
 /// The address of a node that is Ready.
 pub(crate) fn ready_at(node: &Object) -> Option<IpAddr> {
-    let status: serde_json::Value = serde_json::from_slice(node.part("status")?).ok()?;
+    let status: serde_json::Value = serde_json::from_slice(&node.part("status")?).ok()?;
     items(&status["conditions"]).find(|c| c["type"] == "Ready" && c["status"] == "True")?;
     items(&status["addresses"]).find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
 }

@@ -76,7 +76,8 @@ impl Checkpoint {
 
     /// Keeps a pod of the API.
     pub(crate) fn put_pod(&self, object: &Object) {
-        match serde_json::from_slice::<&RawValue>(object.bytes()) {
+        let text = object.bytes();
+        match serde_json::from_slice::<&RawValue>(&text) {
             Ok(raw) => self.put(object.uid(), POD.to_owned(), &raw),
             Err(error) => tracing::debug!(name = object.name(), %error, "a pod cannot be kept on disk"),
         }

@@ -101,7 +101,7 @@ impl Asked {
 }
 
 fn text(object: &Arc<Object>) -> Option<Bytes> {
-    Some(object.bytes().clone())
+    Some(object.bytes())
 }
 
 #[async_trait]

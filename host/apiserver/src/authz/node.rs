@@ -3,7 +3,7 @@
 //! Source: the Node authorizer and the NodeRestriction admission of upstream.
 
 use super::{Attributes, Decision};
-use crate::cache::{Filter, Scope, WatchCache};
+use crate::cache::{Entry, Filter, Scope, WatchCache};
 use crate::selectors::FieldFilter;
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::local_path::REMOVE_ON;
@@ -119,7 +119,7 @@ impl NodeAuthorizer {
 
     /// Whether a pod is bound to the node.
     fn runs(&self, node: &str, namespace: &str, pod: &str) -> bool {
-        self.pods(Scope::Key(format!("{namespace}/{pod}").into()), node, |_| true)
+        !self.bound(Scope::Key(format!("{namespace}/{pod}").into()), node).is_empty()
     }
 
     /// Whether a pod of the node refers to the secret, config map or service account.
@@ -149,12 +149,17 @@ impl NodeAuthorizer {
     }
 
     fn pods(&self, scope: Scope, node: &str, holds: impl Fn(&Value) -> bool) -> bool {
-        let Some(cacher) = find("", "v1", "pods").and_then(|row| self.cache.cacher(row)) else {
-            return false;
+        self.bound(scope, node).iter().any(|entry| holds(&entry.object().to_unmanaged_value()))
+    }
+
+    /// The pods of the node.
+    fn bound(&self, scope: Scope, node: &str) -> Vec<Arc<Entry>> {
+        let listed = || {
+            let cacher = self.cache.cacher(find("", "v1", "pods")?)?;
+            let fields = FieldFilter::equal(cacher.row(), "spec.nodeName", node)?;
+            Some(cacher.list(&Filter { scope, labels: Selector::everything(), fields }, "", 0).entries)
         };
-        let Some(fields) = FieldFilter::equal(cacher.row(), "spec.nodeName", node) else { return false };
-        let filter = Filter { scope, labels: Selector::everything(), fields };
-        cacher.list(&filter, "", 0).entries.iter().any(|entry| holds(&entry.object().to_value()))
+        listed().unwrap_or_default()
     }
 }
 

@@ -2,9 +2,11 @@
 
 use super::entry::{Change, Entry};
 use super::objects::{Earlier, Objects, rewound};
+use super::packer::Packer;
+use super::recall::Past;
 use super::watcher::{Delivery, Filter, Subscription, Watchers};
 use orlop_registry::{Row, SelectableField};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -18,7 +20,10 @@ const CAPACITY: usize = 2_048;
 /// Fresh changes that stay for each object: to read more of them again takes longer than to list the objects.
 const CAPACITY_PER_OBJECT: usize = 4;
 /// Size of the states that the changes in the ring brought, whatever their number.
-const BYTES: usize = 32 << 20;
+pub(super) const BYTES: usize = 32 << 20;
+/// From so many objects on, one is packed when its last change leaves the ring. Of Nodes and Services, which all nodes read
+/// whole, there are fewer.
+pub(super) const MANY: usize = 8_192;
 
 /// Is told of each change of a cacher while its lock is held: the key, the state before, the state after.
 pub(crate) type Observer = Box<dyn Fn(&str, Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + Sync>;
@@ -29,6 +34,9 @@ pub(crate) struct Cacher {
     row: Row,
     observer: OnceLock<Observer>,
     state: RwLock<State>,
+    packer: Mutex<Packer>,
+    /// The revision of the load whose past was asked for.
+    pub(super) recalled: tokio::sync::Mutex<u64>,
 }
 
 struct State {
@@ -38,6 +46,8 @@ struct State {
     bytes: usize,
     /// Every change after this revision is in the ring.
     floor: u64,
+    /// Revision at which the objects were loaded.
+    loaded: u64,
     /// Revision of the last change.
     changed: u64,
     watchers: Watchers,
@@ -67,10 +77,17 @@ impl Cacher {
             ring: VecDeque::new(),
             bytes: 0,
             floor: 0,
+            loaded: 0,
             changed: 0,
             watchers: Watchers::default(),
         };
-        Self { row: row.clone(), observer: OnceLock::new(), state: RwLock::new(state) }
+        Self {
+            row: row.clone(),
+            observer: OnceLock::new(),
+            state: RwLock::new(state),
+            packer: Mutex::default(),
+            recalled: 0.into(),
+        }
     }
 
     /// Has `observer` told of every change from now on; there is one at most.
@@ -107,10 +124,30 @@ impl Cacher {
         }
         state.ring.clear();
         state.bytes = 0;
-        state.floor = revision;
+        (state.floor, state.loaded) = (revision, revision);
         state.changed =
             state.objects.all().values().map(|e| e.object().meta().resource_version).max().unwrap_or(0);
         state.watchers.clear();
+    }
+
+    /// The revision of the load, where the ring begins with it and `since` is earlier. Not for a type with [`MANY`] objects,
+    /// whose past is long, nor for one that may have had another definition.
+    pub(super) fn lacks(&self, since: u64) -> Option<u64> {
+        let state = self.state.read();
+        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < MANY;
+        (is_wanted && since < state.floor && state.floor == state.loaded).then_some(state.loaded)
+    }
+
+    /// Puts what happened up to a load before the ring, if that still begins there.
+    pub(super) fn remember(&self, past: Past, loaded: u64) {
+        let (mut state, now) = (self.state.write(), Instant::now());
+        if state.floor == loaded && state.loaded == loaded {
+            state.floor = past.floor;
+            for change in past.changes.into_iter().rev() {
+                state.bytes += change.weight();
+                state.ring.push_front((now, Arc::new(change)));
+            }
+        }
     }
 
     /// The entries as another row may look at them.
@@ -148,7 +185,16 @@ impl Cacher {
             state.bytes += change.weight();
             state.ring.push_back((now, change));
         }
-        state.trim(now);
+        let resting = state.trim(now);
+        drop(state);
+        self.pack(&resting);
+    }
+
+    /// Has entries take less room.
+    pub(super) fn pack(&self, entries: &[Arc<Entry>]) {
+        for entry in entries {
+            self.packer.lock().pack(entry.object());
+        }
     }
 
     /// One object as the cache has it.
@@ -208,14 +254,17 @@ impl Cacher {
             return Err(TooOld { floor: state.floor });
         }
         let from = state.ring.partition_point(|(_, c)| c.revision <= since);
+        let minded = state.watchers.narrow(&filter);
         let missed = state
             .ring
             .range(from..)
-            .filter(|(_, c)| filter.scope.contains(&c.key))
+            .filter(|(_, c)| {
+                filter.scope.contains(&c.key) && minded.as_ref().is_none_or(|paths| c.touches(paths))
+            })
             .filter_map(|(_, c)| Some(Delivery { event: filter.classify(c, declared)?, change: c.clone() }))
             .collect();
         let after = since.max(state.changed);
-        let (_, subscription) = state.watchers.add(filter, after);
+        let subscription = state.watchers.add(filter, after);
         Ok((missed, subscription))
     }
 
@@ -223,7 +272,7 @@ impl Cacher {
     pub(crate) fn watch_now(&self, filter: Filter) -> (Snapshot, Subscription) {
         let mut state = self.state.write();
         let snapshot = self.page(&state, &filter, "", 0, u64::MAX);
-        let (_, subscription) = state.watchers.add(filter, snapshot.changed);
+        let subscription = state.watchers.add(filter, snapshot.changed);
         (snapshot, subscription)
     }
 
@@ -245,8 +294,10 @@ impl Cacher {
     /// Forgets what is no longer needed: old changes, watchers that have gone.
     pub(crate) fn sweep(&self) {
         let mut state = self.state.write();
-        state.trim(Instant::now());
+        let resting = state.trim(Instant::now());
         state.watchers.sweep();
+        drop(state);
+        self.pack(&resting);
     }
 }
 
@@ -256,8 +307,9 @@ impl State {
         (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MOST)
     }
 
-    fn trim(&mut self, now: Instant) {
-        let capacity = self.capacity();
+    /// Forgets old changes; returns the entries that are to be packed.
+    fn trim(&mut self, now: Instant) -> Vec<Arc<Entry>> {
+        let (capacity, all, mut resting) = (self.capacity(), self.objects.all(), Vec::new());
         while let Some((at, _)) = self.ring.front() {
             let old = self.ring.len() > FEWEST && now.duration_since(*at) > FRESH;
             if !old && self.ring.len() <= capacity && self.bytes <= BYTES {
@@ -266,8 +318,12 @@ impl State {
             if let Some((_, change)) = self.ring.pop_front() {
                 self.floor = change.revision;
                 self.bytes = self.bytes.saturating_sub(change.weight());
+                let is_current =
+                    |new: &&Arc<Entry>| all.get(&*change.key).is_some_and(|now| Arc::ptr_eq(now, new));
+                resting.extend(change.new.as_ref().filter(|_| all.len() >= MANY).filter(is_current).cloned());
             }
         }
+        resting
     }
 }
 

@@ -69,7 +69,7 @@ impl Entry {
             if declared.is_empty() {
                 return Box::default();
             }
-            field_values(declared, &without_lists(self.object.bytes()))
+            field_values(declared, &without_lists(&self.object.bytes()))
         })
     }
 
@@ -111,6 +111,8 @@ pub(crate) struct Change {
     /// After.
     pub(crate) new: Option<Arc<Entry>>,
     gone: OnceLock<Arc<Object>>,
+    /// What [`Self::touches`] was asked first, and its answer: all nodes ask the same.
+    touched: OnceLock<(Arc<str>, bool)>,
 }
 
 impl Change {
@@ -120,23 +122,20 @@ impl Change {
         old: Option<Arc<Entry>>,
         new: Option<Arc<Entry>>,
     ) -> Self {
-        Self { key, revision, old, new, gone: OnceLock::new() }
+        Self { key, revision, old, new, gone: OnceLock::new(), touched: OnceLock::new() }
     }
 
     /// Whether the object came or went, or differs at one of the dotted paths, which have commas between them.
-    pub(super) fn touches(&self, paths: &str) -> bool {
-        fn at<'e>(entry: &'e Entry, path: &str) -> Option<&'e [u8]> {
-            let mut names = path.split('.');
-            let first = entry.object().part(names.next()?)?;
-            names.try_fold(first, raw::member)
-        }
+    pub(super) fn touches(&self, paths: &Arc<str>) -> bool {
         let (Some(old), Some(new)) = (&self.old, &self.new) else { return true };
-        paths.split(',').any(|path| at(old, path) != at(new, path))
+        let differs = || paths.split(',').any(|path| old.object.written(path) != new.object.written(path));
+        let (first, is_touched) = self.touched.get_or_init(|| (paths.clone(), differs()));
+        if first == paths { *is_touched } else { differs() }
     }
 
     /// Size of the state that the change brought, or took away.
     pub(super) fn weight(&self) -> usize {
-        self.new.as_ref().or(self.old.as_ref()).map_or(0, |entry| entry.object().bytes().len())
+        self.new.as_ref().or(self.old.as_ref()).map_or(0, |entry| entry.object().size())
     }
 
     /// What a watcher that sees this change as `event` is shown.

@@ -2,7 +2,7 @@
 
 use super::entry::Entry;
 use super::watcher::{Filter, Scope, namespace_of};
-use orlop_apimachinery::raw;
+use bytes::Bytes;
 use orlop_registry::SelectableField;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
@@ -24,9 +24,10 @@ pub(super) struct Objects {
 }
 
 /// Names of nodes need no escapes.
-fn node_of(entry: &Entry) -> Option<&[u8]> {
-    let written = raw::member(entry.object().part("spec")?, "nodeName")?;
-    written.strip_prefix(b"\"")?.strip_suffix(b"\"").filter(|name| !name.is_empty())
+fn node_of(entry: &Entry) -> Option<Bytes> {
+    let written = entry.object().written("spec.nodeName")?;
+    let name = written.strip_prefix(b"\"")?.strip_suffix(b"\"").filter(|name| !name.is_empty())?;
+    Some(written.slice_ref(name))
 }
 
 impl Objects {
@@ -64,7 +65,8 @@ impl Objects {
             }
         }
         if self.node_field.is_some() {
-            self.relocate(key, old.as_deref().and_then(node_of), new.and_then(|new| node_of(new)));
+            let (from, to) = (old.as_deref().and_then(node_of), new.and_then(|new| node_of(new)));
+            self.relocate(key, from.as_deref(), to.as_deref());
         }
         old
     }

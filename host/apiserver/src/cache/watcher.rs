@@ -1,19 +1,13 @@
 //! Who watches a cacher, and which changes he sees.
 
 use super::entry::{Change, Entry};
+use super::queue::{Changes, Queue};
 use crate::selectors::FieldFilter;
 use orlop_apimachinery::selector::Selector;
 use orlop_registry::SelectableField;
-use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::future::poll_fn;
-use std::sync::{Arc, Weak};
-use std::task::Poll;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc::{self, error::TryRecvError};
-
-/// Changes that wait for a slow watcher before it is closed: as many as the cache remembers at most.
-pub(crate) const QUEUE: usize = super::cacher::MOST;
 
 /// How long a watcher that was too slow may go on reading.
 const GRACE: Duration = Duration::from_secs(30);
@@ -95,29 +89,9 @@ pub(crate) struct Subscription {
     pub(crate) changes: Changes,
 }
 
-/// What waits for a watcher. Where it was too much, he has a while to read what there is; then the cache throws it away:
-/// who does not read may never do so again.
-#[derive(Clone, Debug)]
-pub(crate) struct Changes(Arc<Waiting>);
-
-type Waiting = Mutex<Option<mpsc::Receiver<Delivery>>>;
-
-impl Changes {
-    /// The next one; `None` at the end. Cancel-safe.
-    pub(crate) async fn recv(&mut self) -> Option<Delivery> {
-        poll_fn(|cx| self.0.lock().as_mut().map_or(Poll::Ready(None), |changes| changes.poll_recv(cx))).await
-    }
-
-    pub(crate) fn try_recv(&mut self) -> Result<Delivery, TryRecvError> {
-        self.0.lock().as_mut().map_or(Err(TryRecvError::Disconnected), mpsc::Receiver::try_recv)
-    }
-}
-
 #[derive(Debug)]
 struct Watcher {
-    queue: mpsc::Sender<Delivery>,
-    /// The other end.
-    changes: Weak<Waiting>,
+    queue: Queue,
     filter: Filter,
     after: u64,
 }
@@ -143,12 +117,11 @@ pub(crate) struct Watchers {
     /// The paths of each [`Slot::Changed`].
     narrowed: Vec<Arc<str>>,
     /// What those have left to read that were too slow, and since when.
-    late: Vec<(Instant, Weak<Waiting>)>,
+    late: Vec<(Instant, Queue)>,
 }
 
 impl Watchers {
-    pub(crate) fn add(&mut self, filter: Filter, after: u64) -> (mpsc::Sender<Delivery>, Subscription) {
-        let (queue, changes) = mpsc::channel(QUEUE);
+    pub(crate) fn add(&mut self, filter: Filter, after: u64) -> Subscription {
         let slot = match (&filter.scope, filter.fields.indexable()) {
             (Scope::Key(key), _) => Slot::Key(key.clone()),
             (_, Some((field, value))) => {
@@ -158,14 +131,18 @@ impl Watchers {
             (Scope::Namespace(ns), None) => Slot::Namespace(ns.clone()),
             (Scope::All, None) => self.narrow(&filter).map_or(Slot::All, Slot::Changed),
         };
-        let changes = Changes(Arc::new(Mutex::new(Some(changes))));
-        let watcher = Watcher { queue: queue.clone(), changes: Arc::downgrade(&changes.0), filter, after };
-        self.slots.entry(slot).or_default().push(watcher);
-        (queue, Subscription { changes })
+        let changes = Changes::default();
+        // Most slots have one watcher.
+        let watchers = self.slots.entry(slot).or_insert_with(|| Vec::with_capacity(1));
+        watchers.push(Watcher { queue: Queue::to(&changes), filter, after });
+        Subscription { changes }
     }
 
     /// The paths that a watcher of everything minds, where his hint is taken.
-    fn narrow(&mut self, filter: &Filter) -> Option<Arc<str>> {
+    pub(super) fn narrow(&mut self, filter: &Filter) -> Option<Arc<str>> {
+        if filter.scope != Scope::All {
+            return None;
+        }
         let paths = filter
             .fields
             .changed
@@ -210,27 +187,16 @@ impl Watchers {
     }
 
     fn send(&mut self, slot: &Slot, change: &Arc<Change>, declared: &[SelectableField]) {
-        let late = &mut self.late;
         let Some(watchers) = self.slots.get_mut(slot) else { return };
         let before = watchers.len();
-        watchers.retain(|w| {
-            if w.queue.is_closed() {
-                return false;
-            }
-            if change.revision <= w.after || !w.filter.scope.contains(&change.key) {
-                return true;
-            }
-            match w.filter.classify(change, declared) {
-                Some(event) => {
-                    let is_sent = w.queue.try_send(Delivery { change: change.clone(), event }).is_ok();
-                    if !is_sent {
-                        late.push((Instant::now(), w.changes.clone()));
-                    }
-                    is_sent
-                }
-                None => true,
+        let ended = watchers.extract_if(.., |w| {
+            let sees = change.revision > w.after && w.filter.scope.contains(&change.key);
+            match sees.then(|| w.filter.classify(change, declared)).flatten() {
+                Some(event) => !w.queue.send(Delivery { change: change.clone(), event }),
+                None => w.queue.is_unread(),
             }
         });
+        self.late.extend(ended.filter(|w| !w.queue.is_unread()).map(|w| (Instant::now(), w.queue)));
         let gone = before - watchers.len();
         if watchers.is_empty() {
             self.slots.remove(slot);
@@ -251,19 +217,16 @@ impl Watchers {
 
     /// Drops watchers whose readers are gone.
     pub(crate) fn sweep(&mut self) {
-        self.late.retain(|(since, waiting)| {
-            let Some(waiting) = waiting.upgrade() else { return false };
-            let is_over = since.elapsed() > GRACE;
-            if is_over {
-                waiting.lock().take();
-            }
-            !is_over
-        });
+        for (_, queue) in
+            self.late.extract_if(.., |(since, queue)| queue.is_unread() || since.elapsed() > GRACE)
+        {
+            queue.discard();
+        }
         let slots: Vec<Slot> = self.slots.keys().cloned().collect();
         for slot in slots {
             let Some(watchers) = self.slots.get_mut(&slot) else { continue };
             let before = watchers.len();
-            watchers.retain(|w| !w.queue.is_closed());
+            watchers.retain(|w| !w.queue.is_unread());
             let gone = before - watchers.len();
             if watchers.is_empty() {
                 self.slots.remove(&slot);

@@ -2,6 +2,7 @@
 
 use super::WAYS;
 use crate::cache::{Entry, WatchCache};
+use bytes::Bytes;
 use orlop_apimachinery::{Object, raw};
 use orlop_registry::find;
 use orlop_telemetry::metrics::{Gauge, IntCounter, counter, gauge, gauges};
@@ -36,13 +37,15 @@ fn text<'t>(object: &'t [u8], name: &str) -> Option<&'t str> {
 }
 
 /// An entry of `status.conditions`.
-pub(super) fn condition<'o>(object: &'o Object, kind: &str) -> Option<&'o [u8]> {
-    raw::items(raw::member(object.part("status")?, "conditions")?)
+pub(super) fn condition(object: &Object, kind: &str) -> Option<Bytes> {
+    let conditions = object.written("status.conditions")?;
+    raw::items(&conditions)
         .find(|item| text(item, "type") == Some(kind))
+        .map(|item| conditions.slice_ref(item))
 }
 
-pub(super) fn is_true(condition: &[u8]) -> bool {
-    text(condition, "status") == Some("True")
+pub(super) fn is_true(condition: Bytes) -> bool {
+    text(&condition, "status") == Some("True")
 }
 
 /// What is counted of a pod.
@@ -54,10 +57,13 @@ pub(super) struct Pod<'o> {
 }
 
 impl<'o> Pod<'o> {
-    fn of(pod: &'o Object) -> Self {
-        let node = pod.part("spec").and_then(|spec| text(spec, "nodeName")).filter(|node| !node.is_empty());
+    fn of((pod, bytes): &'o (&Object, Bytes)) -> Self {
+        let node = pod
+            .part_in(bytes, "spec")
+            .and_then(|spec| text(spec, "nodeName"))
+            .filter(|node| !node.is_empty());
         let (mut phase, mut restarts) = ("Pending", 0_u64);
-        for (key, value) in raw::members(pod.part("status").unwrap_or_default()) {
+        for (key, value) in raw::members(pod.part_in(bytes, "status").unwrap_or_default()) {
             match key {
                 b"phase" => phase = std::str::from_utf8(value).unwrap_or_default().trim_matches('"'),
                 b"containerStatuses" | b"initContainerStatuses" => {
@@ -69,8 +75,13 @@ impl<'o> Pod<'o> {
                 _ => {}
             }
         }
-        let reason = || text(condition(pod, "PodScheduled")?, "reason");
-        Self { phase, node, restarts, is_unschedulable: node.is_none() && reason() == Some("Unschedulable") }
+        let is_refused = |scheduled: Bytes| text(&scheduled, "reason") == Some("Unschedulable");
+        Self {
+            phase,
+            node,
+            restarts,
+            is_unschedulable: node.is_none() && condition(pod, "PodScheduled").is_some_and(is_refused),
+        }
     }
 
     fn count(&self, by: f64) {
@@ -84,7 +95,8 @@ impl<'o> Pod<'o> {
 
 fn pod_changed(old: Option<&Arc<Entry>>, new: Option<&Arc<Entry>>) {
     let (old, new) = (old.map(|entry| &**entry.object()), new.map(|entry| &**entry.object()));
-    let (was, is) = (old.map(Pod::of), new.map(Pod::of));
+    let texts = [old, new].map(|pod| pod.map(|pod| (pod, pod.bytes())));
+    let [was, is] = texts.each_ref().map(|pod| pod.as_ref().map(Pod::of));
     was.as_ref().inspect(|pod| pod.count(-1.0));
     is.as_ref().inspect(|pod| pod.count(1.0));
     if let (Some(was), Some(is)) = (&was, &is) {

@@ -73,7 +73,7 @@ pub(crate) fn body(json: &[u8]) -> Result<Chain, Status> {
 
 /// The body of a list: of objects of this kind or, for none, of their metadata.
 pub(crate) fn list(of: Option<&Gvk>, meta: &Value, items: &[Arc<Object>]) -> Result<Chain, Status> {
-    let mut out = Vec::with_capacity(items.iter().map(|item| item.bytes().len()).sum::<usize>() / 2);
+    let mut out = Vec::with_capacity(items.iter().map(|item| item.size()).sum::<usize>() / 2);
     let mut one = Vec::new();
     schemas()
         .encode_protobuf(of_name("ListMeta")?, meta.to_string().as_bytes(), &mut one)
@@ -82,8 +82,8 @@ pub(crate) fn list(of: Option<&Gvk>, meta: &Value, items: &[Arc<Object>]) -> Res
     for item in items {
         one.clear();
         match of {
-            Some(gvk) => message(gvk, item.bytes(), &mut one)?,
-            None => metadata(item.part("metadata").unwrap_or(b"{}"), &mut one)?,
+            Some(gvk) => message(gvk, &item.bytes(), &mut one)?,
+            None => metadata(item.part("metadata").as_deref().unwrap_or(b"{}"), &mut one)?,
         }
         put_bytes(&mut out, 2, &one);
     }

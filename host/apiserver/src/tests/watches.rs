@@ -115,6 +115,7 @@ fn a_watch_ends_at_its_timeout_and_too_old_ones_at_once() {
         let mut events = f.watch(&format!("{MAPS}?watch=1&timeoutSeconds=1"), &[]).await;
         assert!(events.next().await.is_none());
         f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
+        f.store.compact(f.store.revision()).await.unwrap();
         let second = f.second().await;
         let client = second.loopback(orlop_apimachinery::UserInfo::master("test"));
         let gvr = orlop_apimachinery::Gvr::new("", "v1", "configmaps");
@@ -214,7 +215,42 @@ fn a_watch_that_minds_some_fields_is_not_told_of_others() {
             assert_eq!(whole.brief().await.0, "MODIFIED");
         }
         f.delete(&format!("{MAPS}/a"), None).await.ok();
-        assert_eq!(narrow.next().await.unwrap()["object"]["data"], json!({"k": "2", "other": "1"}));
-        assert_eq!(narrow.brief().await.0, "DELETED");
+        let mut late = f.watch(&format!("{watch}&orlop.dev/changed=data.k,gone.deeper"), &[]).await;
+        for narrow in [&mut narrow, &mut late] {
+            assert_eq!(narrow.next().await.unwrap()["object"]["data"], json!({"k": "2", "other": "1"}));
+            assert_eq!(narrow.brief().await.0, "DELETED");
+        }
+        let mut other = f.watch(&format!("{watch}&orlop.dev/changed=data.other"), &[]).await;
+        assert_eq!(other.next().await.unwrap()["object"]["data"], json!({"k": "1", "other": "1"}));
+    });
+}
+
+#[test]
+fn a_watch_goes_on_after_a_restart_as_far_as_the_store_remembers() {
+    run(async {
+        let mut f = start().await;
+        f.post(MAPS, &config_map("forgotten", json!({"x": "1"}), "1")).await.ok();
+        let since = f.store.revision();
+        let watch = |since| format!("{MAPS}?watch=1&labelSelector=x%3D1&resourceVersion={since}");
+        let mut unbroken = f.watch(&watch(since), &[]).await;
+        for name in ["a", "b"] {
+            f.post(MAPS, &config_map(name, json!({"x": "1"}), "1")).await.ok();
+        }
+        f.patch(&format!("{MAPS}/a"), "merge-patch+json", &json!({"data": {"k": "2"}})).await.ok();
+        f.patch(&format!("{MAPS}/a"), "merge-patch+json", &json!({"metadata": {"labels": null}})).await.ok();
+        f.delete(&format!("{MAPS}/b"), None).await.ok();
+        f.store.compact(since).await.unwrap();
+
+        let listener = TcpListener::bind((f.address.ip(), 0)).await.unwrap();
+        f.address = listener.local_addr().unwrap();
+        tokio::task::spawn_local(f.second().await.serve_task(listener, f.pki.server_config().unwrap()));
+        f.post(MAPS, &config_map("c", json!({"x": "1"}), "1")).await.ok();
+        let mut resumed = f.watch(&watch(since), &[]).await;
+        for kind in ["ADDED", "ADDED", "MODIFIED", "DELETED", "DELETED", "ADDED"] {
+            let event = resumed.next().await.unwrap();
+            assert_eq!((&event["type"], &event), (&json!(kind), &unbroken.next().await.unwrap()));
+        }
+        let refusal = f.watch(&watch(since - 1), &[]).await.next().await.unwrap();
+        assert_eq!(refusal["object"]["code"], 410);
     });
 }

@@ -155,9 +155,9 @@ mod tests {
         let pod = br#"{"kind":"Pod","apiVersion":"v1","metadata":{"name":"p","uid":"u","resourceVersion":"7"},"data":{"b":1,"a":2}}"#;
         let read = object(pod).unwrap();
         assert_eq!(read.meta().resource_version, 7);
-        assert_eq!(read.part("data"), Some(&br#"{"a":2,"b":1}"#[..]));
+        assert_eq!(read.part("data").as_deref(), Some(&br#"{"a":2,"b":1}"#[..]));
         let spaced = br#"{ "data": {"a": 1}, "metadata": {"name": "p"} }"#;
-        assert_eq!(object(spaced).unwrap().part("data"), Some(&br#"{"a":1}"#[..]));
+        assert_eq!(object(spaced).unwrap().part("data").as_deref(), Some(&br#"{"a":1}"#[..]));
         // As it is kept: the same text.
         let kept =
             br#"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"p","resourceVersion":"7","uid":"u"}}"#;

@@ -44,7 +44,7 @@ impl Node {
             addresses: Value,
         }
         let status: Status =
-            node.part("status").and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default();
+            node.part("status").and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
         let spec = part(node, "spec");
         let internal = items(&status.addresses).iter().find(|one| one["type"] == "InternalIP");
         let taints = items(&spec["taints"]).to_vec();

@@ -154,7 +154,7 @@ impl Cluster {
         if let Err(error) = orlop_testkit::eventually(what, holds).await {
             for gvr in [&DEPLOYMENTS, &REPLICASETS, &CONTROLLERS, &PODS, &EVENTS] {
                 for object in self.api.peek_all(gvr) {
-                    eprintln!("{}", String::from_utf8_lossy(object.bytes()));
+                    eprintln!("{}", String::from_utf8_lossy(&object.bytes()));
                 }
             }
             eprintln!("{:#?}", self.manager.status());

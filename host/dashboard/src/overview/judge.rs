@@ -93,7 +93,7 @@ impl Status {
 }
 
 fn part<T: DeserializeOwned + Default>(object: &Object, name: &str) -> T {
-    object.part(name).and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default()
+    object.part(name).and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
 
 const fn well(state: &'static str) -> Judged {

@@ -309,7 +309,7 @@ impl ContextSource {
             return Ok(Bytes::from_static(b"null"));
         }
         if let Some(object) = cache.as_ref().and_then(|c| c.get(namespace, name)) {
-            return Ok(object.bytes().clone());
+            return Ok(object.bytes());
         }
         if cache.is_some() && !context.live {
             return Ok(Bytes::from_static(b"null"));
@@ -318,7 +318,7 @@ impl ContextSource {
         self.lookups.fetch_add(1, Ordering::AcqRel);
         loop {
             match self.client.get(ResourceRef::new(&gvr, namespace, name)).await {
-                Ok(object) => return Ok(object.bytes().clone()),
+                Ok(object) => return Ok(object.bytes()),
                 Err(error) if !error.is_not_found() => return Err(failed(error)),
                 Err(_) if !waits || Instant::now() >= until => {
                     return Ok(Bytes::from_static(b"null"));
@@ -350,7 +350,7 @@ fn resolve(context: &ContextObject, request: &AdmissionRequest) -> Option<String
 
 /// `None` where it has more than `most` bytes.
 fn array(items: &[Arc<Object>], most: usize) -> Option<Bytes> {
-    let size = items.iter().fold(1, |size: usize, item| size.saturating_add(item.bytes().len() + 1));
+    let size = items.iter().fold(1, |size: usize, item| size.saturating_add(item.size() + 1));
     if size > most {
         return None;
     }
@@ -360,7 +360,7 @@ fn array(items: &[Arc<Object>], most: usize) -> Option<Bytes> {
         if i > 0 {
             out.push(b',');
         }
-        out.extend_from_slice(item.bytes());
+        out.extend_from_slice(&item.bytes());
     }
     out.push(b']');
     Some(out.into())

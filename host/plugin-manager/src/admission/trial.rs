@@ -84,7 +84,7 @@ impl Shadow {
     pub(super) fn room(&self, trial: &Trial, request: &AdmissionRequest) -> Option<Room> {
         // Before and after it was decided.
         let objects = 2 * request.object.as_ref().map_or(0, wire::weigh);
-        let old = request.old_object.as_ref().map_or(0, |o| o.bytes().len());
+        let old = request.old_object.as_ref().map_or(0, |o| o.size());
         let room = Room::take(&self.load, objects + old);
         if room.is_none() {
             trial.candidate.comparison.dropped();

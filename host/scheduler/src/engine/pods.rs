@@ -19,12 +19,12 @@ pub(super) const GATED: &str = "Scheduling is blocked due to non-empty schedulin
 /// Whether a binding to `node` is all that happened to a pod.
 fn is_only_bound(before: &Object, after: &Object, node: &str) -> bool {
     let same = |part: &str, except: &[&str]| match (before.part(part), after.part(part)) {
-        (Some(before), Some(after)) => raw::same_but(before, after, except),
+        (Some(before), Some(after)) => raw::same_but(&before, &after, except),
         (before, after) => before == after,
     };
-    let bound = after.part("spec").and_then(|spec| raw::member(spec, "nodeName"));
+    let bound = after.written("spec.nodeName");
     // Names of nodes need no escapes.
-    bound.and_then(|name| name.strip_prefix(b"\"")?.strip_suffix(b"\"")) == Some(node.as_bytes())
+    bound.as_ref().and_then(|name| name.strip_prefix(b"\"")?.strip_suffix(b"\"")) == Some(node.as_bytes())
         && same("metadata", &["resourceVersion"])
         && same("spec", &["nodeName"])
         && same("status", &["conditions", "nominatedNodeName"])

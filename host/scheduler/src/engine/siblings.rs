@@ -74,12 +74,12 @@ impl Siblings {
 fn likeness(pod: &Object) -> u64 {
     let mut hash = DefaultHasher::new();
     let meta = pod.meta();
-    (&meta.namespace, &meta.labels, pod.part("spec").map(<[u8]>::len)).hash(&mut hash);
+    (&meta.namespace, &meta.labels, pod.part("spec").map(|spec| spec.len())).hash(&mut hash);
     hash.finish()
 }
 
 fn are_siblings(a: &Object, b: &Object) -> bool {
     let metadata = a.part("metadata").zip(b.part("metadata"));
     ["spec", "status"].iter().all(|part| a.part(part) == b.part(part))
-        && metadata.is_some_and(|(a, b)| raw::same_but(a, b, &OWN))
+        && metadata.is_some_and(|(a, b)| raw::same_but(&a, &b, &OWN))
 }

@@ -52,7 +52,7 @@ fn a_pod_that_moves_leaves_one_watch_and_enters_another() {
 fn a_watcher_that_reads_nothing_is_closed_and_the_others_go_on() {
     let cacher = pods();
     let (_, mut slow) = cacher.watch_now(everything());
-    let most = u64::try_from(crate::cache::watcher::QUEUE).unwrap();
+    let most = u64::try_from(crate::cache::queue::QUEUE).unwrap();
     for revision in 1..=most + 1 {
         put(&cacher, "p", "a", revision);
     }
@@ -188,4 +188,34 @@ fn pages_of_earlier_revisions_are_what_lists_were_then() {
     assert!(cacher.list(&filters[3], "e/x", 0).entries.is_empty());
     cacher.reset(Vec::new(), 90);
     assert!(cacher.list_at(&everything(), "", 0, 89).is_none());
+}
+
+#[test]
+fn of_many_objects_those_at_rest_are_packed_and_read_as_before() {
+    let (cacher, text) = (pods(), "long ".repeat(1_000));
+    let pod = |number: u64| {
+        let metadata = json!({"name": format!("p{number:05}"), "namespace": "d", "annotations": {"a": text}});
+        let pod = json!({"metadata": metadata, "spec": {"nodeName": format!("n{}", number % 100)}});
+        Entry::decode(&storage::encode(&pod).unwrap(), number).unwrap()
+    };
+    let all = 2 * MANY as u64;
+    for number in 1..=all {
+        cacher.apply([(&*format!("d/p{number:05}"), number, Some(Arc::new(pod(number))))].into_iter());
+    }
+    let is_packed = |number: u64| cacher.get(&format!("d/p{number:05}")).unwrap().object().is_packed();
+    assert!(!is_packed(1) && is_packed(9_007) && !is_packed(all));
+
+    let (mut chain, mut wanted) = (crate::body::Chain::default(), Vec::new());
+    for (entry, number) in cacher.list(&on_node("n7"), "", 0).entries.iter().zip((7..=all).step_by(100)) {
+        chain.push_object(entry.object());
+        chain.push(",");
+        wanted.extend([&pod(number).object().bytes()[..], b","].concat());
+    }
+    assert!(wanted.len() > 160 * text.len() && chain.into_bytes() == wanted);
+
+    let (_, mut watch) = cacher.watch_now(on_node("n7"));
+    cacher.apply([("d/p09007", all + 1, None)].into_iter());
+    let gone = watch.changes.try_recv().unwrap().change.object(EventType::Deleted).unwrap();
+    assert_eq!((gone.name(), gone.meta().resource_version), ("p09007", all + 1));
+    assert_eq!(cacher.list(&on_node("n7"), "", 0).entries.len(), 163);
 }
