@@ -71,6 +71,7 @@ fn main() -> Result<()> {
     let ran = bench.run(nodes).with_context(|| bench.cluster.log_tail());
     let (failures, last) = locked(&TALLY.failures).clone();
     println!("requests that failed and were repeated: {failures} {last}");
+    println!("times that a node would have listed all Nodes again: {}", TALLY.expired.load(Relaxed));
     let log = std::fs::read_to_string(bench.cluster.dir().join("orlop.log"))?;
     println!(
         "times that scheduler or controllers lost their Lease: {}",
@@ -177,6 +178,7 @@ impl Bench {
         }
         until("nodes are connected", &TALLY.connected, nodes)?;
         let (joined, count) = (self.used()?, f64::from(nodes));
+        self.follow_peers()?;
         self.idle = self.rest()?;
         let after = self.used()?;
         println!(
@@ -188,6 +190,19 @@ impl Bench {
             after.resident / MIB,
         );
         Ok(())
+    }
+
+    /// Has the nodes follow all Nodes, once these have their ranges of addresses.
+    fn follow_peers(&self) -> Result<()> {
+        let revision = orlop_tests::eventually("all nodes to have addresses for pods", || {
+            let list: Value = serde_json::from_slice(&self.call("list", "/api/v1/nodes", &Value::Null)?)?;
+            let mut nodes = list.get("items").and_then(Value::as_array).into_iter().flatten();
+            let revision = list.pointer("/metadata/resourceVersion").and_then(Value::as_str);
+            Ok(revision
+                .filter(|_| nodes.all(|node| node.pointer("/spec/podCIDR").is_some()))
+                .map(str::to_owned))
+        })?;
+        Ok(TALLY.joined.set(revision)?)
     }
 
     fn fill(&mut self, pods: u32) -> Result<()> {

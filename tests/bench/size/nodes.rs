@@ -3,7 +3,7 @@
 use crate::objects::{self, Stage};
 use crate::wire::{Authority, User, Wire, is_race, locked};
 use anyhow::{Result, bail};
-use futures::future::{try_join_all, try_join4};
+use futures::future::{try_join_all, try_join5};
 use rand::seq::IteratorRandom;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +30,8 @@ const WATCHED: [&str; 6] = [
     "/apis/networking.k8s.io/v1/ingresses?",
     "/apis/networking.k8s.io/v1/ingressclasses?",
 ];
+/// What an agent watches for its routes.
+const PEERS: &str = "/api/v1/nodes?orlop.dev/changed=spec.podCIDR,spec.podCIDRs,status.addresses&";
 
 /// What all nodes have seen and done.
 pub(crate) struct Tally {
@@ -39,6 +41,11 @@ pub(crate) struct Tally {
     pub(crate) started: AtomicU32,
     /// Changes that watches of [`WATCHED`] told of.
     pub(crate) told: AtomicU32,
+    /// The revision at which all nodes have joined. From there each follows all Nodes: one machine cannot carry the lists of
+    /// all to all.
+    pub(crate) joined: SetOnce<String>,
+    /// Watches of all Nodes that the master could not go on with, so that an agent would have listed them.
+    pub(crate) expired: AtomicU32,
     /// Requests that failed, and the last reason.
     pub(crate) failures: Mutex<(u32, String)>,
     /// Nodes wait for each other: one machine cannot be thousands at the same instant.
@@ -51,6 +58,8 @@ pub(crate) static TALLY: Tally = Tally {
     bound: AtomicU32::new(0),
     started: AtomicU32::new(0),
     told: AtomicU32::new(0),
+    joined: SetOnce::const_new(),
+    expired: AtomicU32::new(0),
     failures: Mutex::new((0, String::new())),
     turns: Semaphore::const_new(128),
     dials: Semaphore::const_new(128),
@@ -182,6 +191,11 @@ impl Node {
         let paths: Vec<&str> = own.iter().map(String::as_str).chain(WATCHED).collect();
         let synced = Semaphore::new(0);
         let watches = try_join_all(paths.iter().map(|path| self.follow(&wire, path, &synced)));
+        let peers = async {
+            let joined = TALLY.joined.wait().await;
+            locked(&self.revisions).entry(PEERS.to_owned()).or_insert_with(|| joined.clone());
+            self.follow(&wire, PEERS, &Semaphore::new(0)).await
+        };
         let counted = async {
             synced.acquire_many(u32::try_from(paths.len())?).await?.forget();
             drop(turn);
@@ -190,7 +204,7 @@ impl Node {
         };
         let leases = self.every(RENEW, format!("{LEASES}/{}", self.name), || objects::lease(&self.name));
         let reports = self.every(REPORT, format!("/api/v1/nodes/{}/status", self.name), objects::heartbeat);
-        try_join4(watches, counted, leases, reports).await.map(drop)
+        try_join5(watches, peers, counted, leases, reports).await.map(drop)
     }
 
     async fn every(&self, period: Duration, path: String, patch: impl Fn() -> Value) -> Result<()> {
@@ -225,6 +239,10 @@ impl Node {
                 };
                 let of_pods = path.starts_with("/api/v1/pods");
                 if line.starts_with(b"{\"type\":\"ERROR\"") {
+                    if path == PEERS {
+                        TALLY.expired.fetch_add(1, Relaxed);
+                        std::future::pending::<()>().await;
+                    }
                     break;
                 }
                 if !is_listed && !of_pods && line.starts_with(b"{\"type\":\"ADDED\"") {
