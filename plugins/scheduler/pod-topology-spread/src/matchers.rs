@@ -4,9 +4,9 @@
 //! once per entry. Constraints with the same namespace and selector share a matcher.
 
 use orlop_sdk::apimachinery::selector::Selector;
-use orlop_sdk::scheduler::{DictionaryDelta, Mirror, column, pod_changes};
+use orlop_sdk::scheduler::{DictionaryDelta, Mirror, pod_changes};
 use orlop_sdk::serde_json::{self, Value};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap, btree_map};
 
 /// A placed pod that is not being deleted.
 #[derive(Debug)]
@@ -51,6 +51,8 @@ pub(crate) struct Matchers {
     entries: Vec<Option<Entry>>,
     /// By entry: the matchers that select it.
     selected_by: Vec<Vec<usize>>,
+    /// By entry and slot: how many there are, so that a new matcher counts its own pods and looks at no others.
+    placed: BTreeMap<(u32, usize), i32>,
     matchers: Vec<Option<Matcher>>,
     by_key: HashMap<(String, String), usize>,
 }
@@ -60,6 +62,7 @@ impl Matchers {
     pub(crate) fn clear(&mut self) {
         self.entries.clear();
         self.selected_by.clear();
+        self.placed.clear();
         self.matchers.iter_mut().flatten().for_each(|m| m.pods.clear());
     }
 
@@ -90,6 +93,14 @@ impl Matchers {
         self.selected_by.get(entry as usize).map_or(&[], |s| s)
     }
 
+    /// Pods of an entry came to a node or left it; [`Self::shift`] follows for each matcher that selects them.
+    pub(crate) fn place(&mut self, entry: u32, slot: usize, by: i32) {
+        match self.placed.entry((entry, slot)) {
+            btree_map::Entry::Occupied(count) if count.get() + by == 0 => drop(count.remove()),
+            count => *count.or_default() += by,
+        }
+    }
+
     /// Moves the count of a node.
     pub(crate) fn shift(&mut self, matcher: usize, slot: usize, by: i32) {
         if let Some(Some(matcher)) = self.matchers.get_mut(matcher)
@@ -103,6 +114,7 @@ impl Matchers {
     pub(crate) fn exchange(&mut self, slot: usize, before: &[u64], after: &[u64]) {
         pod_changes(before, after, |entry, by| {
             let by = i32::try_from(by).unwrap_or(0);
+            self.place(entry, slot, by);
             for at in 0..self.selecting(entry).len() {
                 if let Some(matcher) = self.selecting(entry).get(at).copied() {
                     self.shift(matcher, slot, by);
@@ -149,20 +161,13 @@ impl Matchers {
             groups: vec![group],
             pods: vec![0; mirror.slots()],
         };
-        let mut selected = vec![false; self.entries.len()];
-        for ((entry, by), selected) in self.entries.iter().zip(&mut self.selected_by).zip(&mut selected) {
-            if entry.as_ref().is_some_and(|entry| matcher.selects(entry)) {
-                by.push(at);
-                *selected = true;
+        for (number, (entry, by)) in (0..).zip(self.entries.iter().zip(&mut self.selected_by)) {
+            if !entry.as_ref().is_some_and(|entry| matcher.selects(entry)) {
+                continue;
             }
-        }
-        if selected.contains(&true) {
-            for (slot, count) in matcher.pods.iter_mut().enumerate() {
-                let counts = |entry: &&u64| {
-                    usize::try_from(**entry).is_ok_and(|at| selected.get(at).copied().unwrap_or(false))
-                };
-                let pods = mirror.list(column::PODS, slot).iter().filter(counts).count();
-                *count = i32::try_from(pods).unwrap_or(i32::MAX);
+            by.push(at);
+            for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
+                matcher.pods.get_mut(*slot).into_iter().for_each(|count| *count += pods);
             }
         }
         if at == self.matchers.len() {

@@ -80,6 +80,7 @@ impl PodTopologySpread {
             let Self { matchers, groups, topology, .. } = self;
             pod_changes(before, after, |entry, by| {
                 let by = i32::try_from(by).unwrap_or(0);
+                matchers.place(entry, slot, by);
                 for at in 0..matchers.selecting(entry).len() {
                     let Some(matcher) = matchers.selecting(entry).get(at).copied() else { continue };
                     matchers.shift(matcher, slot, by);
