@@ -170,6 +170,26 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let selected = |fields: &str| ListOptions { field_selector: fields.to_owned(), ..all() };
     let events = values(Gvr::new("", "v1", "events"), selected("type=Warning"), report).await;
     objects::events(&events, Timestamp::now(), report);
-    let pods = list(client, Gvr::new("", "v1", "pods"), selected("status.phase!=Succeeded"), report).await;
-    objects::pods(pods.iter().map(|pod| pod.to_value()), &events, Timestamp::now(), report);
+    let mut pods = objects::Pods::new(&events, Timestamp::now());
+    match each_pod(client, |pod| pods.see(pod)).await {
+        Ok(()) => report.looked_at("pods"),
+        Err(error) => report.not_examined.push(format!("pods: {error}")),
+    }
+    pods.tell(report);
+}
+
+/// Page by page: those of a large cluster are more than one answer may be.
+async fn each_pod(client: &HttpsClient, mut see: impl FnMut(&Value)) -> Result<(), String> {
+    let mut token = String::new();
+    loop {
+        let path =
+            format!("/api/v1/pods?fieldSelector=status.phase!%3DSucceeded&limit=1000&continue={token}");
+        let page = client.raw(Method::GET, &path, Bytes::new()).await.map_err(|e| e.to_string())?;
+        let page: Value = serde_json::from_slice(&page).map_err(|e| e.to_string())?;
+        page["items"].as_array().into_iter().flatten().for_each(&mut see);
+        match text(&page, "/metadata/continue") {
+            "" => return Ok(()),
+            next => token = next.to_owned(),
+        }
+    }
 }

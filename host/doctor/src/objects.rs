@@ -240,21 +240,34 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
 }
 
 /// One finding for all pods with the same trouble. They are warnings: a pod may be sick in a healthy cluster.
-pub(crate) fn pods(all: impl Iterator<Item = Value>, events: &[Value], now: Timestamp, report: &mut Report) {
-    let about_nodes = events.iter().filter(|event| event["reason"] != "FailedScheduling");
-    let warned: BTreeMap<&str, &Value> =
-        about_nodes.map(|event| (text(event, "/involvedObject/uid"), event)).collect();
-    let mut troubles = BTreeMap::new();
-    for one in all {
-        if let Some((code, cause, remedy)) = pod(&one, warned.get(text(&one, "/metadata/uid")).copied(), now)
-        {
-            let name = format!("{}/{}", text(&one, "/metadata/namespace"), text(&one, "/metadata/name"));
-            troubles.entry((code, remedy)).or_insert((name, cause, 0_usize)).2 += 1;
+pub(crate) struct Pods<'e> {
+    /// The last warning of its node, by uid.
+    warned: BTreeMap<&'e str, &'e Value>,
+    now: Timestamp,
+    /// By code and remedy: the first pod, its cause, and how many there are.
+    troubles: BTreeMap<(&'static str, &'static str), (String, String, usize)>,
+}
+
+impl<'e> Pods<'e> {
+    pub(crate) fn new(events: &'e [Value], now: Timestamp) -> Self {
+        let about_nodes = events.iter().filter(|event| event["reason"] != "FailedScheduling");
+        let warned = about_nodes.map(|event| (text(event, "/involvedObject/uid"), event)).collect();
+        Self { warned, now, troubles: BTreeMap::new() }
+    }
+
+    pub(crate) fn see(&mut self, one: &Value) {
+        let warned = self.warned.get(text(one, "/metadata/uid")).copied();
+        if let Some((code, cause, remedy)) = pod(one, warned, self.now) {
+            let name = format!("{}/{}", text(one, "/metadata/namespace"), text(one, "/metadata/name"));
+            self.troubles.entry((code, remedy)).or_insert((name, cause, 0)).2 += 1;
         }
     }
-    for ((code, remedy), (first, cause, count)) in troubles {
-        let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
-        report.warning(code, &format!("pod {first}{more}"), &cause, remedy);
+
+    pub(crate) fn tell(self, report: &mut Report) {
+        for ((code, remedy), (first, cause, count)) in self.troubles {
+            let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
+            report.warning(code, &format!("pod {first}{more}"), &cause, remedy);
+        }
     }
 }
 
@@ -275,7 +288,9 @@ mod tests {
             pod("e", json!({"phase": "Failed"})),
         ];
         let mut report = Report::default();
-        pods(all.into_iter(), &[], Timestamp::now(), &mut report);
+        let mut pods = Pods::new(&[], Timestamp::now());
+        all.iter().for_each(|pod| pods.see(pod));
+        pods.tell(&mut report);
         let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();
         assert_eq!(found, ["pod-evicted pod n/d", "pod-image pod n/a and 1 more"]);
     }
