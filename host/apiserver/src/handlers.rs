@@ -29,9 +29,12 @@ use futures::future::BoxFuture;
 use http::{Response, header};
 use orlop_apimachinery::{Cause, Object, Reason, Status};
 use orlop_client::admission::Operation;
-use orlop_registry::{Resource, SCALE, SubresourceKind};
+use orlop_registry::{Context, Resource, SCALE, SubresourceKind};
 use serde_json::Value;
 use std::sync::Arc;
+
+/// A list of more objects is written on a thread that serves no requests: a Table of all pods takes seconds.
+const LONG_LIST: usize = 256;
 
 /// Everything that a handler needs.
 struct Call<'a> {
@@ -212,7 +215,17 @@ impl Call<'_> {
         };
         let view = self.view(request, self.target.row)?;
         self.tell(view, |view| view.list(&page));
-        let chain = view.list(&page)?;
+        let chain = if page.items.len() <= LONG_LIST {
+            view.list(&page)?
+        } else {
+            let (row, user) = (self.target.row.clone(), self.cx.user.clone());
+            let View { accepted, include, context: Context { now, random, .. }, .. } = view;
+            let render = move || {
+                View { row: &row, accepted, include, context: Context { now, user: &user, random } }
+                    .list(&page)
+            };
+            tokio::task::spawn_blocking(render).await.map_err(|e| Status::internal(e.to_string()))??
+        };
         Ok(self.answer(request, 200, chain))
     }
 

@@ -71,6 +71,7 @@ pub(crate) async fn expire(core: &Core) {
         let oldest = now.as_second() - ttl;
         let mut doomed = Vec::new();
         for entry in cacher.all() {
+            tokio::task::coop::consume_budget().await;
             let object = entry.object();
             if seconds(&object.meta().creation_timestamp).is_none_or(|t| t > oldest) {
                 continue;

@@ -1,7 +1,6 @@
 //! `metrics.k8s.io`: what nodes and pods use. The nodes are asked when somebody wants to know, and only those concerned.
 
 use crate::core::{Core, Target, rfc3339};
-use crate::metadata;
 use crate::node_proxy;
 use crate::query::ListQuery;
 use crate::read::Page;
@@ -11,10 +10,10 @@ use futures::stream::{self, StreamExt};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited};
 use orlop_apimachinery::{Object, Status};
-use orlop_registry::{Resource, Row, at, find, measured};
+use orlop_registry::{Resource, Row, find, measured};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,7 +92,7 @@ impl Core {
             Err(status) if status.code == 404 => return Err(target.not_found()),
             Err(status) => return Err(status),
         };
-        let mut found = self.usage_of(target.row, &[found]).await?;
+        let mut found = self.usage_of(target.row, &[found]).await;
         found.pop().ok_or_else(|| target.not_found())
     }
 
@@ -101,42 +100,57 @@ impl Core {
     pub(crate) async fn list_usage(&self, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status> {
         let row = measured(target.row).ok_or_else(status::no_such_path)?;
         let page = Box::pin(self.list(&Target { row, ..*target }, query)).await?;
-        Ok(Page { items: self.usage_of(target.row, &page.items).await?, ..page })
+        Ok(Page { items: self.usage_of(target.row, &page.items).await, ..page })
     }
 
     /// What these nodes or pods use.
-    async fn usage_of(&self, row: &Row, measured: &[Arc<Object>]) -> Result<Vec<Arc<Object>>, Status> {
-        let measured: Vec<Value> = measured.iter().map(|object| object.to_value()).collect();
-        let host = |object: &Value| {
-            let path: &[&str] = if row.namespaced { &["spec", "nodeName"] } else { &["metadata", "name"] };
-            at(object, path).and_then(Value::as_str).filter(|name| !name.is_empty()).map(str::to_owned)
-        };
-        let nodes: HashSet<String> = measured.iter().filter_map(host).collect();
-        let answers = stream::iter(nodes).map(|node| async {
-            let summary = tokio::time::timeout(PATIENCE, self.summary(&node)).await;
+    async fn usage_of(&self, row: &Row, measured: &[Arc<Object>]) -> Vec<Arc<Object>> {
+        let mut on_nodes: HashMap<String, Vec<(usize, &Object)>> = HashMap::new();
+        for (at, object) in measured.iter().enumerate() {
+            let written = object.written(if row.namespaced { "spec.nodeName" } else { "metadata.name" });
+            if let Some(node) = written.and_then(|name| serde_json::from_slice(&name).ok()) {
+                on_nodes.entry(node).or_default().push((at, object));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        // Each answer is used as it comes: those of all nodes, or all pods parsed, would take gigabytes.
+        let asking: Vec<_> =
+            on_nodes.iter().map(|(node, objects)| self.usage_on(row, node, objects)).collect();
+        let mut found: Vec<(usize, Arc<Object>)> =
+            stream::iter(asking).buffer_unordered(AT_ONCE).concat().await;
+        found.sort_unstable_by_key(|(at, _)| *at);
+        found.into_iter().map(|(_, object)| object).collect()
+    }
+
+    /// The same for one node; each with its number.
+    async fn usage_on(
+        &self,
+        row: &Row,
+        node: &str,
+        measured: &[(usize, &Object)],
+    ) -> Vec<(usize, Arc<Object>)> {
+        let summary = tokio::time::timeout(PATIENCE, self.summary(node)).await;
+        let summary =
             match summary.unwrap_or_else(|_| Err(Status::internal("the node did not answer in time"))) {
-                Ok(summary) => Some((node, summary)),
+                Ok(summary) => summary,
                 Err(error) => {
                     tracing::debug!(node, error = error.message, "the usage of a node is not known");
-                    None
+                    return Vec::new();
                 }
-            }
-        });
-        let summaries: HashMap<String, Summary> =
-            answers.buffer_unordered(AT_ONCE).filter_map(|found| async { found }).collect().await;
+            };
         // By name: a static pod has another uid on its node.
-        let name = |pod: &PodReference| (pod.namespace.clone(), pod.name.clone());
-        let pods: HashMap<_, &PodStats> =
-            summaries.values().flat_map(|s| &s.pods).map(|pod| (name(&pod.pod_ref), pod)).collect();
-        let metrics = measured.iter().filter_map(|object| {
+        let pods: HashMap<_, _> =
+            summary.pods.iter().map(|pod| ((&*pod.pod_ref.namespace, &*pod.pod_ref.name), pod)).collect();
+        let of = |object: &Object| {
             if row.namespaced {
-                let text = |key| metadata::text(object, key).to_owned();
-                return pod_metrics(row, object, pods.get(&(text("namespace"), text("name")))?);
+                return pod_metrics(row, object, pods.get(&(object.namespace(), object.name()))?);
             }
-            let (time, usage) = summaries.get(&host(object)?)?.node.resources()?;
+            let (time, usage) = summary.node.resources()?;
             Some(metrics(row, object, time, "usage", usage))
-        });
-        metrics.map(|m| Object::from_value(&m).map(Arc::new)).collect::<Result<_, _>>().map_err(internal)
+        };
+        let shown =
+            |(at, object): &(usize, &Object)| Some((*at, Arc::new(Object::from_value(&of(object)?).ok()?)));
+        measured.iter().filter_map(shown).collect()
     }
 
     /// Asks a node's agent.
@@ -163,7 +177,7 @@ fn internal(error: impl ToString) -> Status {
 }
 
 /// `None` while a container has no rate: half a pod would look like a small one.
-fn pod_metrics(row: &Resource, pod: &Value, stats: &PodStats) -> Option<Value> {
+fn pod_metrics(row: &Resource, pod: &Object, stats: &PodStats) -> Option<Value> {
     let mut time = None;
     let mut containers = Vec::new();
     for container in &stats.containers {
@@ -174,13 +188,14 @@ fn pod_metrics(row: &Resource, pod: &Value, stats: &PodStats) -> Option<Value> {
     Some(metrics(row, pod, time?, "containers", containers.into()))
 }
 
-fn metrics(row: &Resource, of: &Value, time: &str, key: &str, usage: Value) -> Value {
+fn metrics(row: &Resource, of: &Object, time: &str, key: &str, usage: Value) -> Value {
     let time = time.parse().map(rfc3339).unwrap_or_default();
-    let mut metadata = json!({"creationTimestamp": time});
-    for key in ["name", "namespace", "labels"] {
-        if let Some(value) = at(of, &["metadata", key]) {
-            metadata[key] = value.clone();
-        }
+    let mut metadata = json!({"creationTimestamp": time, "name": of.name()});
+    if row.namespaced {
+        metadata["namespace"] = of.namespace().into();
+    }
+    if !of.meta().labels.is_empty() {
+        metadata["labels"] = of.meta().labels.iter().map(|(key, value)| (&**key, &**value)).collect();
     }
     json!({
         "apiVersion": row.gvr.api_version(), "kind": row.kind, "metadata": metadata,
