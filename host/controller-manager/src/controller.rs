@@ -35,7 +35,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// each look at a workload reads all its pods.
 const LARGE: usize = 32 << 10;
 /// How long it rests for each byte, and at most.
-const REST_PER_BYTE: Duration = Duration::from_micros(1);
+const REST_PER_BYTE: Duration = Duration::from_micros(4);
 const LONGEST_REST: Duration = Duration::from_millis(500);
 
 /// How long events are still written once the controller ends.
