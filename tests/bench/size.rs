@@ -117,6 +117,7 @@ impl Bench {
         self.join(nodes, pods)?;
         self.fill(pods)?;
         self.churn()?;
+        self.dashboard()?;
         self.broadcast(nodes)?;
         self.death()?;
         self.restart(nodes - 1)
@@ -268,6 +269,27 @@ impl Bench {
                 "{verb:>8}: {count:6} requests, {failed} failed; p50 {median:.1} ms, p99 {high:.1} (goal: 100), at most {most:.0}"
             );
         }
+        Ok(())
+    }
+
+    /// What the first pages of the dashboard wait for.
+    fn dashboard(&self) -> Result<()> {
+        let get = |path: &str| -> Result<(u128, Value)> {
+            let began = Instant::now();
+            let answer = self.call("get", path, &Value::Null)?;
+            Ok((began.elapsed().as_millis(), serde_json::from_slice(&answer)?))
+        };
+        let (began, overview) = (Instant::now(), "/dashboard/api/overview");
+        orlop_tests::eventually("the pods to be counted", || {
+            Ok(get(overview)?.1.pointer("/pods/states").map(drop))
+        })?;
+        println!(
+            "dashboard: all pods are counted after {:.1} s; then the overview takes {} ms, a search {}, a page of pods {}",
+            began.elapsed().as_secs_f64(),
+            get(overview)?.0,
+            get("/dashboard/api/search?q=app12")?.0,
+            get("/api/v1/pods?limit=50")?.0,
+        );
         Ok(())
     }
 

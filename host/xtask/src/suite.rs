@@ -101,7 +101,7 @@ pub(crate) fn bench(names: &[String]) -> Result<()> {
     prerequisites::wasm_target()?;
     artifacts::release()?;
     let mut command = cargo();
-    command.args(["bench", "--workspace"]);
+    command.args(["bench", "--package=orlop-tests"]);
     command.args(
         ["cluster", "machines", "network", "policies", "services", "size", "store", "traffic"]
             .map(|name| format!("--bench={name}")),
@@ -110,6 +110,10 @@ pub(crate) fn bench(names: &[String]) -> Result<()> {
     command.env("ORLOP_BIN", artifacts::binary(Profile::Release));
     command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
     run(&mut command)?;
+    let of_scheduler = ["scheduler", "plugins", "class", "pod", "engine", "footprint"];
+    if !names.is_empty() && !names.iter().any(|name| of_scheduler.contains(&name.as_str())) {
+        return Ok(());
+    }
     // An example of the binary, because it includes the binary's adapter.
     run(cargo().args(["build", "--release", "--workspace", "--example", "scheduler_bench"]))?;
     run(Command::new(artifacts::example("scheduler_bench")).current_dir(root()).args(names))
