@@ -83,6 +83,9 @@ pub struct Config {
     pub request_header: Option<RequestHeader>,
     /// After which time Events vanish.
     pub event_ttl: Duration,
+    /// Whether a watch from before the server's start is served from the store's history. Not for an etcd, which would send
+    /// all of it for each type.
+    pub recall_history: bool,
     /// How often superseded states are forgotten.
     pub compaction_interval: Duration,
     /// Together with the next one the seats that the levels of priority and fairness share.
@@ -119,6 +122,7 @@ impl Default for Config {
             audit: None,
             request_header: None,
             event_ttl: Duration::from_secs(3600),
+            recall_history: true,
             compaction_interval: Duration::from_secs(300),
             max_requests_inflight: 400,
             max_mutating_requests_inflight: 200,

@@ -323,7 +323,9 @@ impl Core {
                 Some(0) => self.cache.revision(),
                 Some(revision) => revision,
             };
-            self.cache.recall(&cacher, since).await;
+            if self.config.recall_history {
+                self.cache.recall(&cacher, since).await;
+            }
             let (missed, subscription) =
                 cacher.watch_since(filter, since).map_err(|old| status::too_old(since, old.floor))?;
             return Ok(Watching {

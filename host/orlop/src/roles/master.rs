@@ -276,6 +276,7 @@ async fn start(
         authentication: settings.args.authentication.read()?,
         authorization_webhook: settings.args.authentication.authorization(),
         origin: origin(),
+        recall_history: keeper.member().is_some(),
         cluster_info: [
             ("service-cidr", &settings.cluster.service_cidr),
             ("cluster-cidr", &settings.cluster.cluster_cidr),
