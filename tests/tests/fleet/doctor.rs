@@ -191,16 +191,15 @@ fn the_troubles_of_a_cluster_are_named() -> Result<()> {
     finds(&m, 0, &["writes-refused the API", "no.body.test"])?;
 
     // A full store, a dead worker, a dead master, and no majority, with and without an API.
+    // Filled first: writes that end at the quota leave the store so near to it that a compaction may end the alarm.
+    sh(&m, 2, "head -c 1000000 /dev/urandom >../filling")?;
+    for key in 0..20 {
+        let filling = m.data(2).with_file_name("filling");
+        m.etcdctl(2, &format!("put --command-timeout=60s /filling/{key} <{}", filling.display()))?;
+    }
     m.kill(2)?;
     m.serving = vec!["--store-quota=16Mi".to_owned()];
     m.restart(&[2])?;
-    sh(&m, 2, "head -c 1000000 /dev/urandom >../filling")?;
-    for key in 0..20 {
-        // The last ones may be refused already.
-        let _ =
-            m.etcdctl(2, &format!("put /filling/{key} <{}", m.data(2).with_file_name("filling").display()));
-    }
-    m.etcdctl(2, "defrag --command-timeout=60s")?;
     m.kill(3)?;
     finds(&m, 0, &["store-full master master-3", "node worker-1"])?;
     m.serving.clear();
