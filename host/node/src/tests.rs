@@ -33,6 +33,8 @@ impl Cluster {
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut config = NodeConfig::new("node-a", "192.0.2.1".parse().unwrap(), dir.path().join("root"));
+        // This machine's disk may be nine tenths full.
+        config.eviction.thresholds.clear();
         config.static_pod_dir = Some(dir.path().join("manifests"));
         std::fs::create_dir_all(dir.path().join("manifests")).unwrap();
         let api = MemoryApi::new();

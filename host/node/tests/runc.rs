@@ -110,6 +110,8 @@ impl Machine {
         let runtime = RuncRuntime::open(config.clone()).await.unwrap();
         let mut node = NodeConfig::new("node-a", "192.0.2.1".parse().unwrap(), self.dir.path().join("node"));
         node.cgroup_root = self.name();
+        // This machine's disk may be nine tenths full.
+        node.eviction.thresholds.clear();
         let cancel = CancellationToken::new();
         let node = Node::new(node, self.client(), Arc::new(runtime.clone()));
         let token = cancel.clone();
