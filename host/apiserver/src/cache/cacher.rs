@@ -22,7 +22,7 @@ const CAPACITY_PER_OBJECT: usize = 4;
 /// Size of the states that the changes in the ring brought, whatever their number.
 pub(super) const BYTES: usize = 32 << 20;
 /// From so many objects on, one is packed when its last change leaves the ring. Of Nodes and Services, which all nodes read
-/// whole, there are fewer.
+/// whole, most clusters have fewer.
 pub(super) const MANY: usize = 8_192;
 
 /// Is told of each change of a cacher while its lock is held: the key, the state before, the state after.

@@ -1,5 +1,5 @@
-//! What waits for one watcher. Most watchers are idle, and there are nine for each node: an empty queue takes a tenth of
-//! the room of tokio's channel.
+//! What waits for one watcher. Most watchers are idle, and there are nine for each node: tokio's channel allocates a block
+//! of 32 places at once, this queue none.
 
 use super::watcher::Delivery;
 use parking_lot::Mutex;
