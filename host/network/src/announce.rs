@@ -43,7 +43,31 @@ pub enum News {
 
 /// Stands for election for the addresses of `wanted` until `cancel`: on the interface whose network has the address, else on
 /// that of `node`.
-pub async fn run<T>(
+///
+/// The election has a thread of its own from the first address on: a holder whose program is busy would pass for dead.
+pub async fn run<T: Send + Sync + 'static>(
+    node: IpAddr,
+    receiver: Receiver,
+    mut wanted: watch::Receiver<BTreeMap<IpAddr, T>>,
+    tell: impl Fn(IpAddr, &T, News) + Send + 'static,
+    cancel: CancellationToken,
+) {
+    let needed = cancel.run_until_cancelled(async { wanted.wait_for(|all| !all.is_empty()).await.is_ok() });
+    if needed.await != Some(true) {
+        return;
+    }
+    let cancel = cancel.child_token();
+    let _end = cancel.clone().drop_guard();
+    let ended = tokio::task::spawn_blocking(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map(|runtime| runtime.block_on(stand(node, receiver, wanted, tell, cancel)))
+    });
+    if let Err(error) = ended.await.unwrap_or_else(|error| Err(error.into())) {
+        tracing::error!(%error, "this machine answers for no address");
+    }
+}
+
+async fn stand<T>(
     node: IpAddr,
     receiver: Receiver,
     mut wanted: watch::Receiver<BTreeMap<IpAddr, T>>,
@@ -140,6 +164,12 @@ impl State {
 
     async fn tick(&mut self) -> Vec<(IpAddr, News)> {
         let mut news = Vec::new();
+        // Silence is what has not come, and not what this machine has not read yet.
+        for at in 0..self.links.len() {
+            for heard in self.links.get(at).map(|(interface, _)| interface.unread()).unwrap_or_default() {
+                news.extend(self.hear(at, &heard).await);
+            }
+        }
         for (interface, elections) in &mut self.links {
             for (address, election) in elections {
                 if let Some(step) = election.tick(Instant::now()) {

@@ -1,7 +1,8 @@
 //! Who holds one address. Pure.
 //!
 //! The holder says so twice a second. Who has not heard it three times asks for the address, and takes it where nobody
-//! answers. Each machine has a rank for each address: the best one asks first, and stays where two hold it.
+//! answers. Each machine has a rank for each address: the best one asks first, goes on where two ask at once, and stays where
+//! two hold it.
 //! A holder that gives the address up asks for it: who hears that does not wait for its silence.
 
 use super::packet::{Asker, Hardware, Heard, Kind};
@@ -99,6 +100,14 @@ impl Election {
                 self.wait(now);
                 None
             }
+            (Kind::Question(from), role)
+                if from.is_unspecified() && rank(self.address, heard.by) < self.rank =>
+            {
+                if role == Role::Probing || self.next < now + ANSWER * 2 {
+                    self.wait(now + ANSWER * 2);
+                }
+                None
+            }
             (Kind::Beat, role) => {
                 (self.answers, self.holder) = (0, Some(heard.by));
                 self.wait(now + SILENCE);
@@ -144,6 +153,25 @@ mod tests {
         let kind = Kind::Question(std::net::Ipv4Addr::UNSPECIFIED.into());
         machines.iter_mut().for_each(|(_, e)| _ = e.hear(&Heard { address: ADDRESS, by, kind }, now));
         assert_eq!(run(&mut machines, &mut now, 12).len(), 1);
+    }
+
+    #[test]
+    fn of_those_that_ask_at_once_one_takes_it() {
+        let (now, kind) = (Instant::now(), Kind::Question(std::net::Ipv4Addr::UNSPECIFIED.into()));
+        let mut machines: Vec<_> = (0..5).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
+        let now = now + ANSWER;
+        assert!(machines.iter_mut().all(|(_, e)| e.tick(now) == Some(Step::Probe)));
+        for by in (0..5).map(|n| [n; 6]) {
+            let others = machines.iter_mut().filter(|(own, _)| *own != by);
+            others.for_each(|(_, e)| _ = e.hear(&Heard { address: ADDRESS, by, kind }, now));
+        }
+        assert_eq!(
+            machines.iter_mut().filter_map(|(_, e)| e.tick(now + ANSWER)).collect::<Vec<_>>(),
+            [Step::Take]
+        );
+        // Where that one has died meanwhile, another goes on.
+        machines.retain(|(_, e)| !e.holds());
+        assert_eq!(run(&mut machines, &mut (now + ANSWER), 20).len(), 1);
     }
 
     #[test]

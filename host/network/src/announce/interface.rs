@@ -12,6 +12,8 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
+/// More packets than a socket keeps, so that a flood does not stop the election.
+const MOST_UNREAD: usize = 1024;
 
 /// An interface and a family.
 #[derive(Clone, PartialEq, Eq)]
@@ -121,22 +123,31 @@ impl Interface {
 
     /// The next word of another machine. Cancel-safe.
     pub(super) async fn hear(&self) -> Heard {
-        let mut bytes = [0; 64];
         loop {
             tokio::task::consume_budget().await;
-            let read = |socket: &Socket| Ok(recvfrom::<SockaddrIn6>(socket.as_raw_fd(), &mut bytes)?);
             // An interface that goes down is one error.
-            let Ok((length, from)) = self.socket.async_io(Interest::READABLE, read).await else { continue };
-            let bytes = bytes.get(..length).unwrap_or_default();
-            let heard = if self.place.is_ipv6 {
-                from.and_then(|from| packet::read_ndp(bytes, from.ip()))
-            } else {
-                packet::read_arp(bytes)
-            };
-            if let Some(heard) = heard.filter(|heard| heard.by != self.place.hardware) {
+            if let Ok(Some(heard)) = self.socket.async_io(Interest::READABLE, |_| self.read()).await {
                 return heard;
             }
         }
+    }
+
+    /// The words that have come and were not heard yet.
+    pub(super) fn unread(&self) -> Vec<Heard> {
+        std::iter::from_fn(|| self.read().ok()).take(MOST_UNREAD).flatten().collect()
+    }
+
+    /// Reads one packet, without waiting; `None` where it is no word of another machine.
+    fn read(&self) -> io::Result<Option<Heard>> {
+        let mut bytes = [0; 64];
+        let (length, from) = recvfrom::<SockaddrIn6>(self.socket.as_raw_fd(), &mut bytes)?;
+        let bytes = bytes.get(..length).unwrap_or_default();
+        let heard = if self.place.is_ipv6 {
+            from.and_then(|from| packet::read_ndp(bytes, from.ip()))
+        } else {
+            packet::read_arp(bytes)
+        };
+        Ok(heard.filter(|heard| heard.by != self.place.hardware))
     }
 
     /// Asks who has an address.
