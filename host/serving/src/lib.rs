@@ -13,7 +13,7 @@ mod guarded;
 use guarded::{Guard, Guarded};
 use http::{Request, Response};
 use hyper::body::{Body, Incoming};
-use hyper::service::Service;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use rustls::pki_types::CertificateDer;
@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -34,6 +34,10 @@ use tokio_util::task::TaskTracker;
 const HANDSHAKE: Duration = Duration::from_secs(10);
 /// Pause after a connection that could not be accepted: out of file descriptors, mostly.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How many connections may wait to be accepted.
+const BACKLOG: u32 = 4096;
+/// For how long a new connection is expected to bring a request, which a server that ends still answers.
+const NEW: Duration = Duration::from_secs(2);
 
 /// What clients may take of a server.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +109,7 @@ pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
         }
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
-        socket.listen(4096)
+        socket.listen(BACKLOG)
     };
     bind().map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {address}: {error}")))
 }
@@ -137,13 +141,18 @@ pub async fn serve<S, B>(
 {
     let acceptor = TlsAcceptor::from(tls);
     let room = Arc::new(Semaphore::new(limits.connections.min(Semaphore::MAX_PERMITS)));
-    loop {
+    // Those that wait at the end are served, too: their clients think that they are connected.
+    let mut last = BACKLOG;
+    while last > 0 {
         let accepted = tokio::select! {
-            () = cancel.cancelled() => return,
+            biased;
             accepted = accept(&listener, &room) => accepted,
+            () = cancel.cancelled() => return,
         };
+        last -= u32::from(cancel.is_cancelled());
         let (stream, permit) = match accepted {
             Ok(accepted) => accepted,
+            Err(_) if cancel.is_cancelled() => return,
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -154,11 +163,28 @@ pub async fn serve<S, B>(
         let (on, until) = (tasks.clone(), cancel.clone());
         tasks.spawn(async move {
             let _permit = permit;
-            // Boxed, so that the task does not keep its room for as long as the connection lasts.
-            let greeted = until.run_until_cancelled(Box::pin(handshake(stream, &acceptor))).await;
-            let Some((stream, peer)) = greeted.flatten() else { return };
-            let service = service(&peer);
-            connection(stream, &peer, service, limits, on, until).await;
+            let ended = until.clone();
+            let served = async move {
+                let given_up = async {
+                    tokio::time::sleep(NEW).await;
+                    until.cancelled().await;
+                };
+                // Boxed, so that the task does not keep its room for as long as the connection lasts.
+                let greeted = Box::pin(async {
+                    tokio::select! {
+                        biased;
+                        greeted = handshake(stream, &acceptor) => greeted,
+                        () = given_up => None,
+                    }
+                });
+                let Some((stream, peer)) = greeted.await else { return };
+                let service = service(&peer);
+                connection(stream, &peer, service, limits, on, until).await;
+            };
+            tokio::select! {
+                () = served => {}
+                () = async { ended.cancelled().await; tokio::time::sleep(limits.drain).await } => {}
+            }
         });
     }
 }
@@ -236,14 +262,32 @@ pub async fn connection<I, S, B>(
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams)
         .keep_alive_interval(Duration::from_secs(30));
+    let (asked, new_until) = (Arc::new(Notify::new()), tokio::time::Instant::now() + NEW);
+    let service = service_fn({
+        let asked = asked.clone();
+        move |request| {
+            asked.notify_one();
+            service.call(request)
+        }
+    });
     let connection = builder
         .serve_connection_with_upgrades(TokioIo::new(Guarded::new(stream, peer.guard.clone())), service);
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
+        // A request that has come is read before the connection counts as idle.
+        biased;
         ended = connection.as_mut() => ended,
         () = cancel.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            match tokio::time::timeout(limits.drain, connection.as_mut()).await {
+            let drained = async {
+                tokio::select! {
+                    biased;
+                    ended = connection.as_mut() => return ended,
+                    _ = tokio::time::timeout_at(new_until, asked.notified()) => {}
+                }
+                connection.as_mut().graceful_shutdown();
+                connection.as_mut().await
+            };
+            match tokio::time::timeout(limits.drain, drained).await {
                 Ok(ended) => ended,
                 Err(_) => return,
             }

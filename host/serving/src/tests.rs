@@ -4,9 +4,7 @@ use super::*;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::service::service_fn;
 use std::convert::Infallible;
-use tokio::sync::Notify;
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -84,4 +82,19 @@ async fn requests_under_way_end_well() {
     let (response, ()) = tokio::join!(slow.sender.send_request(Request::new(Empty::new())), cancelled);
     assert!(response.is_err(), "whoever takes longer is cut off");
     tokio::time::timeout(SOON, slow.served).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_new_connection_gets_its_first_answer_from_a_server_that_ends() {
+    let mut s = server(Limits::default(), true).await;
+    s.cancel.cancel();
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    s.answers.notify_one();
+    let response = s.sender.send_request(Request::new(Empty::new())).await.unwrap();
+    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "hello");
+    tokio::time::timeout(SOON, s.served).await.unwrap().unwrap();
+
+    let silent = server(Limits { drain: SOON * 2, ..Limits::default() }, true).await;
+    silent.cancel.cancel();
+    tokio::time::timeout(SOON, silent.served).await.unwrap().unwrap();
 }
