@@ -73,7 +73,10 @@ fn repeat(ended: &AtomicBool, who: &str, mut write: impl FnMut(&str) -> Result<u
         let (name, begun) = (format!("{who}-{turn}"), Instant::now());
         match write(&name) {
             Ok(count) => tally.written += count,
-            Err(error) => tally.lost.push(format!("{name}: {error:#}")),
+            Err(error) => {
+                let (now, took) = (jiff::Timestamp::now(), begun.elapsed());
+                tally.lost.push(format!("{name}, at {now} after {took:?}: {error:#}"));
+            }
         }
         tally.longest = tally.longest.max(begun.elapsed());
         std::thread::sleep(PAUSE);

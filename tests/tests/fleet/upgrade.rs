@@ -24,6 +24,13 @@ fn versions(hosts: &Hosts) -> Result<String> {
     Ok(hosts.kubectl("get nodes -o jsonpath={..kubeletVersion}")?.replace("v1.36.0+orlop-", ""))
 }
 
+/// What the masters have logged of their ends and of the virtual address.
+fn handovers(hosts: &Hosts) -> String {
+    let script = "{ cat /var/log/orlop.log || journalctl -o cat; } 2>/dev/null | grep -E 'shutting down|virtual address|taken over|leaving'";
+    let of = |at| hosts.on(at, script).unwrap_or_else(|error| error.to_string());
+    (0..3).map(|at| format!("node-{}:\n{}\n", at + 1, of(at))).collect()
+}
+
 #[test]
 fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
     let hosts = Hosts::start(&["sshd", "systemd", "sshd", "sshd", "sshd"])?;
@@ -102,8 +109,8 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
         ensure!(before.split(' ').all(|id| !now.contains(id)), "the workers were not drained");
         Ok(())
     })?;
-    println!("{tally:?}");
-    ensure!(tally.lost.is_empty(), "{} requests were lost: {:#?}", tally.lost.len(), tally.lost);
+    println!("{} were written, the slowest in {:?}", tally.written, tally.longest);
+    ensure!(tally.lost.is_empty(), "requests were lost: {:#?}\n{}", tally.lost, handovers(&hosts));
     let stored = hosts.kubectl("get configmaps -l load -o name")?.lines().count();
     ensure!(stored == tally.written && stored > 100, "{stored} of {} are there", tally.written);
 
