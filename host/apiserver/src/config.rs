@@ -83,6 +83,8 @@ pub struct Config {
     pub request_header: Option<RequestHeader>,
     /// After which time Events vanish.
     pub event_ttl: Duration,
+    /// How many Events stay, at most; more go before their time.
+    pub max_events: usize,
     /// Whether a watch from before the server's start is served from the store's history. Not for an etcd, which would send
     /// all of it for each type.
     pub recall_history: bool,
@@ -122,6 +124,7 @@ impl Default for Config {
             audit: None,
             request_header: None,
             event_ttl: Duration::from_secs(3600),
+            max_events: usize::MAX,
             recall_history: true,
             compaction_interval: Duration::from_secs(300),
             max_requests_inflight: 400,

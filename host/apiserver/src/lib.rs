@@ -7,6 +7,7 @@
 
 pub mod authz;
 pub mod config;
+mod expiry;
 pub mod version;
 
 mod admit;

@@ -254,6 +254,9 @@ pub(crate) struct ServerArgs {
     /// A free IPv4 address on the masters' link, which one living master holds; it is in their certificates and kubeconfigs
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) virtual_ip: Option<std::net::Ipv4Addr>,
+    /// How many Events are kept, at about 2 kB of memory each; once a minute, the namespaces with the most lose their oldest
+    #[arg(long, value_name = "NUMBER", default_value_t = 100_000)]
+    pub(crate) max_events: usize,
     /// After which time without a word from the master that schedules another one takes over
     #[arg(long, value_name = "TIME", default_value = "15s", value_parser = disk::duration)]
     pub(crate) leader_elect_lease_duration: Duration,

@@ -175,8 +175,31 @@ fn events_vanish_after_their_time() {
         let live = json!({"metadata":{"name":"l"},"involvedObject":{"kind":"Pod","namespace":"default","name":"p"},
             "lastTimestamp":"2999-01-01T00:00:00Z"});
         f.post(events, &live).await.ok();
-        crate::maintenance::expire(&f.server.core).await;
+        crate::expiry::expire(&f.server.core).await;
         f.get(&format!("{events}/e")).await.refused(404);
         f.get(&format!("{events}/l")).await.ok();
+    });
+}
+
+#[test]
+fn of_too_many_events_the_oldest_of_the_loudest_namespace_go() {
+    run(async {
+        let f = start_with(|c| c.max_events = 5).await;
+        let events = |namespace: &str| format!("/api/v1/namespaces/{namespace}/events");
+        for (namespace, names) in [("kube-system", "ab"), ("default", "zyxwvu")] {
+            for name in names.chars() {
+                let about = json!({"kind": "Pod", "namespace": namespace, "name": "p"});
+                f.post(&events(namespace), &json!({"metadata": {"name": name}, "involvedObject": about}))
+                    .await
+                    .ok();
+            }
+        }
+        for _ in 0..2 {
+            crate::expiry::expire(&f.server.core).await;
+            let left = f.get("/api/v1/events").await.body;
+            let left =
+                left["items"].as_array().unwrap().iter().map(|e| e["metadata"]["name"].as_str().unwrap());
+            assert_eq!(left.collect::<String>(), "uvwab");
+        }
     });
 }

@@ -276,6 +276,7 @@ async fn start(
         authentication: settings.args.authentication.read()?,
         authorization_webhook: settings.args.authentication.authorization(),
         origin: origin(),
+        max_events: settings.args.max_events,
         recall_history: keeper.member().is_some(),
         cluster_info: [
             ("service-cidr", &settings.cluster.service_cidr),

@@ -1,0 +1,72 @@
+//! Which Events go: those past their time, and the oldest where there are too many.
+
+use crate::cache::Entry;
+use crate::core::Core;
+use crate::storage;
+use orlop_apimachinery::Object;
+use orlop_registry::at;
+use orlop_store::{Compare, Op, Txn};
+use serde_json::Value;
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+/// Deletions in one transaction.
+const BATCH: usize = 100;
+
+/// Deletes the Events that are to go.
+pub(crate) async fn expire(core: &Core) {
+    let (now, most) = (jiff::Timestamp::now().as_second(), core.config.max_events);
+    for cacher in core.cache.cachers() {
+        let Some(ttl) = cacher.row().strategy.ttl() else { continue };
+        let oldest = now - i64::try_from(core.config.event_ttl.as_secs().min(ttl.max(1))).unwrap_or(i64::MAX);
+        let doomed = tokio::task::spawn_blocking(move || {
+            let (mut doomed, kept): (Vec<_>, _) =
+                cacher.all().into_iter().partition(|entry| is_older(entry.object(), oldest));
+            doomed.extend(surplus(kept, most));
+            let prefix = cacher.row().storage().unwrap_or_default();
+            let key = |o: &Object| (storage::key(prefix, o.namespace(), o.name()), o.meta().resource_version);
+            doomed.iter().map(|entry| key(entry.object())).collect::<Vec<_>>()
+        });
+        for keys in doomed.await.unwrap_or_default().chunks(BATCH) {
+            // Other servers expire events, too, and write them: what is no longer as it was waits for the next round.
+            let compares = keys
+                .iter()
+                .map(|(key, revision)| Compare::ModRevision { key: key.clone(), revision: *revision });
+            let success = keys.iter().map(|(key, _)| Op::Delete { key: key.clone() }).collect();
+            let txn = Txn { compares: compares.collect(), success, ..Txn::default() };
+            if let Err(error) = core.store.txn(txn).await {
+                tracing::warn!(%error, "expired events cannot be deleted, trying again later");
+                return;
+            }
+        }
+    }
+}
+
+/// Whether an Event was made, and last seen, at the second `oldest` or before.
+fn is_older(event: &Object, oldest: i64) -> bool {
+    let seconds = |text: &str| text.parse::<jiff::Timestamp>().ok().map(|t| t.as_second());
+    if seconds(&event.meta().creation_timestamp).is_none_or(|t| t > oldest) {
+        return false;
+    }
+    let body = event.to_value();
+    [&["lastTimestamp"][..], &["series", "lastObservedTime"], &["eventTime"]]
+        .iter()
+        .filter_map(|path| at(&body, path).and_then(Value::as_str).and_then(seconds))
+        .all(|t| t <= oldest)
+}
+
+/// Those of `all`, which come namespace by namespace, that are more than `most`: the ones written longest ago, of the
+/// namespaces that have the most. So a flood in one namespace takes no Events from a quiet one.
+fn surplus(mut all: Vec<Arc<Entry>>, most: usize) -> Vec<Arc<Entry>> {
+    if all.len() <= most {
+        return Vec::new();
+    }
+    let age = |entry: &Arc<Entry>| Reverse(entry.object().meta().resource_version);
+    let mut ranked = Vec::with_capacity(all.len());
+    for namespace in all.chunk_by_mut(|a, b| a.object().namespace() == b.object().namespace()) {
+        namespace.sort_by_cached_key(age);
+        ranked.extend(namespace.iter().enumerate().map(|(newer, entry)| ((newer, age(entry)), entry)));
+    }
+    ranked.select_nth_unstable_by_key(most, |(rank, _)| *rank);
+    ranked.into_iter().skip(most).map(|(_, entry)| entry.clone()).collect()
+}
