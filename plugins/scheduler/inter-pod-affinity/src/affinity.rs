@@ -8,7 +8,7 @@ use orlop_sdk::scheduler::{
     Topology, column, dictionary, pod_changes,
 };
 use orlop_sdk::serde_json::{self, Value};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, btree_map};
 
 /// The plugin.
 #[derive(Debug)]
@@ -18,6 +18,10 @@ pub struct InterPodAffinity {
     topology: Topology,
     /// Kinds of placed pods.
     entries: Vec<Pod>,
+    /// Those of them that have terms: no others matter to a pod without any.
+    demanding: Vec<u32>,
+    /// By entry and slot: how many there are, so that a new group looks only at the pods that matter to it.
+    placed: BTreeMap<(u32, usize), i64>,
     /// By entry: the groups to which such pods matter.
     mattering: Vec<Vec<usize>>,
     groups: Vec<Option<Group>>,
@@ -36,6 +40,7 @@ impl InterPodAffinity {
         for news in news {
             self.entries.truncate(news.first as usize);
             self.mattering.truncate(news.first as usize);
+            self.demanding.truncate(self.demanding.partition_point(|entry| *entry < news.first));
             for json in &news.entries {
                 let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
                 let entry = Pod::read_placed(&serde_json::from_str(json).unwrap_or(Value::Null));
@@ -46,6 +51,7 @@ impl InterPodAffinity {
                         matters.push(at);
                     }
                 }
+                self.demanding.extend((!entry.terms.is_empty()).then_some(number));
                 self.entries.push(entry);
                 self.mattering.push(matters);
             }
@@ -60,9 +66,13 @@ impl InterPodAffinity {
         after: Option<&[u64]>,
         touched: &mut BTreeSet<usize>,
     ) {
-        let Self { mirror, topology, groups, mattering, .. } = self;
+        let Self { mirror, topology, groups, mattering, placed, .. } = self;
         let after = after.unwrap_or_else(|| mirror.list(column::PODS, slot));
         pod_changes(before, after, |entry, by| {
+            match placed.entry((entry, slot)) {
+                btree_map::Entry::Occupied(count) if count.get() + by == 0 => drop(count.remove()),
+                count => *count.or_default() += by,
+            }
             for at in mattering.get(entry as usize).into_iter().flatten() {
                 if let Some(Some(group)) = groups.get_mut(*at) {
                     group.shift(topology, slot, entry, by);
@@ -110,16 +120,17 @@ impl InterPodAffinity {
     /// A group for such pods, with what is placed already.
     fn gather(&mut self, pod: Pod, at: usize) -> Group {
         let mut group = Group::new(pod, &self.mirror, &mut self.topology);
-        for ((entry, matters), number) in self.entries.iter().zip(&mut self.mattering).zip(0..) {
-            if group.meet(number, entry, &self.args, &self.mirror, &mut self.topology) {
-                matters.push(at);
+        let has_terms = !group.pod.terms.is_empty();
+        let all = (0..).take(if has_terms { self.entries.len() } else { 0 });
+        let demanding = self.demanding.iter().copied().filter(|_| !has_terms);
+        for number in all.chain(demanding) {
+            let Some(entry) = self.entries.get(number as usize) else { continue };
+            if !group.meet(number, entry, &self.args, &self.mirror, &mut self.topology) {
+                continue;
             }
-        }
-        if group.is_interested() {
-            for slot in 0..self.mirror.slots() {
-                pod_changes(&[], self.mirror.list(column::PODS, slot), |entry, by| {
-                    group.place(&self.topology, slot, entry, by);
-                });
+            self.mattering.get_mut(number as usize).into_iter().for_each(|groups| groups.push(at));
+            for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
+                group.place(&self.topology, *slot, number, *pods);
             }
         }
         group.settle(&self.topology, false);
@@ -134,6 +145,8 @@ impl BatchPlugin for InterPodAffinity {
             mirror: Mirror::default(),
             topology: Topology::default(),
             entries: Vec::new(),
+            demanding: Vec::new(),
+            placed: BTreeMap::new(),
             mattering: Vec::new(),
             groups: Vec::new(),
             by_wish: HashMap::new(),
@@ -147,6 +160,8 @@ impl BatchPlugin for InterPodAffinity {
         if full {
             self.topology.clear();
             self.entries.clear();
+            self.demanding.clear();
+            self.placed.clear();
             self.mattering.clear();
             self.groups.iter_mut().flatten().for_each(Group::clear);
         }
@@ -206,8 +221,9 @@ impl BatchPlugin for InterPodAffinity {
         let Some(group) = cell else { return };
         group.classes.retain(|c| *c != class);
         if group.classes.is_empty() {
-            if group.is_interested() {
-                self.mattering.iter_mut().for_each(|groups| groups.retain(|group| *group != at));
+            for entry in group.interests() {
+                let groups = self.mattering.get_mut(entry as usize);
+                groups.into_iter().for_each(|groups| groups.retain(|group| *group != at));
             }
             *cell = None;
             self.by_wish.retain(|_, group| *group != at);

@@ -121,9 +121,9 @@ impl Group {
         args.ignore_preferred_terms_of_existing_pods && self.pod.terms.preferred.is_empty()
     }
 
-    /// Whether placed pods of some kind matter.
-    pub(crate) fn is_interested(&self) -> bool {
-        !self.interest.is_empty()
+    /// The entries whose pods matter.
+    pub(crate) fn interests(&self) -> impl Iterator<Item = u32> {
+        self.interest.keys().copied()
     }
 
     /// Forgets all placed pods, before a full sync.

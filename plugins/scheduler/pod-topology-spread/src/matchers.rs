@@ -34,14 +34,10 @@ struct Matcher {
     uses: usize,
     /// Groups with a constraint that counts by it.
     groups: Vec<usize>,
+    /// The entries that it selects.
+    entries: Vec<u32>,
     /// By slot.
     pods: Vec<i32>,
-}
-
-impl Matcher {
-    fn selects(&self, entry: &Entry) -> bool {
-        self.key.0 == entry.namespace && self.selector.matches_value(&entry.labels)
-    }
 }
 
 /// All matchers.
@@ -49,6 +45,8 @@ impl Matcher {
 pub(crate) struct Matchers {
     /// `None` for pods that are being deleted: they count nowhere.
     entries: Vec<Option<Entry>>,
+    /// The entries of each namespace, in their order: a matcher is tried on no others.
+    by_namespace: HashMap<String, Vec<u32>>,
     /// By entry: the matchers that select it.
     selected_by: Vec<Vec<usize>>,
     /// By entry and slot: how many there are, so that a new matcher counts its own pods and looks at no others.
@@ -60,24 +58,42 @@ pub(crate) struct Matchers {
 impl Matchers {
     /// Forgets the entries and the counts, before a full sync.
     pub(crate) fn clear(&mut self) {
-        self.entries.clear();
-        self.selected_by.clear();
+        self.truncate(0);
         self.placed.clear();
         self.matchers.iter_mut().flatten().for_each(|m| m.pods.clear());
+    }
+
+    /// Forgets the entries from `first` on.
+    fn truncate(&mut self, first: u32) {
+        if self.entries.len() <= first as usize {
+            return;
+        }
+        self.entries.truncate(first as usize);
+        self.selected_by.truncate(first as usize);
+        let of_matchers = self.matchers.iter_mut().flatten().map(|m| &mut m.entries);
+        self.by_namespace.values_mut().chain(of_matchers).for_each(|all| all.retain(|entry| *entry < first));
+        self.by_namespace.retain(|_, entries| !entries.is_empty());
     }
 
     /// Takes in new entries.
     pub(crate) fn learn(&mut self, news: Vec<DictionaryDelta>) {
         for news in news {
-            self.entries.truncate(news.first as usize);
-            self.selected_by.truncate(news.first as usize);
+            self.truncate(news.first);
             for json in &news.entries {
-                let entry = Entry::read(json);
-                let selects = |m: &Option<Matcher>| {
-                    m.as_ref().zip(entry.as_ref()).is_some_and(|(matcher, entry)| matcher.selects(entry))
-                };
-                let selecting = self.matchers.iter().enumerate().filter(|(_, m)| selects(m));
-                self.selected_by.push(selecting.map(|(at, _)| at).collect());
+                let number = u32::try_from(self.entries.len()).unwrap_or(u32::MAX);
+                let (entry, mut by) = (Entry::read(json), Vec::new());
+                if let Some(Entry { namespace, labels }) = &entry {
+                    self.by_namespace.entry(namespace.clone()).or_default().push(number);
+                    for (at, matcher) in self.matchers.iter_mut().enumerate() {
+                        let selects =
+                            |m: &&mut Matcher| m.key.0 == *namespace && m.selector.matches_value(labels);
+                        if let Some(matcher) = matcher.as_mut().filter(selects) {
+                            matcher.entries.push(number);
+                            by.push(at);
+                        }
+                    }
+                }
+                self.selected_by.push(by);
                 self.entries.push(entry);
             }
         }
@@ -159,13 +175,16 @@ impl Matchers {
             selector: selector.clone(),
             uses: 1,
             groups: vec![group],
+            entries: Vec::new(),
             pods: vec![0; mirror.slots()],
         };
-        for (number, (entry, by)) in (0..).zip(self.entries.iter().zip(&mut self.selected_by)) {
-            if !entry.as_ref().is_some_and(|entry| matcher.selects(entry)) {
+        for number in self.by_namespace.get(namespace).into_iter().flatten().copied() {
+            let entry = self.entries.get(number as usize).and_then(Option::as_ref);
+            if !entry.is_some_and(|entry| selector.matches_value(&entry.labels)) {
                 continue;
             }
-            by.push(at);
+            matcher.entries.push(number);
+            self.selected_by.get_mut(number as usize).into_iter().for_each(|by| by.push(at));
             for ((_, slot), pods) in self.placed.range((number, 0)..=(number, usize::MAX)) {
                 matcher.pods.get_mut(*slot).into_iter().for_each(|count| *count += pods);
             }
@@ -187,8 +206,10 @@ impl Matchers {
         matcher.groups.retain(|g| *g != group);
         if matcher.uses == 0 {
             self.by_key.remove(&matcher.key);
+            for entry in &matcher.entries {
+                self.selected_by.get_mut(*entry as usize).into_iter().for_each(|by| by.retain(|m| *m != at));
+            }
             *cell = None;
-            self.selected_by.iter_mut().for_each(|by| by.retain(|m| *m != at));
         }
     }
 }
