@@ -3,6 +3,7 @@
 use crate::api::{Ask, View};
 use crate::file::File;
 use crate::fleet::{Fleet, Options};
+use crate::lock::alone;
 use crate::machine::{Facts, Holds, Machine, Program};
 use crate::plan::{Action, Step, plan};
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -22,6 +23,11 @@ struct Work<'a> {
 /// # Errors
 /// Where a machine is not as it should be afterwards. A master that fails ends the work; a worker does not hold up others.
 pub async fn apply(file: &File, options: &Options) -> Result<()> {
+    let work = bring_about(file, options);
+    if options.dry_run { work.await } else { alone(file, "cluster apply", work).await }
+}
+
+async fn bring_about(file: &File, options: &Options) -> Result<()> {
     let fleet = Fleet::new(file, options);
     let mut work = Work { facts: fleet.facts().await?, fleet, leaving: Vec::new(), program: None };
     let mut failed = BTreeSet::new();
@@ -297,6 +303,11 @@ impl<'a> Work<'a> {
 /// # Errors
 /// Where one is not clean afterwards.
 pub async fn down(file: &File, options: &Options) -> Result<()> {
+    let work = remove(file, options);
+    if options.dry_run { work.await } else { alone(file, "cluster down", work).await }
+}
+
+async fn remove(file: &File, options: &Options) -> Result<()> {
     let fleet = Fleet::new(file, options);
     let all: Vec<_> = fleet.machines.iter().zip(fleet.facts().await?).collect();
     for (machine, facts) in &all {

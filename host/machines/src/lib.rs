@@ -16,6 +16,7 @@ pub mod api;
 mod apply;
 mod file;
 mod fleet;
+mod lock;
 mod machine;
 mod plan;
 mod ssh;

@@ -3,6 +3,7 @@
 use crate::api::{Ask, View};
 use crate::file::File;
 use crate::fleet::{Fleet, Options};
+use crate::lock::alone;
 use crate::machine::{Facts, Holds, Machine, Program};
 use crate::version::Version;
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -49,6 +50,11 @@ pub async fn upgrade(file: &File, options: &Options, upgrade: &Upgrade) -> Resul
         Target::Program(path) => Some(Program::open(path.as_deref().or(file.program.as_deref()))?),
         Target::Previous => None,
     };
+    // A dry run brings the program to the machines, too.
+    alone(file, "upgrade", bring(file, options, upgrade, program)).await
+}
+
+async fn bring(file: &File, options: &Options, upgrade: &Upgrade, program: Option<Program>) -> Result<()> {
     let fleet = Fleet::new(file, options);
     let mut chosen = Vec::new();
     for (machine, facts) in fleet.machines.iter().zip(fleet.facts().await?) {

@@ -2,7 +2,7 @@
 
 use crate::hosts::Hosts;
 use anyhow::{Result, ensure};
-use orlop_tests::eventually;
+use orlop_tests::{Running, eventually};
 use std::fs;
 
 /// All that Orlop could leave on a machine.
@@ -41,6 +41,18 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     hosts.says("cluster apply --dry-run", 0, "a: begin a new cluster")?;
     ensure!(hosts.on(0, TRACES)?.is_empty(), "{}", hosts.on(0, TRACES)?);
 
+    // One command works at a time, and one that is killed holds up no other.
+    hosts.write("masters: [{name: a, address: @0, user: admin, flags: [--runtime=runc], prepare: 'touch /run/begun; while [ -e /run/begun ]; do sleep 0.1; done; exit 1'}]")?;
+    let first =
+        Running(hosts.command(hosts.path("orlop")).args(["cluster", "apply"]).env("USER", "ada").spawn()?);
+    eventually("it to begin", || Ok(hosts.on(0, "test -e /run/begun").ok()))?;
+    for second in ["cluster apply", "cluster down --yes", "upgrade"] {
+        hosts.says(second, 1, "a is in use by `orlop cluster apply` of ada since 20")?;
+    }
+    drop(first);
+    hosts.on(0, "rm /run/begun")?;
+
+    write(&hosts, "{labels: {rack: one}}", a, &format!("{b}, {c}"))?;
     let said = hosts.says("cluster apply", 0, "c: join as a worker")?;
     hosts.settle(&[0, 1, 2])?;
     ensure!(hosts.kubectl("get nodes -l rack=one -o name")? == "node/b\nnode/c\n");
