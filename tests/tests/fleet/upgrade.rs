@@ -2,7 +2,7 @@
 
 use crate::hosts::Hosts;
 use crate::load::under_load;
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use orlop_tests::{eventually, repository, succeed};
 use std::process::Command;
 
@@ -141,6 +141,35 @@ done
 cp "$0/orlop-supervisor.service" usr/lib/systemd/system/
 dpkg-deb -Znone --build . ../$1.deb
 "#;
+
+#[test]
+fn the_package_runs_a_supervisor_as_the_manual_says() -> Result<()> {
+    let hosts = Hosts::start(&["sshd", "systemd"])?;
+    hosts.write(
+        "masters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@DISK', '@CACHE']}]",
+    )?;
+    hosts.orlop("cluster apply", 0)?;
+    succeed(
+        hosts.command("sh").args(["-ec", PACK]).arg(repository().join("packaging")).args(["orlop", OWN]),
+    )?;
+    let token = hosts.on(0, "orlop token create --master")?;
+    let token = token.trim();
+    let (package, master, own) = (hosts.path("orlop.deb"), hosts.lan.address(0), hosts.lan.address(1));
+    let flags = format!("--server https://{master}:6443 --token {token} --host {own}");
+    hosts.on(
+        1,
+        &format!("dpkg -i {}; echo 'ORLOP_FLAGS=\"{flags}\"' >>/etc/orlop/orlop.env", package.display()),
+    )?;
+    // The second start has a token that it needs no more.
+    for start in ["enable --now", "restart"] {
+        hosts.on(1, &format!("systemctl {start} orlop-supervisor"))?;
+        let page = || Ok(hosts.on(1, &format!("curl -ksf https://{own}:8443/")).ok());
+        let log = || hosts.on(1, "journalctl -o cat -u orlop-supervisor").unwrap_or_default();
+        eventually("the supervisor's page", page).with_context(log)?;
+    }
+    hosts.on(1, "echo 'a password that is long' | orlop supervisor user add ada; orlop supervisor user list | grep ada")?;
+    hosts.on(1, "dpkg -r orlop; ! systemctl is-active orlop-supervisor").map(drop)
+}
 
 #[test]
 fn a_machine_with_the_package_gets_packages() -> Result<()> {
