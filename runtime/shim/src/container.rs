@@ -123,15 +123,19 @@ impl Container {
         got
     }
 
-    /// Reads whatever is there now, as far as attached clients allow. The streams take turns, so that one is not
-    /// ended in the log before the other's lines.
+    /// Reads whatever is there at the container's end, however slow attached clients are. The streams take turns, so
+    /// that one is not ended in the log before the other's lines.
     pub(crate) fn drain(&mut self, buffer: &mut [u8]) {
         // A pipe holds 64 KiB; whoever still writes after the end is read by the main loop.
         for _ in 0..64 {
             let mut more = false;
             for index in 0..self.outputs.len() {
                 let name = self.outputs[index].name;
-                more |= !self.congested(name) && matches!(self.pump(index, buffer), Got::Bytes(_));
+                self.attached
+                    .iter_mut()
+                    .filter_map(|client| client.sink(name).as_mut())
+                    .for_each(Sink::hand_over);
+                more |= matches!(self.pump(index, buffer), Got::Bytes(_));
             }
             if !more {
                 return;

@@ -46,6 +46,14 @@ impl Sink {
         }
         true
     }
+
+    /// Puts all that is pending into the pipe, where the client finds it whatever becomes of the pod or of its connection.
+    pub(crate) fn hand_over(&mut self) {
+        // What finds no room stays pending.
+        if !self.pending.is_empty() && sys::widen(&self.fd, self.pending.len()).is_ok() {
+            self.flush();
+        }
+    }
 }
 
 /// What one read brought.

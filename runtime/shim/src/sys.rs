@@ -195,6 +195,16 @@ pub(crate) fn set_nonblocking(fd: &OwnedFd) -> io::Result<()> {
     }
 }
 
+/// Makes a pipe hold so many bytes more.
+pub(crate) fn widen(pipe: &OwnedFd, bytes: usize) -> io::Result<()> {
+    let more = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
+    // SAFETY: no pointers.
+    unsafe {
+        let size = check(libc::fcntl(pipe.as_raw_fd(), libc::F_GETPIPE_SZ))?;
+        check(libc::fcntl(pipe.as_raw_fd(), libc::F_SETPIPE_SZ, size.saturating_add(more))).map(drop)
+    }
+}
+
 /// Reads; `Ok(None)` when it would block.
 pub(crate) fn read(fd: &OwnedFd, buffer: &mut [u8]) -> io::Result<Option<usize>> {
     // SAFETY: the pointer and the length describe `buffer`.

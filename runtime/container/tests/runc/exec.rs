@@ -157,6 +157,27 @@ async fn attach_joins_the_main_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_slow_client_gets_all_that_a_container_wrote_before_its_end() {
+    let f = Fixture::new().await;
+    let pod = f.run_pod("slow").await;
+    // More than the client's pipe holds, and so little that the container can end.
+    let mut config = shell("main", "read go; seq 100000 116999 >/dev/shm/all; cat /dev/shm/all");
+    config.stdin = true;
+    let id = f.run_container(&pod, config).await;
+    let request =
+        AttachRequest { container_id: id.clone(), stdin: true, stdout: true, stderr: true, tty: false };
+    let session = f.runtime.attach(request).await.unwrap();
+    session.stdin.unwrap().write_all(b"\n").await.unwrap();
+    assert_eq!(tokio::time::timeout(PATIENCE, session.exit).await.unwrap().unwrap(), 0);
+    let all: String = (100_000..117_000).map(|n| format!("{n}\n")).collect();
+    assert_eq!(f.log_text(&id).await.len(), all.len());
+    f.runtime.stop_pod_sandbox(&pod).await.unwrap();
+    let mut text = String::new();
+    session.stdout.unwrap().read_to_string(&mut text).await.unwrap();
+    assert!(text == all, "{} of {} bytes", text.len(), all.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_a_client_typed_arrives_though_it_has_gone() {
     let f = Fixture::new().await;
     let pod = f.run_pod("gone").await;
