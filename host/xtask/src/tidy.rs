@@ -11,6 +11,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "orlop-apimachinery",
         "orlop-cron",
+        "orlop-durable",
         "orlop-netfilter",
         "orlop-preflight",
         "orlop-serving",
