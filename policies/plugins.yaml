@@ -13,8 +13,8 @@ precedence: object
 userPlugins: true
 
 admission:
-  # Enabled admission plugins by the name in their manifest, in their order. A name that no
-  # plugin has is passed over.
+  # The order of admission plugins, by the name in their manifest. The built-in plugins below are on
+  # even if you leave them out. DenyServiceExternalIPs is built in too, and is on only if it is listed.
   order:
     - NamespaceLifecycle
     - LimitRanger
@@ -30,7 +30,9 @@ admission:
     - DefaultIngressClass
     - NodeDeclaredFeatureValidator
     - PodResizeValidator
-  # Whether admission plugins that are not listed are asked too, after the listed ones, by name.
+  # To turn plugins off, name them:
+  #   disabled: [DefaultTolerationSeconds]
+  # Whether your own admission plugins are called even if they are not listed: after the others, by name.
   userPlugins: true
 
 # No plugin gets more than this, whatever its manifest or its object says.

@@ -274,7 +274,7 @@ impl Controller {
         Ok(response.plans)
     }
 
-    /// A call failed: its keys wait, each longer each time; and so does a plugin that goes on failing.
+    /// A call failed: its keys wait, each longer each time; and so does a plugin that fails on every key.
     async fn failed(&self, asked: &[Asked], failure: &PluginFailure, failures: &mut u32) {
         *failures += 1;
         for asked in asked {
@@ -288,7 +288,7 @@ impl Controller {
             s.failures_in_a_row = in_a_row;
             s.last_failure = failure.to_string();
         });
-        if in_a_row > PATIENCE {
+        if in_a_row > PATIENCE && self.spec.plugin.is_broken() {
             let doubled = 1u32 << (in_a_row - PATIENCE).min(16);
             tokio::time::sleep((Duration::from_millis(100) * doubled).min(LONGEST_PAUSE)).await;
         }

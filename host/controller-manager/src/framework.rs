@@ -46,6 +46,11 @@ pub trait ControllerPlugin: Send + Sync + 'static {
 
     /// Tells of a failure that no instance was part of.
     fn failed(&self, _failure: &PluginFailure) {}
+
+    /// After a failure: whether the plugin fails on ordinary input too. Otherwise only the failing keys wait.
+    fn is_broken(&self) -> bool {
+        true
+    }
 }
 
 /// An instance. After an error it is dropped.

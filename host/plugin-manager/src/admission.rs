@@ -4,15 +4,18 @@
 //! declare are looked up, and the request goes to a worker thread, which takes whatever waits at that moment
 //! as one batch through the chain. Async threads never run plugin code.
 //!
-//! Invariant: where a plugin fails and its policy is `Fail`, the request is refused; only what is
-//! needed to repair the cluster passes (see [`is_exempt`]). It is the same while one that decided before a restart is
-//! still being loaded.
+//! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
+//! keep a cluster repairable. The same holds while a plugin that decided before a restart is still being loaded.
 
 mod chain;
 mod context;
+mod failure;
 mod grounds;
 mod memo;
+mod mutations;
 mod namespaces;
+mod probe;
+mod queue;
 mod trial;
 mod wire;
 mod worker;
@@ -23,18 +26,20 @@ use super::set::PluginSets;
 use async_trait::async_trait;
 use chain::Chain;
 use context::{ContextSource, Lists};
+use failure::Role;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ApiClient;
 use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
 use orlop_plugin::Runtime;
 use orlop_plugin::manifest::admission::Phase;
 use parking_lot::RwLock;
+use queue::{Job, Workers};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use worker::{Case, Job, Workers};
+use worker::Case;
 
 /// How long a request waits for users' plugins after the start.
 const START_UP: Duration = Duration::from_secs(10);
@@ -44,6 +49,7 @@ pub(crate) struct PluginAdmission {
     runtime: Arc<Runtime>,
     sets: PluginSets,
     policy: watch::Receiver<Arc<PluginPolicy>>,
+    builtins_loaded: watch::Receiver<bool>,
     users_loaded: watch::Receiver<bool>,
     chain: RwLock<Arc<Chain>>,
     context: Arc<ContextSource>,
@@ -68,6 +74,7 @@ impl PluginAdmission {
             runtime,
             sets: manager.sets(),
             policy,
+            builtins_loaded: manager.builtins_loaded(),
             users_loaded: manager.users_loaded(),
             chain: RwLock::default(),
             workers: Workers::start(&context)?,
@@ -85,16 +92,10 @@ impl PluginAdmission {
                 return chain.clone();
             }
         }
-        let chain = Arc::new(Chain::link(&self.runtime, set, policy));
+        let chain = Arc::new(Chain::link(&self.runtime, set, policy, &self.chain.read()));
         self.context.follow(&chain);
         *self.chain.write() = chain.clone();
         chain
-    }
-
-    /// Waits until users' plugins have been loaded after the start.
-    async fn loaded(&self) -> bool {
-        let mut loaded = self.users_loaded.clone();
-        tokio::time::timeout(START_UP, loaded.wait_for(|l| *l)).await.is_ok_and(|r| r.is_ok())
     }
 
     async fn run(
@@ -133,20 +134,27 @@ impl PluginAdmission {
         }
     }
 
+    /// Waits for the plugins that the requests must not pass without. Returns the verdicts if they are not there.
     async fn gate(&self, requests: &[AdmissionRequest]) -> Option<Vec<Verdict>> {
-        if requests.iter().all(is_exempt) {
-            return None;
+        for request in requests {
+            let refusal = match Role::of(request) {
+                Role::Repair => None,
+                Role::Heartbeat | Role::NodeStatus => wait_for(&self.builtins_loaded).await.err(),
+                Role::ControlPlane => wait_for(&self.users_loaded).await.err(),
+                Role::Ordinary => wait_for(&self.users_loaded).await.err().or_else(|| self.awaited()),
+            };
+            if let Some(refusal) = refusal {
+                return Some(vec![refusal; requests.len()]);
+            }
         }
-        let refusal = if self.loaded().await { self.awaited()? } else { unavailable() };
-        let verdict = |r: &AdmissionRequest| if is_exempt(r) { Verdict::allow() } else { refusal.clone() };
-        Some(requests.iter().map(verdict).collect())
+        None
     }
 
     /// The refusal, while a plugin that must be asked is still being loaded.
     fn awaited(&self) -> Option<Verdict> {
         let set = self.sets.borrow();
         let error = "it is still being loaded after a restart";
-        let message = worker::failing(set.awaited.first()?, &error);
+        let message = failure::message(set.awaited.first()?, &error);
         Some(Verdict::deny(Status::internal(message)))
     }
 }
@@ -156,23 +164,13 @@ fn unavailable() -> Verdict {
     Verdict::deny(Status::failure(Reason::ServiceUnavailable, message))
 }
 
-/// Requests that no failing plugin may refuse: those about plugins, the control plane's own in its
-/// namespaces, and what nodes say of themselves. Otherwise a broken plugin could not be repaired, and nodes would count as
-/// lost for as long.
-fn is_exempt(request: &AdmissionRequest) -> bool {
-    if chain::is_of_plugins(&request.gvr) {
-        return true;
+async fn wait_for(loaded: &watch::Receiver<bool>) -> Result<(), Verdict> {
+    if *loaded.borrow() {
+        return Ok(());
     }
-    let user = &request.user;
-    if user.groups.iter().any(|g| g == "system:nodes")
-        && (&*request.gvr.group, &*request.gvr.resource) == ("", "nodes")
-    {
-        return true;
-    }
-    let is_control_plane = user.groups.iter().any(|g| g == "system:masters" || g == "system:nodes")
-        || user.name.starts_with("system:kube-")
-        || user.name.starts_with("system:serviceaccount:kube-system:");
-    is_control_plane && ["kube-system", "kube-node-lease"].contains(&request.namespace.as_str())
+    let mut loaded = loaded.clone();
+    let waited = tokio::time::timeout(START_UP, loaded.wait_for(|loaded| *loaded)).await;
+    if waited.is_ok_and(|result| result.is_ok()) { Ok(()) } else { Err(unavailable()) }
 }
 
 #[async_trait]

@@ -2,20 +2,41 @@
 //!
 //! Each operation gets an instance of its own, so that a plugin holds no memory while nothing happens.
 
-use crate::health::{Health, MemoryUse};
-use crate::manager::record;
+use crate::health::{Health, MemoryUse, PROBE_BYTES};
 use crate::set::{ActivePlugin, PluginSets};
 use orlop_cloud::{Check, Cloud, Sandbox};
-use orlop_plugin::cloud::{CloudWorld, Https};
+use orlop_plugin::cloud::{CloudWorld, Https, Request, Response};
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::sync::watch;
 
 struct Wasm {
     plugin: Plugin<CloudWorld>,
     health: Arc<Health>,
+    /// The first small request that it handled.
+    known_good: OnceLock<Vec<u8>>,
+}
+
+/// Keeps a probe from reaching the provider.
+struct Offline;
+
+impl Https for Offline {
+    fn send(&mut self, _: Request) -> Result<Response, String> {
+        Err("the provider is not reachable during a health probe".to_owned())
+    }
+}
+
+impl Wasm {
+    /// Whether it still handles a request that it handled before, so that a failure was that of one object.
+    fn passes_probe(&self) -> bool {
+        let Some(request) = self.known_good.get() else { return false };
+        self.plugin
+            .instantiate()
+            .and_then(|mut instance| instance.perform(request, Box::new(Offline)))
+            .is_ok()
+    }
 }
 
 impl Sandbox for Wasm {
@@ -30,7 +51,16 @@ impl Sandbox for Wasm {
             check(&answer).map_err(PluginError::bad_output)?;
             Ok(answer)
         });
-        record(&self.health, &result);
+        match &result {
+            Ok(_) => {
+                self.health.succeeded();
+                if request.len() <= PROBE_BYTES {
+                    self.known_good.get_or_init(|| request.to_vec());
+                }
+            }
+            Err(error) if self.passes_probe() => self.health.count(error, None),
+            Err(error) => _ = self.health.failed(Instant::now(), error),
+        }
         result.map_err(|error| error.to_string())
     }
 }
@@ -42,7 +72,7 @@ fn open(runtime: &Runtime, active: &ActivePlugin) -> Option<Cloud> {
         name: active.object.clone(),
         features: active.manifest().cloud.as_ref()?.features.clone(),
         endpoints: active.facts.spec.endpoints.clone(),
-        sandbox: Box::new(Wasm { plugin, health: active.health.clone() }),
+        sandbox: Box::new(Wasm { plugin, health: active.health.clone(), known_good: OnceLock::new() }),
     })
 }
 

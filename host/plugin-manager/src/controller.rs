@@ -4,11 +4,12 @@
 //! a candidate that declares other watches or inputs is not let in here (see the manager). A new plugin
 //! that begins in shadow runs with empty plans in place of those of an active revision.
 
+mod probe;
 mod trial;
 
 use super::access;
 use super::comparison::Candidate;
-use super::health::{Health, MemoryUse};
+use super::health::{Health, MemoryUse, ORDINARY_BYTES};
 use super::set::{ActivePlugin, PluginSets};
 use orlop_apimachinery::UserInfo;
 use orlop_controller_manager::plan::Response;
@@ -20,6 +21,7 @@ use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime, Slot};
 use parking_lot::RwLock;
+use probe::Probe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
@@ -31,6 +33,7 @@ use trial::Trial;
 struct Linked {
     plugin: Arc<Plugin<ControllerWorld>>,
     health: Arc<Health>,
+    probe: Arc<Probe>,
     revision: u64,
 }
 
@@ -48,6 +51,7 @@ struct WasmController {
 struct LoadedController {
     slot: Slot<ControllerWorld>,
     health: Arc<Health>,
+    probe: Arc<Probe>,
     memory: MemoryUse,
     revision: u64,
 }
@@ -73,13 +77,15 @@ fn convert_error(error: &PluginError) -> PluginFailure {
 impl Linked {
     fn new(runtime: &Runtime, active: &ActivePlugin) -> Result<Self, PluginError> {
         let plugin = Arc::new(runtime.link(&active.compiled, active.options.clone())?);
-        Ok(Self { plugin, health: active.health.clone(), revision: active.revision })
+        let probe = Arc::new(Probe::new(active.manifest()));
+        Ok(Self { plugin, health: active.health.clone(), probe, revision: active.revision })
     }
 
     fn loaded(&self) -> LoadedController {
         LoadedController {
             slot: Slot::new(self.plugin.clone()),
             health: self.health.clone(),
+            probe: self.probe.clone(),
             memory: MemoryUse::new(self.health.clone()),
             revision: self.revision,
         }
@@ -87,10 +93,38 @@ impl Linked {
 }
 
 impl LoadedController {
-    /// The plans for a request with so many items, checked: what is no list of plans is a failure like a trap.
+    /// The plans for a request with so many items. A failure is blamed on the plugin only if it fails the probe too.
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
         let began = Instant::now();
-        let answer = self.slot.reconcile(request).and_then(|answer| match Response::parse(&answer, items) {
+        let answer = self.call(request, items);
+        self.health.latency.add(began.elapsed());
+        match &answer {
+            Ok(_) => {
+                self.health.succeeded();
+                self.probe.handled(request, items);
+                self.memory.set(self.slot.instance().map_or(0, |(i, _)| i.memory_bytes()));
+            }
+            Err(error) => {
+                if request.len() > ORDINARY_BYTES * items.max(1) {
+                    self.health.count_oversized(error, None);
+                } else {
+                    self.health.count(error, None);
+                }
+                let probe = self.probe.clone();
+                if !probe.requests().any(|(request, items)| self.call(request, items).is_ok()) {
+                    self.health.blame(Instant::now());
+                }
+                self.slot.clear();
+                self.memory.set(0);
+            }
+        }
+        answer
+    }
+
+    /// An answer that is not a list of plans is a failure like a trap.
+    fn call(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
+        let answer = self.slot.reconcile(request)?;
+        match Response::parse(&answer, items) {
             Ok(_) => Ok(answer),
             Err(why) => {
                 self.slot.clear();
@@ -99,19 +133,7 @@ impl LoadedController {
                     other => PluginError::bad_output(other.to_string()),
                 })
             }
-        });
-        self.health.latency.add(began.elapsed());
-        match &answer {
-            Ok(_) => {
-                self.health.succeeded();
-                self.memory.set(self.slot.instance().map_or(0, |(i, _)| i.memory_bytes()));
-            }
-            Err(error) => {
-                self.health.failed(Instant::now(), error);
-                self.memory.set(0);
-            }
         }
-        answer
     }
 }
 
@@ -137,8 +159,12 @@ impl ControllerPlugin for WasmController {
 
     fn failed(&self, failure: &PluginFailure) {
         if let Some(active) = &self.active {
-            active.health.failed(Instant::now(), &PluginError::NoRoom { message: failure.to_string() });
+            active.health.count_oversized(&PluginError::NoRoom { message: failure.to_string() }, None);
         }
+    }
+
+    fn is_broken(&self) -> bool {
+        self.active.as_ref().is_some_and(|active| active.health.is_open())
     }
 }
 

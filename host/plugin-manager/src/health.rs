@@ -1,7 +1,11 @@
-//! Health of one active plugin: counts failures, opens the breaker, lets probes through.
+//! Health of one plugin revision: failure counts and a circuit breaker.
 //!
-//! Closed: every call is let through. Three failures within a minute open it: calls are refused
-//! (the failure policy applies) until the back-off is over, then one probe is let through; its success
+//! Every failure is counted and reported. Only one that the adapter [blames](Health::blame) on the plugin moves the
+//! breaker: after a failed call the adapter tries ordinary input, and blames the plugin if that fails too. So no
+//! request, however it is crafted, suspends or rolls back a plugin that works for the others.
+//!
+//! Closed: every call is let through. Three blamed failures within a minute open the breaker: calls are refused
+//! (the failure policy applies) until the back-off is over, then one trial call is let through; its success
 //! closes the breaker, its failure doubles the back-off.
 
 use super::latency::Latency;
@@ -17,6 +21,10 @@ use tokio::sync::Notify;
 pub(crate) const FAILURES: usize = 3;
 /// … within this time are too many.
 pub(crate) const WINDOW: Duration = Duration::from_secs(60);
+/// Largest input that counts as ordinary.
+pub(crate) const ORDINARY_BYTES: usize = 128 << 10;
+/// Largest input that is kept to probe a plugin with: far enough below any limit to succeed again.
+pub(crate) const PROBE_BYTES: usize = 16 << 10;
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
@@ -25,6 +33,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(120);
 pub(crate) struct Report {
     /// Failures since the revision became active.
     pub(crate) failures: u64,
+    /// Those of them that were on oversized input, which no rollout budget counts.
+    pub(crate) oversized: u64,
     /// The last failure: a CamelCase reason and a sentence.
     pub(crate) last: Option<(&'static str, String)>,
     /// Whether calls are refused at the moment.
@@ -35,6 +45,7 @@ pub(crate) struct Report {
 pub(crate) struct Health {
     /// As `report.open`; changed while `state` is locked, read without it.
     open: AtomicBool,
+    wants_baseline: AtomicBool,
     calls: AtomicU64,
     reasons: Mutex<BTreeMap<&'static str, u64>>,
     memory: AtomicI64,
@@ -54,6 +65,13 @@ struct State {
     report: Report,
 }
 
+impl Report {
+    /// The failures that count against the budget of a rollout.
+    pub(crate) const fn budgeted(&self) -> u64 {
+        self.failures - self.oversized
+    }
+}
+
 impl Health {
     /// `changed` is notified of every failure and recovery.
     pub(crate) fn new(changed: Arc<Notify>) -> Self {
@@ -67,6 +85,7 @@ impl Health {
         };
         Self {
             open: AtomicBool::new(false),
+            wants_baseline: AtomicBool::new(false),
             calls: AtomicU64::new(0),
             reasons: Mutex::default(),
             memory: AtomicI64::new(0),
@@ -107,15 +126,37 @@ impl Health {
         self.changed.notify_one();
     }
 
-    /// A call failed. Returns whether the breaker is open now.
+    /// The plugin failed regardless of its input. Returns whether the breaker is open now.
     pub(crate) fn failed(&self, now: Instant, error: &PluginError) -> bool {
-        self.failed_at(now, error, None)
+        self.count(error, None);
+        self.blame(now)
     }
 
-    /// The same, where it is known which object the call was about.
-    pub(crate) fn failed_at(&self, now: Instant, error: &PluginError, object: Option<&str>) -> bool {
+    /// Counts a failed call, about `object` if that is known. The breaker does not move.
+    pub(crate) fn count(&self, error: &PluginError, object: Option<&str>) {
+        self.record(error, object, false);
+    }
+
+    /// As [`Health::count`], for an input so large that the failure says nothing about the plugin.
+    pub(crate) fn count_oversized(&self, error: &PluginError, object: Option<&str>) {
+        self.record(error, object, true);
+    }
+
+    fn record(&self, error: &PluginError, object: Option<&str>, is_oversized: bool) {
         self.calls.fetch_add(1, Ordering::Relaxed);
         *self.reasons.lock().entry(error.reason()).or_default() += 1;
+        let message = object.map_or_else(|| error.to_string(), |at| format!("{error} (about {at})"));
+        {
+            let report = &mut self.state.lock().report;
+            report.failures += 1;
+            report.oversized += u64::from(is_oversized);
+            report.last = Some((error.reason(), message));
+        }
+        self.changed.notify_one();
+    }
+
+    /// The last failure was the plugin's own, not its input's. Returns whether the breaker is open now.
+    pub(crate) fn blame(&self, now: Instant) -> bool {
         let open = {
             let mut state = self.state.lock();
             state.recent.retain(|t| now.duration_since(*t) < WINDOW);
@@ -131,15 +172,25 @@ impl Health {
             }
             let keep = state.recent.len().saturating_sub(FAILURES);
             state.recent.drain(..keep);
-            state.report.failures += 1;
-            state.report.last = Some((
-                error.reason(),
-                object.map_or_else(|| error.to_string(), |at| format!("{error} (about {at})")),
-            ));
             state.report.open
         };
         self.changed.notify_one();
         open
+    }
+
+    /// Whether calls are refused at the moment.
+    pub(crate) fn is_open(&self) -> bool {
+        self.open.load(Ordering::Acquire)
+    }
+
+    /// Asks the adapter to time one call with ordinary input, so that [`Health::latency`] has one that no client chose.
+    pub(crate) fn request_baseline(&self) {
+        self.wants_baseline.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether that was asked for since the last call of this.
+    pub(crate) fn take_baseline_request(&self) -> bool {
+        self.wants_baseline.load(Ordering::Relaxed) && self.wants_baseline.swap(false, Ordering::Relaxed)
     }
 
     /// Calls that ended, well or not.
@@ -270,6 +321,14 @@ mod tests {
         assert_eq!(health.memory_bytes(), 170);
         drop(a);
         assert_eq!(health.memory_bytes(), 50);
+    }
+
+    #[test]
+    fn failures_that_are_not_blamed_on_the_plugin_never_open() {
+        let health = Health::new(Arc::default());
+        (0..100).for_each(|_| health.count(&PluginError::Gone, Some("pods/shop/web")));
+        assert!(health.admits(Instant::now()) && !health.take_tripped());
+        assert_eq!(health.report().failures, 100);
     }
 
     #[test]

@@ -30,7 +30,6 @@ mod start;
 
 use super::access::Access;
 use super::discovery::Discovery;
-use super::health::Health;
 use super::modules::ModuleStore;
 use super::names::Register;
 use super::object::{Fetched, PLUGINS, PluginSpec, StageError};
@@ -44,7 +43,8 @@ use orlop_apimachinery::Object;
 use orlop_client::{
     ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, ResourceRef, WriteOptions,
 };
-use orlop_plugin::{Kind, PluginError, Runtime};
+use orlop_plugin::{Kind, Runtime};
+use orlop_scheduler::InForce;
 use parking_lot::Mutex;
 use report::{Reporter, Standing};
 use revisions::Ledger;
@@ -54,7 +54,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -89,6 +89,7 @@ pub(crate) struct PluginManager {
     identity: String,
     policy: watch::Receiver<Arc<PluginPolicy>>,
     sets: watch::Sender<Arc<PluginSet>>,
+    builtins_loaded: watch::Sender<bool>,
     users_loaded: watch::Sender<bool>,
     complete: watch::Sender<bool>,
     changed: Arc<Notify>,
@@ -100,8 +101,8 @@ pub(crate) struct PluginManager {
     counts: Counts,
     discovery: Discovery,
     speaker: Speaker,
-    /// Each plugin that the scheduler knows, with the profiles that enable it.
-    profiles: Mutex<BTreeMap<String, Vec<String>>>,
+    /// Which scheduler profiles enable which plugin.
+    profiles: Mutex<InForce>,
 }
 
 /// How a staging ended: plugin, number of the staging, outcome.
@@ -153,6 +154,7 @@ impl PluginManager {
             identity: identity.to_owned(),
             policy,
             sets,
+            builtins_loaded: watch::Sender::new(false),
             users_loaded: watch::Sender::new(false),
             complete: watch::Sender::new(false),
             changed: Arc::default(),
@@ -177,6 +179,11 @@ impl PluginManager {
         self.sets.subscribe()
     }
 
+    /// Turns true when the built-in admission plugins have been staged.
+    pub(crate) fn builtins_loaded(&self) -> watch::Receiver<bool> {
+        self.builtins_loaded.subscribe()
+    }
+
     /// Turns true when the built-in admission plugins, and users' plugins that were there at the
     /// start, have been staged.
     pub(crate) fn users_loaded(&self) -> watch::Receiver<bool> {
@@ -189,7 +196,7 @@ impl PluginManager {
     }
 
     /// Takes in which profiles enable which plugin.
-    pub(crate) fn set_profiles(&self, profiles: BTreeMap<String, Vec<String>>) {
+    pub(crate) fn set_profiles(&self, profiles: InForce) {
         let mut known = self.profiles.lock();
         if *known != profiles {
             *known = profiles;
@@ -266,7 +273,7 @@ impl PluginManager {
         events: EventRecorder,
     ) {
         self.start(&mut session).await;
-        self.tell_of_strangers();
+        self.warn_of_policy();
         let mut reporter = Reporter::new(session.client.clone(), self.identity.clone(), events);
         let mut policy = self.policy.clone();
         let mut audits = tokio::time::interval(AUDIT);
@@ -288,7 +295,7 @@ impl PluginManager {
             self.follow_speaker(&mut session);
             let recorded = self.record(&session).await;
             let standings: Vec<(String, Standing)> =
-                self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(e))).collect();
+                self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(n, e))).collect();
             let all_told = reporter.publish(&session.cache, &standings).await && recorded;
             tokio::select! {
                 () = self.changed.notified() => {}
@@ -297,7 +304,7 @@ impl PluginManager {
                         return;
                     }
                     tracing::info!("plugin policy changed, staging all plugins again");
-                    self.tell_of_strangers();
+                    self.warn_of_policy();
                     self.audit(&mut session).await;
                     dirty.lock().extend(self.entries.lock().keys().cloned());
                 }
@@ -325,13 +332,16 @@ impl PluginManager {
         }
     }
 
-    /// Warns of names in the policy that no plugin has: it is right where one is to come, and misspelt otherwise.
-    fn tell_of_strangers(&self) {
+    /// Warns of dangerous rules, and of names in the policy that no plugin has: misspelt, or yet to be installed.
+    fn warn_of_policy(&self) {
         let policy = self.policy.borrow().clone();
         let known: BTreeSet<String> = self.entries.lock().values().flat_map(Entry::names).collect();
         for (place, name) in policy.names().filter(|(_, name)| !known.contains(*name)) {
             let near = orlop_plugin::nearest(name, known.iter().map(String::as_str)).unwrap_or_default();
             tracing::warn!(plugin = name, place, near, "the plugin policy names a plugin that is not there");
+        }
+        for (plugin, why) in policy.risks() {
+            tracing::warn!(plugin, "the plugin policy weakens a built-in admission plugin: {why}");
         }
     }
 
@@ -351,10 +361,11 @@ impl PluginManager {
                 session.ledger.forget(name);
                 return;
             }
-            self.stage_if_changed(session, name, PluginSpec::builtin(name), None).await;
+            let spec = self.with_entry(name, |entry| restored(name, entry));
+            self.stage_if_changed(session, name, spec.clone(), None).await;
             // Until what users put in its place is out of it, there is nothing to show.
             if self.with_entry(name, |entry| entry.staging.is_none()) {
-                materialise(session.client.as_ref(), name).await;
+                materialise(session.client.as_ref(), name, &spec).await;
             }
             return;
         };
@@ -371,7 +382,14 @@ impl PluginManager {
             Err(error) => {
                 self.refuse(name, object.meta().generation, StageError::Spec(error));
             }
-            Ok(spec) if !spec.is_enabled() => self.disable(name, object.meta().generation),
+            Ok(spec) if !spec.is_enabled() => {
+                if self.stager.names.carried_of_kind(Kind::Admission).any(|carried| carried == name)
+                    && self.with_entry(name, |entry| entry.standing.state != report::State::Disabled)
+                {
+                    tracing::warn!(plugin = name, "a built-in admission plugin is disabled by spec.enabled");
+                }
+                self.disable(name, object.meta().generation);
+            }
             Ok(spec) => self.stage_if_changed(session, name, spec, Some(&object)).await,
         }
     }
@@ -556,13 +574,25 @@ impl PluginManager {
     }
 }
 
+/// The spec with which the object of a built-in plugin comes back. An admission plugin keeps its configuration, so that
+/// a deletion, for example by a pruning tool, never relaxes a check.
+fn restored(name: &str, entry: &Entry) -> PluginSpec {
+    let check =
+        entry.active.as_ref().filter(|active| active.builtin && active.manifest().kind == Kind::Admission);
+    let configured = check.filter(|active| active.facts.spec.source == PluginSpec::builtin(name).source);
+    PluginSpec {
+        config: configured.and_then(|active| active.facts.spec.config.clone()),
+        ..PluginSpec::builtin(name)
+    }
+}
+
 /// Makes the object of a built-in plugin.
-async fn materialise(client: &dyn ApiClient, name: &str) {
+async fn materialise(client: &dyn ApiClient, name: &str, spec: &PluginSpec) {
     let object = serde_json::json!({
         "apiVersion": "orlop.dev/v1",
         "kind": "Plugin",
         "metadata": { "name": name, "labels": { "orlop.dev/builtin": "true" } },
-        "spec": PluginSpec::builtin(name),
+        "spec": spec,
     });
     let options = WriteOptions { field_manager: report::MANAGER.to_owned(), ..WriteOptions::default() };
     let made = client.create(ResourceRef::new(&PLUGINS, "", ""), object.to_string().into(), &options).await;
@@ -570,16 +600,6 @@ async fn materialise(client: &dyn ApiClient, name: &str) {
         && !error.is(orlop_apimachinery::Reason::AlreadyExists)
     {
         tracing::warn!(plugin = name, %error, "the object of a built-in plugin could not be made");
-    }
-}
-
-/// For adapters: reports how a call of a plugin ended.
-pub(crate) fn record<T>(health: &Health, result: &Result<T, PluginError>) {
-    match result {
-        Ok(_) => health.succeeded(),
-        Err(error) => {
-            health.failed(Instant::now(), error);
-        }
     }
 }
 

@@ -15,9 +15,9 @@ use super::set::Facts;
 use orlop_plugin::Digest;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -47,7 +47,6 @@ struct State {
     fresh: Vec<(String, Weak<Facts>)>,
     /// To what `PluginRevision`s referred at the last sweep; before the first one nobody knows.
     referred: Option<BTreeSet<String>>,
-    serial: u64,
 }
 
 /// A file of the folder.
@@ -62,7 +61,8 @@ impl ModuleStore {
     /// A store in `folder`, which is made when it is needed. Only one process may have it.
     pub(crate) fn open(folder: PathBuf) -> Self {
         let names = fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        let is_torn = |path: &PathBuf| name_of(path).starts_with(TEMPORARY);
+        let is_torn =
+            |path: &PathBuf| name_of(path).starts_with(TEMPORARY) || name_of(path).ends_with(".new");
         for torn in names.filter(is_torn) {
             if let Err(error) = fs::remove_file(&torn) {
                 tracing::warn!(path = %torn.display(), %error, "a half-written module could not be removed");
@@ -116,9 +116,7 @@ impl ModuleStore {
             return;
         }
         self.make_room(&state, module.len() as u64);
-        state.serial += 1;
-        let temporary = folder.join(format!("{TEMPORARY}{}-{}", std::process::id(), state.serial));
-        if let Err(error) = write(folder, &temporary, &path, module) {
+        if let Err(error) = write(folder, &path, module) {
             tracing::warn!(path = %path.display(), %error, "a module could not be kept on disk; after a restart its source is needed");
         }
     }
@@ -230,21 +228,9 @@ fn load(path: &Path, digest: &str) -> io::Result<Vec<u8>> {
     Ok(module)
 }
 
-fn write(folder: &Path, temporary: &Path, path: &Path, module: &[u8]) -> io::Result<()> {
+fn write(folder: &Path, path: &Path, module: &[u8]) -> io::Result<()> {
     prepare(folder)?;
-    let written = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(temporary)
-        .and_then(|mut file| file.write_all(module).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(temporary, path))
-        .and_then(|()| File::open(folder)?.sync_all());
-    if written.is_err() {
-        // Best effort: the error that matters is the one returned.
-        let _ = fs::remove_file(temporary);
-    }
-    written
+    orlop_durable::write(path, module, orlop_durable::PRIVATE)
 }
 
 /// Makes the folder, for nobody else to read.

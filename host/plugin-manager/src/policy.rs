@@ -2,6 +2,7 @@
 //!
 //! Strict: an unknown field or an impossible value is an error that names it, and the policy in force stays.
 
+pub(crate) mod admission;
 pub(crate) mod signature;
 pub(crate) mod sources;
 
@@ -15,6 +16,11 @@ use std::time::Duration;
 
 /// The policy that the program carries.
 pub(crate) const DEFAULT: &str = include_str!("../../../policies/plugins.yaml");
+
+/// Limits of built-in plugins, which must handle the largest object that the API accepts. An instance takes only the
+/// memory that it uses.
+const BUILT_IN_MEMORY: usize = 256 << 20;
+const BUILT_IN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Why a policy is not taken. The user must repair the file.
 #[derive(Debug, thiserror::Error)]
@@ -47,10 +53,11 @@ pub enum PolicyError {
 /// The policy.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct PluginPolicy {
-    /// Enabled admission plugins by name, in their order. Others are loaded but never asked.
+    /// Enabled admission plugins by name, in their order, including those that are on by default.
     pub(crate) admission: Vec<String>,
+    disabled_admission: Vec<String>,
     /// Whether admission plugins that users install are asked too, after those listed, in the order of their names.
-    pub(crate) user_admission: bool,
+    user_admission: bool,
     rules: BTreeMap<String, Rule>,
     ceiling: LimitsSpec,
     user_plugins: bool,
@@ -87,7 +94,7 @@ struct File {
     api_version: String,
     kind: String,
     #[serde(default)]
-    admission: AdmissionFile,
+    admission: admission::File,
     #[serde(default)]
     limits: LimitsSpec,
     #[serde(default = "yes")]
@@ -107,15 +114,6 @@ enum Precedence {
     #[default]
     File,
     Object,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct AdmissionFile {
-    #[serde(default)]
-    order: Vec<String>,
-    #[serde(default = "yes")]
-    user_plugins: bool,
 }
 
 const fn yes() -> bool {
@@ -171,7 +169,8 @@ impl PluginPolicy {
         }
         check_limits("limits", file.limits)?;
         Ok(Self {
-            admission: file.admission.order,
+            admission: file.admission.effective_order(),
+            disabled_admission: file.admission.disabled,
             user_admission: file.admission.user_plugins,
             rules: file.plugins,
             ceiling: file.limits,
@@ -197,12 +196,17 @@ impl PluginPolicy {
         &self,
         object: &str,
         manifest: &Manifest,
+        builtin: bool,
         limits: LimitsSpec,
         config: Option<&serde_json::Value>,
     ) -> PluginOptions {
         let rule = self.rules.get(&manifest.name);
         let ruled = rule.map(|r| r.limits).unwrap_or_default();
-        let wish = PluginOptions::from_manifest(manifest);
+        let mut wish = PluginOptions::from_manifest(manifest);
+        if builtin {
+            wish.limits.memory_bytes = wish.limits.memory_bytes.max(BUILT_IN_MEMORY);
+            wish.deadline = wish.deadline.max(BUILT_IN_DEADLINE);
+        }
         let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         let memory = limits.memory_bytes.or(ruled.memory_bytes).map_or(wish.limits.memory_bytes, size);
         let deadline = limits
@@ -226,7 +230,8 @@ impl PluginPolicy {
     /// The names of plugins, each with its place.
     pub(crate) fn names(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let ordered = self.admission.iter().map(|name| ("admission.order", name.as_str()));
-        ordered.chain(self.rules.keys().map(|name| ("plugins", name.as_str())))
+        let disabled = self.disabled_admission.iter().map(|name| ("admission.disabled", name.as_str()));
+        ordered.chain(disabled).chain(self.rules.keys().map(|name| ("plugins", name.as_str())))
     }
 
     /// Gives a plugin a configuration where the file gives it none.
@@ -271,26 +276,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_is_valid_and_in_upstreams_order() {
-        let policy = PluginPolicy::parse(DEFAULT).unwrap();
-        let expected = [
-            "NamespaceLifecycle",
-            "LimitRanger",
-            "ServiceAccount",
-            "NodeRestriction",
-            "PodSecurity",
-            "Priority",
-            "DefaultTolerationSeconds",
-            "DefaultStorageClass",
-            "StorageObjectInUseProtection",
-            "PersistentVolumeClaimResize",
-            "RuntimeClass",
-            "DefaultIngressClass",
-            "NodeDeclaredFeatureValidator",
-            "PodResizeValidator",
-        ];
-        assert_eq!(policy.admission, expected);
-        assert!(policy.allows_user_plugins());
+    fn the_default_allows_user_plugins() {
+        assert!(PluginPolicy::parse(DEFAULT).unwrap().allows_user_plugins());
     }
 
     #[test]

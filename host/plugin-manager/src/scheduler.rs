@@ -16,7 +16,7 @@ use orlop_controller_manager::Grant;
 use orlop_plugin::scheduler::SchedulerWorld;
 use orlop_plugin::{Kind, Plugin, PluginOptions, Runtime};
 use orlop_scheduler::Scheduler;
-use orlop_scheduler::framework::{PluginError, PluginFactory, SchedulerPlugin};
+use orlop_scheduler::framework::{Hooks, PluginError, PluginFactory, SchedulerPlugin};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::collections::HashMap;
@@ -90,8 +90,12 @@ impl Supervisor for Record {
     fn ended(&self, outcome: Result<(), &orlop_plugin::PluginError>) {
         match outcome {
             Ok(()) => self.health.succeeded(),
-            Err(error) => _ = self.health.failed(Instant::now(), error),
+            Err(error) => self.health.count(error, None),
         }
+    }
+
+    fn blame(&self) {
+        self.health.blame(Instant::now());
     }
 
     fn admits(&self) -> bool {
@@ -154,12 +158,12 @@ impl PluginFactory for ActiveSchedulerPlugins {
         try_out(&self.runtime, candidate, opened, args)
     }
 
-    fn sorts_queue(&self, name: &str) -> bool {
+    fn implements(&self, name: &str, hook: Hooks) -> bool {
         let set = self.sets.borrow().clone();
         // A newcomer is asked once it is active, and a configuration must be good then, too.
         let newcomers = set.newcomers_of_kind(Kind::Scheduler).map(|c| &c.plugin);
         let mut named = set.of_kind(Kind::Scheduler).chain(newcomers).filter(|p| p.name() == name);
-        named.any(|p| p.hooks().any(|hook| hook == "queue-sort"))
+        named.any(|p| sections::descriptor(p.manifest()).is_ok_and(|declared| declared.hooks.has(hook)))
     }
 
     fn open_later(&self, name: &str, args: &Value) -> Option<Box<dyn SchedulerPlugin>> {

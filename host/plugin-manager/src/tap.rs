@@ -85,6 +85,14 @@ impl SchedulerPlugin for Tap {
         self.inner.nonsense(message)
     }
 
+    fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
+        self.inner.invalid_score(class, message)
+    }
+
+    fn blame(&mut self) {
+        self.inner.blame();
+    }
+
     fn reset(&mut self) -> Result<(), PluginError> {
         let answer = self.inner.reset();
         self.note(answer, || Call::Reset, |()| Value::Null)

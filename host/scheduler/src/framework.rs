@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Why a plugin gave no answer.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum PluginError {
     /// It trapped, or the runtime refused to go on. The instance is gone.
     #[error("plugin trapped: {message}")]
@@ -637,6 +637,15 @@ pub trait SchedulerPlugin: Send {
         PluginError::Nonsense { message }
     }
 
+    /// As [`SchedulerPlugin::nonsense`], for a score out of range on a node that passed all filters.
+    fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
+        let _ = class;
+        self.nonsense(message)
+    }
+
+    /// The last failure was not caused by one pod. Only such failures lead to a rollback or suspension.
+    fn blame(&mut self) {}
+
     /// Starts over with a fresh instance, with the same arguments.
     fn reset(&mut self) -> Result<(), PluginError>;
 
@@ -763,9 +772,9 @@ pub trait PluginFactory: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Whether the plugin of this name has [`Hooks::QUEUE_SORT`].
-    fn sorts_queue(&self, name: &str) -> bool {
-        name == crate::config::PRIORITY_SORT
+    /// Whether the plugin of this name implements a hook. Asked only about hooks that one plugin answers alone.
+    fn implements(&self, name: &str, hook: Hooks) -> bool {
+        crate::config::EXCLUSIVE_HOOKS.iter().any(|it| it.hook == hook && it.default_plugin == name)
     }
 
     /// Another one whenever [`PluginFactory::open`] would give another plugin than before, with the same arguments.

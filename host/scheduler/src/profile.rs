@@ -1,9 +1,9 @@
 //! A profile: the enabled plugins of one scheduler name, their mirrors, and the open classes.
 //!
-//! Failure policy: while a required filter plugin fails, no pod of the profile is placed; an
-//! optional filter that fails passes every node; a score that fails counts zero. A plugin that
-//! failed rests, 1 s at first and up to 60 s, before it is called again, so that a slow failure is
-//! not paid for by every pod.
+//! Failure policy: a pod for which a required filter plugin fails stays Pending; an optional filter that fails
+//! passes every node; a score that fails counts zero. A failure on one pod affects only the pods of its class.
+//! A plugin that also fails on an ordinary pod is not called for any pod during a back-off of 1 s to 60 s, so
+//! that a slow failure is not paid for by every pod.
 
 mod ask;
 mod choice;
@@ -13,6 +13,8 @@ mod gates;
 mod hooks;
 mod loaded;
 mod overlay;
+mod probe;
+mod quarantine;
 mod verdicts;
 
 use crate::class::Class;
@@ -156,10 +158,8 @@ impl Profile {
     pub fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> EventSet {
         let mut events = EventSet::NONE;
         for loaded in self.plugins.iter_mut().filter(|p| !p.descriptor.watches.is_empty()) {
-            match loaded.sync_objects(table, now) {
-                Ok(true) => events = events.or(EventSet::OBJECTS),
-                Ok(false) => {}
-                Err(error) => loaded.fail(&error, now),
+            if matches!(loaded.sync_objects(table, now), Ok(true)) {
+                events = events.or(EventSet::OBJECTS);
             }
         }
         events

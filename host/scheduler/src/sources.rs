@@ -1,7 +1,7 @@
 //! Where the configuration comes from: a file, and objects on top of it.
 
 use crate::config::{Overlays, Remarks, SchedulerConfig};
-use crate::framework::PluginFactory;
+use crate::framework::{Hooks, PluginFactory};
 use crate::plan::Faults;
 use crate::scheduler::SchedulerError;
 use std::collections::BTreeMap;
@@ -14,6 +14,8 @@ pub struct InForce {
     pub profiles: BTreeMap<String, Vec<String>>,
     /// By profile: what of its object has no effect.
     pub remarks: Remarks,
+    /// By plugin: why it is enabled but never called at one of its hooks.
+    pub uncalled: BTreeMap<String, Vec<String>>,
     /// Why the file, as it is now, is not in force.
     pub refusal: Option<String>,
 }
@@ -45,7 +47,7 @@ impl Sources {
         unsorted: Faults,
     ) -> Result<(SchedulerConfig, InForce), SchedulerError> {
         let (known, off) = (plugins.names(), plugins.off());
-        let (text, remarks) = self.overlays.upon(self.file.as_deref(), &known)?;
+        let (text, mut remarks) = self.overlays.upon(self.file.as_deref(), &known)?;
         for (place, plugin) in
             SchedulerConfig::strangers(&text, &known).iter().filter(|(_, name)| !off.contains(name))
         {
@@ -60,7 +62,7 @@ impl Sources {
             }
             result => result?,
         };
-        match config.check_queue_sort(|name| plugins.sorts_queue(name)) {
+        match config.check_queue_sort(|name| plugins.implements(name, Hooks::QUEUE_SORT)) {
             // A scheduler that does not start helps nobody, and a plugin that sorts may have come or gone meanwhile.
             Err(error) if unsorted == Faults::Bear => {
                 tracing::warn!(%error, "pods of these profiles stand in the queue by keys that do not compare");
@@ -72,7 +74,16 @@ impl Sources {
                 config.profiles.iter().filter(|profile| profile.plugins.iter().any(|p| p.name == *name));
             (name.clone(), profiles.map(|profile| profile.scheduler_name.clone()).collect())
         };
-        let in_force = InForce { profiles: known.iter().map(enabling).collect(), remarks, refusal: None };
+        let mut uncalled: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for profile in &config.profiles {
+            for (plugin, message) in profile.uncalled(|name, hook| plugins.implements(name, hook)) {
+                tracing::warn!(profile = profile.scheduler_name, "{message}");
+                remarks.entry(profile.scheduler_name.clone()).or_default().insert(message.clone());
+                uncalled.entry(plugin).or_default().push(message);
+            }
+        }
+        let profiles = known.iter().map(enabling).collect();
+        let in_force = InForce { profiles, remarks, uncalled, refusal: None };
         Ok((config, in_force))
     }
 }

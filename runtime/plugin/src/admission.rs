@@ -76,6 +76,15 @@ impl Slot<AdmissionWorld> {
     }
 }
 
+/// A warning with this prefix goes to the audit log instead of the client; `KEY=VALUE` follows it.
+const AUDIT_PREFIX: &str = "orlop.dev/audit-annotation:";
+
+/// The key and value, if a warning of a verdict is an audit annotation.
+#[must_use]
+pub fn audit_annotation(warning: &str) -> Option<(&str, &str)> {
+    warning.strip_prefix(AUDIT_PREFIX)?.split_once('=')
+}
+
 /// Warnings of one verdict.
 const MOST_WARNINGS: usize = 16;
 

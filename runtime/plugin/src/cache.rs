@@ -10,8 +10,9 @@
 
 use crate::compile::Digest;
 use nix::fcntl::{Flock, FlockArg};
+use orlop_durable::{PRIVATE, write_unsynced};
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use wasmtime::Engine;
@@ -85,27 +86,10 @@ impl Cache {
         let code = component.serialize().map_err(io::Error::other)?;
         let path = self.path(digest);
         self.trim();
-        self.write(&path, &code)?;
-        self.write(&path.with_extension(CHECKSUM), &crc32fast::hash(&code).to_be_bytes())?;
+        // A file that a power cut damaged fails its checksum and is compiled again.
+        write_unsynced(&path, &code, PRIVATE)?;
+        write_unsynced(path.with_extension(CHECKSUM), crc32fast::hash(&code).to_be_bytes(), PRIVATE)?;
         Ok(deserialize(engine, &path))
-    }
-
-    fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        static SERIAL: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
-        let serial = SERIAL.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let temporary = self.folder.join(format!("tmp-{}-{serial}", std::process::id()));
-        let written = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&temporary)
-            .and_then(|mut file| file.write_all(bytes))
-            .and_then(|()| fs::rename(&temporary, path));
-        if written.is_err() {
-            // Best effort: the error that matters is the one returned.
-            let _ = fs::remove_file(&temporary);
-        }
-        written
     }
 
     /// Removes what is too many, oldest first, and what a killed process left half-written.
@@ -119,7 +103,7 @@ impl Cache {
             let old = modified.elapsed().is_ok_and(|age| age.as_secs() > 3600);
             let name = entry.file_name();
             let name = name.to_string_lossy();
-            if old && (name.starts_with("tmp-") || name.starts_with(LOCK)) {
+            if old && (name.starts_with("tmp-") || name.ends_with(".new") || name.starts_with(LOCK)) {
                 let _ = fs::remove_file(&path);
             } else if path.extension().is_some_and(|e| e == "sha256") {
                 // Of 0.1.0.

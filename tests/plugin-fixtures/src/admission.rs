@@ -118,6 +118,11 @@ pub fn importing(name: &str, import: &str) -> Vec<u8> {
 
 /// A module with all parts given.
 pub fn build(manifest: &str, imports: &str, init: &str, mutate: &str) -> Vec<u8> {
+    with_phases(manifest, imports, init, mutate, ALLOW)
+}
+
+/// The same, with a body for `validate` too.
+pub fn with_phases(manifest: &str, imports: &str, init: &str, mutate: &str, validate: &str) -> Vec<u8> {
     let text = format!(
         r#"(module
             {imports}
@@ -135,7 +140,7 @@ pub fn build(manifest: &str, imports: &str, init: &str, mutate: &str) -> Vec<u8>
             (func (export "orlop:types/lifecycle@1.0.0#init") (param i32 i32) (result i32) {init})
             (func (export "orlop:types/lifecycle@1.0.0#self-test") (result i32) (i32.const 32))
             (func (export "orlop:admission/plugin@1.0.0#mutate") (param $ptr i32) (param $len i32) (result i32) {mutate})
-            (func (export "orlop:admission/plugin@1.0.0#validate") (param $ptr i32) (param $len i32) (result i32) {ALLOW})
+            (func (export "orlop:admission/plugin@1.0.0#validate") (param $ptr i32) (param $len i32) (result i32) {validate})
         )"#
     );
     module(&text, &world("admission", "admission"), manifest)

@@ -167,6 +167,13 @@ fn parse(text: &str) -> Result<Vec<Policy>, PolicyError> {
                 api_version: document.api_version,
             });
         }
+        if let Some(subject) = document.spec.dangerous_subject() {
+            tracing::warn!(
+                "document {} of authorization.yaml lets {subject} read Secrets or change workloads or permissions in \
+                 kube-system, which amounts to administering the cluster; remove it and use RoleBindings instead",
+                at + 1
+            );
+        }
         out.push(document.spec);
     }
     Ok(out)
@@ -195,6 +202,38 @@ impl Policy {
             (None, None) => false,
             (a, b) => a.unwrap_or(true) && b.unwrap_or(true),
         }
+    }
+
+    /// The subject, if it is one that no administrator singled out and the policy gives it control of the cluster.
+    fn dangerous_subject(&self) -> Option<&str> {
+        const BROAD_GROUPS: [&str; 5] =
+            ["*", GROUP_AUTHENTICATED, GROUP_UNAUTHENTICATED, "system:serviceaccounts", "system:nodes"];
+        const TAKEOVERS: [(&str, &str, &str); 5] = [
+            ("get", "", "secrets"),
+            ("create", "", "pods"),
+            ("create", "apps", "daemonsets"),
+            ("create", "rbac.authorization.k8s.io", "clusterrolebindings"),
+            ("create", "orlop.dev", "plugins"),
+        ];
+        let is_broad_group =
+            BROAD_GROUPS.contains(&self.group.as_str()) || self.group.starts_with("system:serviceaccounts:");
+        let is_broad_user = ["*", "system:anonymous"].contains(&self.user.as_str())
+            || self.user.starts_with("system:serviceaccount:") && self.user.ends_with(":default");
+        let subject = match (self.user.is_empty(), self.group.is_empty()) {
+            (true, _) if is_broad_group => &self.group,
+            (false, no_group) if is_broad_user && (no_group || is_broad_group) => &self.user,
+            _ => return None,
+        };
+        let allows = |(verb, group, resource)| {
+            self.allows(&Attributes {
+                verb,
+                group,
+                resource,
+                namespace: "kube-system",
+                ..Attributes::default()
+            })
+        };
+        TAKEOVERS.into_iter().any(allows).then_some(subject)
     }
 
     fn allows(&self, a: &Attributes<'_>) -> bool {
@@ -235,6 +274,22 @@ mod tests {
         assert!(!may(&somebody, "get", "", "/metrics"));
         assert!(!may(&somebody, "list", "pods", ""));
         assert!(may(&UserInfo::new("system:kube-scheduler", Vec::<String>::new()), "list", "pods", ""));
+    }
+
+    #[test]
+    fn rules_that_hand_the_cluster_to_a_broad_subject_are_dangerous() {
+        let subject = |spec: &str| {
+            let text =
+                format!("apiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec: {spec}");
+            parse(&text).unwrap()[0].dangerous_subject().map(str::to_owned)
+        };
+        let first_release =
+            "{group: 'system:serviceaccounts:kube-system', apiGroup: '*', resource: '*', namespace: '*'}";
+        assert_eq!(subject(first_release).as_deref(), Some("system:serviceaccounts:kube-system"));
+        assert!(subject("{user: '*', readonly: true, resource: secrets, namespace: '*'}").is_some());
+        assert_eq!(subject("{user: '*', readonly: true, resource: pods, namespace: '*'}"), None);
+        assert_eq!(subject("{user: jane, group: '*', apiGroup: '*', resource: '*', namespace: '*'}"), None);
+        assert!(parse(BUILT_IN).unwrap().iter().all(|policy| policy.dangerous_subject().is_none()));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The plugins in force, linked, in their order, with their rules.
 
 use super::memo::Memo;
+use super::probe::KnownGood;
 use super::trial::Trial;
 use crate::policy::PluginPolicy;
 use crate::selection::Selection;
@@ -28,6 +29,7 @@ pub(super) struct Link {
     pub(super) plugin: Arc<Plugin<AdmissionWorld>>,
     /// What it said before; only used where its manifest allows that.
     pub(super) memo: Memo,
+    pub(super) known_good: Arc<KnownGood>,
     pub(super) selection: Selection,
     /// Nothing is active: there is only a candidate.
     idle: bool,
@@ -37,7 +39,12 @@ pub(super) struct Link {
 
 impl Chain {
     /// The listed plugins in the order of the policy, then, where the policy allows, the others.
-    pub(super) fn link(runtime: &Runtime, set: Arc<PluginSet>, policy: Arc<PluginPolicy>) -> Self {
+    pub(super) fn link(
+        runtime: &Runtime,
+        set: Arc<PluginSet>,
+        policy: Arc<PluginPolicy>,
+        previous: &Self,
+    ) -> Self {
         // By object; the candidates of which nothing is active are among them.
         let mut all: BTreeMap<&str, (&Arc<ActivePlugin>, bool)> = set
             .candidates_of_kind(Kind::Admission)
@@ -47,16 +54,17 @@ impl Chain {
         let listed =
             policy.admission.iter().filter_map(|name| all.values().find(|(plugin, _)| plugin.name() == name));
         let unlisted = all.values().filter(|(plugin, _)| {
-            policy.user_admission && !plugin.builtin && !policy.admission.iter().any(|n| n == plugin.name())
+            policy.calls(plugin.name(), plugin.builtin)
+                && !policy.admission.iter().any(|n| n == plugin.name())
         });
         let links = listed
             .chain(unlisted)
             .filter_map(|(plugin, idle)| {
                 let trial = set.candidates.get(&plugin.object).and_then(|candidate| {
-                    let link = Link::new(runtime, &candidate.plugin)?;
+                    let link = Link::new(runtime, &candidate.plugin, previous)?;
                     Some(Arc::new(Trial { candidate: candidate.clone(), link: Arc::new(link) }))
                 });
-                Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, plugin)? }))
+                Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, plugin, previous)? }))
             })
             .collect();
         Self { set, policy: Some(policy), links }
@@ -86,12 +94,14 @@ impl Chain {
 }
 
 impl Link {
-    fn new(runtime: &Runtime, active: &Arc<ActivePlugin>) -> Option<Self> {
+    fn new(runtime: &Runtime, active: &Arc<ActivePlugin>, previous: &Chain) -> Option<Self> {
+        let before = previous.links.iter().find(|link| link.active.revision == active.revision);
         match runtime.link::<AdmissionWorld>(&active.compiled, active.options.clone()) {
             Ok(plugin) => Some(Self {
                 active: active.clone(),
                 plugin: Arc::new(plugin),
                 memo: Memo::default(),
+                known_good: before.map(|link| link.known_good.clone()).unwrap_or_default(),
                 // It was checked before it became active.
                 selection: active.facts.spec.selection().unwrap_or_default(),
                 idle: false,
@@ -155,7 +165,7 @@ impl Link {
 }
 
 /// The group of all nodes.
-const NODES: &str = "system:nodes";
+pub(super) const NODES: &str = "system:nodes";
 
 /// Whether these objects say which plugins run.
 pub(super) fn is_of_plugins(gvr: &Gvr) -> bool {

@@ -181,7 +181,7 @@ pub(super) fn validated(
         if known.patch.is_some() {
             return None;
         }
-        verdict.warnings.extend(known.warnings.iter().cloned());
+        wire::add_warnings(&link.active, &known.warnings, &mut verdict);
     }
     Some(verdict)
 }

@@ -3,6 +3,7 @@
 mod awaited;
 mod candidates;
 mod grounds;
+mod isolation;
 mod lookups;
 mod patches;
 
@@ -40,7 +41,8 @@ async fn door(
 
 fn with(order: &str, plugins: &str) -> String {
     format!(
-        "apiVersion: orlop.dev/v1\nkind: PluginPolicy\nadmission: {{order: [{order}]}}\nplugins: {plugins}\n"
+        "apiVersion: orlop.dev/v1\nkind: PluginPolicy\nadmission: {{order: [{order}]}}\nplugins: {plugins}\n\
+         limits: {{memoryBytes: 16777216, deadlineMilliseconds: 100}}\n"
     )
 }
 
@@ -152,7 +154,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let begin = std::time::Instant::now();
     manager.load_builtins(Kind::Admission).await;
     println!("admission plugins compiled in {:?}", begin.elapsed());
-    assert_eq!(manager.sets().borrow().of_kind(Kind::Admission).count(), 14);
+    assert_eq!(manager.sets().borrow().of_kind(Kind::Admission).count(), 15);
 
     let api = Arc::new(MemoryApi::new());
     let put = |resource: &'static str, object: serde_json::Value| {
@@ -243,6 +245,25 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
         denied(&verdicts[1]),
         "pods \"web\" is forbidden: unable to create new content in namespace going because it is being terminated"
     );
+
+    // The largest body that the API takes, of the items that need the most memory once they are parsed.
+    let mut huge = pod(None).unwrap();
+    huge["spec"]["tolerations"] = json!(vec![json!({ "operator": "Exists" }); 140_000]);
+    let old = Arc::new(orlop_apimachinery::Object::from_value(&huge).unwrap());
+    let created = AdmissionRequest { object: Some(huge), ..create("shop", anybody()) };
+    let node = UserInfo::new("system:node:w1", ["system:nodes"]);
+    let by_node = door.mutate(&mut [AdmissionRequest { user: node, ..created.clone() }]).await;
+    assert!(denied(&by_node[0]).ends_with("can only create mirror pods"), "{by_node:?}");
+    let updated = AdmissionRequest { operation: Operation::Update, old_object: Some(old), ..created.clone() };
+    for request in [created, updated] {
+        let mut requests = [request];
+        assert_eq!(denied(&door.mutate(&mut requests).await[0]), "");
+        let verdicts = door.validate(&requests).await;
+        assert_eq!((denied(&verdicts[0]), &verdicts[0].warnings[..]), ("", &[][..]));
+        let enforced =
+            ("pod-security.kubernetes.io/enforce-policy".to_owned(), "privileged:latest".to_owned());
+        assert_eq!(verdicts[0].audit_annotations, [enforced]);
+    }
 
     let begin = std::time::Instant::now();
     let count = 200;

@@ -7,10 +7,10 @@
 
 use super::chain::Link;
 use super::context::{ContextSource, Place, Prefetched};
+use super::mutations::{Mutation, Mutations, rebase};
 use super::wire;
 use crate::comparison::{Candidate, Example, Mode};
-use crate::health::MemoryUse;
-use crate::manager::record;
+use crate::health::{MemoryUse, ORDINARY_BYTES};
 use crate::room::{Load, Room};
 use orlop_apimachinery::Status;
 use orlop_client::admission::AdmissionRequest;
@@ -75,7 +75,8 @@ pub(super) struct Shadow {
 impl Shadow {
     pub(super) fn start(context: &Arc<ContextSource>) -> std::io::Result<Self> {
         let (inbox, questions) = sync_channel(QUEUE);
-        let watcher = Watcher { slots: HashMap::new(), context: context.clone() };
+        let watcher =
+            Watcher { slots: HashMap::new(), context: context.clone(), mutations: Mutations::default() };
         thread::Builder::new().name("admission-shadow".to_owned()).spawn(move || watcher.run(&questions))?;
         Ok(Self { inbox, load: Load::new(QUEUE, BYTES) })
     }
@@ -104,6 +105,7 @@ impl Shadow {
 struct Watcher {
     slots: HashMap<u64, (Slot<AdmissionWorld>, MemoryUse)>,
     context: Arc<ContextSource>,
+    mutations: Mutations,
 }
 
 /// Denial and object afterwards.
@@ -126,8 +128,20 @@ impl Watcher {
     }
 
     fn compare(&mut self, decided: Decided) {
-        let Decided { trial, phase, request, denied, object, took, _room } = decided;
-        let comparison = &trial.candidate.comparison;
+        let Decided { trial, phase, mut request, denied, mut object, took, _room } = decided;
+        let (comparison, revision) = (&trial.candidate.comparison, trial.link.active.revision);
+        if phase == Phase::Validate && trial.link.wants(Phase::Mutate, &request) {
+            match (self.mutations.take(revision, &request.uid), &mut request.object) {
+                (None, _) => return comparison.dropped(),
+                // The request would not have got this far, which was counted as a difference.
+                (Some(Mutation::Denied), _) => return,
+                (Some(Mutation::Differs { active, candidate }), Some(own)) => {
+                    rebase(own, &active, &candidate);
+                    object = Some(own.clone());
+                }
+                _ => {}
+            }
+        }
         let began = Instant::now();
         let nothing = &mut Prefetched::new();
         let Ok(selected) = super::namespaces::is_selected(
@@ -162,6 +176,16 @@ impl Watcher {
                 candidate: describe(&request, &outcome),
             });
         }
+        if phase == Phase::Mutate && trial.link.wants(Phase::Validate, &request) {
+            let mutation = match (before, outcome) {
+                (_, (Some(_), _)) => Mutation::Denied,
+                ((_, Some(active)), (_, Some(candidate))) if active != candidate => {
+                    Mutation::Differs { active, candidate }
+                }
+                _ => Mutation::Same,
+            };
+            self.mutations.put(revision, &request.uid, mutation);
+        }
     }
 
     fn ask(
@@ -178,7 +202,7 @@ impl Watcher {
             .entry(active.revision)
             .or_insert_with(|| (Slot::new(trial.link.plugin.clone()), MemoryUse::new(active.health.clone())));
         let began = Instant::now();
-        let wired = std::slice::from_ref(wired);
+        let (size, wired) = (wire::size(wired), std::slice::from_ref(wired));
         let answered = match phase {
             Phase::Mutate => slot.mutate(wired),
             Phase::Validate => slot.validate(wired),
@@ -193,7 +217,11 @@ impl Watcher {
             wire::apply(object.as_mut(), &verdict.patch)?;
             Ok((None, object))
         });
-        record(&active.health, &outcome);
+        match &outcome {
+            Ok(_) => active.health.succeeded(),
+            Err(error) if size > ORDINARY_BYTES => active.health.count_oversized(error, Some(&key(request))),
+            Err(error) => active.health.count(error, Some(&key(request))),
+        }
         if outcome.is_err() {
             slot.clear();
         }
@@ -218,7 +246,7 @@ pub(super) fn prepare(
         let fetched = context.get(prefetched, place, i, declared, request, link.memory());
         found.push(fetched.map_err(|error| {
             if let Some(blame) = error.blame() {
-                link.active.health.failed(Instant::now(), &blame);
+                link.active.health.count(&blame, Some(&key(request)));
             }
             denied(error.to_string())
         })?);

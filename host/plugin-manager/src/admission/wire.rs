@@ -1,11 +1,12 @@
 //! Requests on their way into the sandbox, and verdicts on their way out.
 
+use crate::set::ActivePlugin;
 use bytes::Bytes;
 use orlop_apimachinery::patch::{PatchError, apply_operations};
 use orlop_apimachinery::{Reason, Status};
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::PluginError;
-use orlop_plugin::admission::{Request, Verdict, operation};
+use orlop_plugin::admission::{Request, Verdict, audit_annotation, operation};
 use orlop_plugin::manifest::admission::AdmissionManifest;
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -36,6 +37,28 @@ pub(super) fn request(
         context: context.iter().map(|c| c.to_vec()).collect(),
         attributes: attributes(request),
         seed: seed(&request.uid),
+    }
+}
+
+/// Bytes that the plugin has to parse.
+pub(super) fn size(request: &Request) -> usize {
+    request.object.len() + request.old_object.len() + request.context.iter().map(Vec::len).sum::<usize>()
+}
+
+/// Adds a plugin's warnings to a verdict, and its audit annotations. Only built-in plugins choose the prefix of their keys.
+pub(super) fn add_warnings(
+    plugin: &ActivePlugin,
+    warnings: &[String],
+    verdict: &mut orlop_client::admission::Verdict,
+) {
+    for warning in warnings {
+        match audit_annotation(warning) {
+            Some((key, value)) => {
+                let key = if plugin.builtin { key.to_owned() } else { format!("{}/{key}", plugin.object) };
+                verdict.audit_annotations.push((key, value.to_owned()));
+            }
+            None => verdict.warnings.push(warning.clone()),
+        }
     }
 }
 

@@ -1,87 +1,25 @@
-//! The threads that run admission plugins.
+//! What one admission thread does: it leads a batch of requests through the chain, with one call per plugin.
 //!
-//! A thread takes all jobs that wait, up to one batch, and leads them through the chain: one call per
-//! plugin. Each thread has its own instance of a plugin, made when first needed and dropped when idle.
+//! Each thread has its own instance of a plugin, made when first needed.
 
 use super::chain::{Chain, Link};
 use super::context::{ContextError, ContextSource, Place, Prefetched};
+use super::failure::{self, Cause};
+use super::queue::Job;
 use super::trial::{self, Decided, Shadow, Trial};
-use super::{is_exempt, memo, namespaces, wire};
-use crate::health::MemoryUse;
-use crate::manager::record;
+use super::{memo, namespaces, probe, wire};
+use crate::health::{MemoryUse, ORDINARY_BYTES};
 use crate::room::Room;
-use crate::set::FailurePolicy;
 use bytes::Bytes;
 use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Verdict};
-use orlop_plugin::admission::{AdmissionWorld, MAX_BATCH, Request};
+use orlop_plugin::admission::{self, AdmissionWorld, MAX_BATCH, Request};
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use orlop_plugin::{PluginError, Slot};
-use parking_lot::{Condvar, Mutex};
-use std::collections::{HashMap, VecDeque};
-use std::fmt::Display;
+use serde_json::Value;
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, oneshot};
-
-/// Threads; each may be held up by one bad plugin for one deadline.
-const THREADS: usize = 2;
-/// Jobs that may wait; more wait before the queue.
-const QUEUE: usize = 1024;
-/// Instances that nobody asked for so long are dropped.
-const IDLE: Duration = Duration::from_secs(60);
-
-/// Requests, and where the result goes.
-pub(super) struct Job {
-    pub(super) phase: Phase,
-    pub(super) chain: Arc<Chain>,
-    pub(super) cases: Vec<Case>,
-    pub(super) reply: oneshot::Sender<Vec<Case>>,
-}
-
-struct Queue {
-    jobs: Mutex<(VecDeque<Job>, bool)>,
-    waiting: Condvar,
-    room: Semaphore,
-}
-
-/// Handle of the threads; they end when it is dropped.
-pub(super) struct Workers {
-    queue: Arc<Queue>,
-}
-
-impl Workers {
-    pub(super) fn start(context: &Arc<ContextSource>) -> std::io::Result<Self> {
-        let queue =
-            Arc::new(Queue { jobs: Mutex::default(), waiting: Condvar::new(), room: Semaphore::new(QUEUE) });
-        let workers = Self { queue };
-        let shadow = Shadow::start(context)?;
-        for i in 0..THREADS {
-            let (queue, context, shadow) = (workers.queue.clone(), context.clone(), shadow.clone());
-            thread::Builder::new()
-                .name(format!("admission-{i}"))
-                .spawn(move || Worker { slots: HashMap::new(), context, shadow }.run(&queue))?;
-        }
-        Ok(workers)
-    }
-
-    /// Queues a job; waits while the queue is full. Cancel-safe: a cancelled job is not queued.
-    pub(super) async fn send(&self, job: Job) {
-        if let Ok(permit) = self.queue.room.acquire().await {
-            permit.forget();
-            self.queue.jobs.lock().0.push_back(job);
-            self.queue.waiting.notify_one();
-        }
-    }
-}
-
-impl Drop for Workers {
-    fn drop(&mut self) {
-        self.queue.jobs.lock().1 = true;
-        self.queue.waiting.notify_all();
-    }
-}
+use std::time::Instant;
 
 /// One request on its way through the chain, with what was looked up for it.
 pub(super) struct Case {
@@ -97,6 +35,14 @@ pub(super) struct Case {
 impl Case {
     pub(super) const fn new(request: AdmissionRequest, prefetched: Prefetched, verdict: Verdict) -> Self {
         Self { request, prefetched, verdict, next: 0, key: None }
+    }
+
+    /// The memory that the request and its context take, roughly.
+    pub(super) fn weight(&self) -> usize {
+        let context = self.prefetched.values().filter_map(|(_, fetched)| fetched.as_ref().ok());
+        self.request.object.as_ref().map_or(0, wire::weigh)
+            + self.request.old_object.as_ref().map_or(0, |old| old.size())
+            + context.map(Bytes::len).sum::<usize>()
     }
 
     /// Goes as far through the chain as plugins remember their verdicts. `true` at its end. Never blocks.
@@ -118,36 +64,34 @@ impl Case {
     }
 }
 
-struct Worker {
+/// Why a call gave no verdicts.
+enum CallError {
+    /// The breaker is open, so the plugin was not called.
+    Suspended,
+    Failed(PluginError),
+}
+
+pub(super) struct Worker {
     slots: HashMap<u64, (Slot<AdmissionWorld>, MemoryUse)>,
     context: Arc<ContextSource>,
     shadow: Shadow,
 }
 
 impl Worker {
-    fn run(mut self, queue: &Queue) {
-        loop {
-            let jobs = {
-                let mut state = queue.jobs.lock();
-                while state.0.is_empty() {
-                    if state.1 {
-                        return;
-                    }
-                    if self.slots.is_empty() {
-                        queue.waiting.wait(&mut state);
-                    } else if queue.waiting.wait_for(&mut state, IDLE).timed_out() {
-                        self.slots.clear();
-                    }
-                }
-                take_batch(&mut state.0)
-            };
-            queue.room.add_permits(jobs.len());
-            self.process(jobs);
-        }
+    pub(super) fn new(context: Arc<ContextSource>, shadow: Shadow) -> Self {
+        Self { slots: HashMap::new(), context, shadow }
+    }
+
+    pub(super) fn has_instances(&self) -> bool {
+        !self.slots.is_empty()
+    }
+
+    pub(super) fn drop_instances(&mut self) {
+        self.slots.clear();
     }
 
     /// Leads jobs of one phase and one chain through the chain.
-    fn process(&mut self, jobs: Vec<Job>) {
+    pub(super) fn process(&mut self, jobs: Vec<Job>) {
         let Some((phase, chain)) = jobs.first().map(|j| (j.phase, j.chain.clone())) else { return };
         let is_of = |link: &Link, revision| {
             link.active.revision == revision
@@ -233,16 +177,16 @@ impl Worker {
         }
         let request = trial::prepare(&self.context, &trial.link, &mut case.prefetched, place, &case.request);
         case.key = None;
-        let decided = request.and_then(|request| {
-            self.call(&trial.link, phase, std::slice::from_ref(&request), &mut [&mut *case])
-        });
-        match decided {
+        let Ok(request) = request else { return false };
+        match self.call(&trial.link, phase, std::slice::from_ref(&request), &mut [&mut *case]) {
             Ok(()) => {
                 trial.candidate.comparison.candidate.add(began.elapsed());
                 true
             }
-            Err(error) => {
+            Err(CallError::Suspended) => false,
+            Err(CallError::Failed(error)) => {
                 tracing::warn!(plugin = trial.link.active.name(), %error, "canary failed, asking the active revision");
+                self.diagnose(&trial.link, phase, &case.request, wire::size(&request), &error);
                 false
             }
         }
@@ -281,26 +225,74 @@ impl Worker {
                     asked.push(case);
                 }
                 Err(error) => {
-                    if let Some(blame) = error.blame() {
-                        link.active.health.failed(Instant::now(), &blame);
-                    }
-                    failed(link, case, error.reason(), &error);
+                    let cause = match error.blame() {
+                        Some(blame) => self.diagnose(link, phase, &case.request, 0, &blame),
+                        None => Cause::Request,
+                    };
+                    failure::apply(link, &case.request, &mut case.verdict, cause, error.reason(), &error);
                 }
             }
         }
-        match self.call(link, phase, &requests, &mut asked) {
-            Ok(()) => {}
-            Err(error) if asked.len() > 1 => {
-                tracing::warn!(plugin = link.active.name(), %error, "admission plugin failed for a batch, asking one by one");
-                for (case, request) in asked.iter_mut().zip(&requests) {
-                    let alone = std::slice::from_mut(case);
-                    if let Err(error) = self.call(link, phase, std::slice::from_ref(request), alone) {
-                        failed(link, case, error.reason(), &error);
-                    }
-                }
-            }
-            Err(error) => asked.iter_mut().for_each(|case| failed(link, case, error.reason(), &error)),
+        if asked.len() > 1 && self.call(link, phase, &requests, &mut asked).is_ok() {
+            return;
         }
+        for (case, request) in asked.iter_mut().zip(&requests) {
+            let (cause, error) =
+                match self.call(link, phase, std::slice::from_ref(request), std::slice::from_mut(case)) {
+                    Ok(()) => continue,
+                    Err(CallError::Suspended) => (Cause::Plugin, suspended(link)),
+                    Err(CallError::Failed(error)) => {
+                        (self.diagnose(link, phase, &case.request, wire::size(request), &error), error)
+                    }
+                };
+            failure::apply(link, &case.request, &mut case.verdict, cause, error.reason(), &error);
+        }
+    }
+
+    /// Records a failure on one request, of which the plugin was given `size` bytes, and finds out whose fault it is.
+    fn diagnose(
+        &mut self,
+        link: &Link,
+        phase: Phase,
+        request: &AdmissionRequest,
+        size: usize,
+        error: &PluginError,
+    ) -> Cause {
+        let (health, key) = (&link.active.health, trial::key(request));
+        if size > ORDINARY_BYTES {
+            health.count_oversized(error, Some(&key));
+            return Cause::Request;
+        }
+        health.count(error, Some(&key));
+        let known_good = link.known_good.get(phase).map(std::slice::from_ref);
+        if known_good.is_some_and(|known| self.invoke(link, phase, known).is_ok())
+            || self.probe(link, phase, request)
+        {
+            if health.is_open() {
+                health.succeeded();
+            }
+            return Cause::Request;
+        }
+        health.blame(Instant::now());
+        Cause::Plugin
+    }
+
+    /// Calls the plugin with a synthetic request. `false` only if that shows the plugin to be broken.
+    fn probe(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) -> bool {
+        let Some(manifest) = link.manifest() else { return true };
+        let mut case = Case::new(probe::synthetic(like), Prefetched::new(), Verdict::allow());
+        let context = match self.context(0, link.memory(), manifest, &mut case) {
+            Ok(context) => context,
+            Err(error) => return error.blame().is_none(),
+        };
+        let lacks_context =
+            manifest.context.iter().zip(&context).any(|(declared, json)| declared.is_missing(json));
+        let request = wire::request(manifest, &case.request, context);
+        if lacks_context || wire::size(&request) > ORDINARY_BYTES {
+            return true;
+        }
+        let verdicts = self.invoke(link, phase, &[request]);
+        verdicts.is_ok_and(|verdicts| verdicts.iter().all(|verdict| read(&case.request, verdict).is_ok()))
     }
 
     fn context(
@@ -318,61 +310,50 @@ impl Worker {
         Ok(context)
     }
 
-    fn call(
+    /// Runs the plugin's code, and nothing else.
+    fn invoke(
         &mut self,
-        link: &Arc<Link>,
+        link: &Link,
         phase: Phase,
         requests: &[Request],
-        cases: &mut [&mut Case],
-    ) -> Result<(), PluginError> {
-        if requests.is_empty() {
-            return Ok(());
-        }
+    ) -> Result<Vec<admission::Verdict>, PluginError> {
         let health = &link.active.health;
-        if !health.admits(Instant::now()) {
-            return Err(PluginError::Denied {
-                message: format!(
-                    "the plugin is suspended after repeated failures; `orlop plugin status {}` says what to do",
-                    link.active.object
-                ),
-            });
-        }
         let (slot, memory) = self
             .slots
             .entry(link.active.revision)
             .or_insert_with(|| (Slot::new(link.plugin.clone()), MemoryUse::new(health.clone())));
         let began = Instant::now();
-        let answered = match phase {
+        let verdicts = match phase {
             Phase::Mutate => slot.mutate(requests),
             Phase::Validate => slot.validate(requests),
         };
         health.latency.add(began.elapsed());
+        memory.set(if verdicts.is_ok() { slot.instance().map_or(0, |(i, _)| i.memory_bytes()) } else { 0 });
+        verdicts
+    }
+
+    /// Calls the plugin and applies its verdicts, all or none. The caller records a failure.
+    fn call(
+        &mut self,
+        link: &Link,
+        phase: Phase,
+        requests: &[Request],
+        cases: &mut [&mut Case],
+    ) -> Result<(), CallError> {
+        let health = &link.active.health;
+        if !health.admits(Instant::now()) {
+            return Err(CallError::Suspended);
+        }
+        let verdicts = self.invoke(link, phase, requests).map_err(CallError::Failed)?;
         // Refusals and patches are read before anything is applied, so that a bad one leaves no traces.
-        let outcome = answered.and_then(|verdicts| {
-            let mut changes = Vec::with_capacity(verdicts.len());
-            for (case, verdict) in cases.iter().zip(verdicts) {
-                let denied =
-                    if verdict.allowed { None } else { Some(wire::refusal(&case.request, &verdict)?) };
-                let mut changed = None;
-                if denied.is_none() && !verdict.patch.is_empty() {
-                    let mut object = case.request.object.clone();
-                    changed = wire::apply(object.as_mut(), &verdict.patch)?.then_some(object).flatten();
-                }
-                changes.push((changed, denied, verdict));
-            }
-            Ok(changes)
-        });
-        match (&outcome, &*cases) {
-            (Err(error), [case]) => {
-                _ = health.failed_at(Instant::now(), error, Some(&trial::key(&case.request)))
-            }
-            _ => record(health, &outcome),
-        }
-        if outcome.is_err() {
-            slot.clear();
-        }
-        memory.set(if outcome.is_ok() { slot.instance().map_or(0, |(i, _)| i.memory_bytes()) } else { 0 });
-        for (case, (changed, denied, verdict)) in cases.iter_mut().zip(outcome?) {
+        let outcomes = cases.iter().zip(&verdicts).map(|(case, verdict)| read(&case.request, verdict));
+        let outcomes = outcomes.collect::<Result<Vec<_>, _>>().map_err(|error| {
+            self.slots.remove(&link.active.revision);
+            CallError::Failed(error)
+        })?;
+        health.succeeded();
+        link.known_good.handled(phase, requests);
+        for ((case, verdict), (denied, changed)) in cases.iter_mut().zip(verdicts).zip(outcomes) {
             if let (Some(key), None) = (case.key, &denied)
                 && let Some(known) = memo::Known::new(&verdict.patch, &verdict.warnings)
             {
@@ -383,10 +364,36 @@ impl Worker {
                 case.verdict.changed = true;
             }
             case.verdict.denied = denied.map(Box::new);
-            case.verdict.warnings.extend(verdict.warnings);
+            wire::add_warnings(&link.active, &verdict.warnings, &mut case.verdict);
+        }
+        if let Some(case) = cases.first().filter(|_| health.take_baseline_request()) {
+            self.probe(link, phase, &case.request);
         }
         Ok(())
     }
+}
+
+/// The refusal of a verdict, or the object that its patch makes if that is another one.
+fn read(
+    request: &AdmissionRequest,
+    verdict: &admission::Verdict,
+) -> Result<(Option<Status>, Option<Value>), PluginError> {
+    if !verdict.allowed {
+        return Ok((Some(wire::refusal(request, verdict)?), None));
+    }
+    if verdict.patch.is_empty() {
+        return Ok((None, None));
+    }
+    let mut object = request.object.clone();
+    Ok((None, wire::apply(object.as_mut(), &verdict.patch)?.then_some(object).flatten()))
+}
+
+fn suspended(link: &Link) -> PluginError {
+    let name = &link.active.object;
+    let message = format!(
+        "the plugin is suspended after repeated failures; `orlop plugin status {name}` says what to do"
+    );
+    PluginError::Denied { message }
 }
 
 /// Does what the plugin said to an equal request. `false` where it was not asked before, or its patch does not
@@ -400,50 +407,6 @@ fn recall(link: &Link, case: &mut Case) -> bool {
         }
         case.verdict.changed = true;
     }
-    case.verdict.warnings.extend(known.warnings.iter().cloned());
+    wire::add_warnings(&link.active, &known.warnings, &mut case.verdict);
     true
-}
-
-/// The first jobs that share phase and chain, up to one batch of requests.
-fn take_batch(jobs: &mut VecDeque<Job>) -> Vec<Job> {
-    let mut taken: Vec<Job> = Vec::new();
-    let mut count = 0;
-    while let Some(next) = jobs.front() {
-        let fits = taken.first().is_none_or(|first| {
-            first.phase == next.phase
-                && Arc::ptr_eq(&first.chain, &next.chain)
-                && count + next.cases.len() <= MAX_BATCH
-        });
-        if !fits {
-            break;
-        }
-        count += next.cases.len();
-        taken.extend(jobs.pop_front());
-    }
-    taken
-}
-
-/// What is said of a plugin that fails.
-pub(super) fn failing(name: &str, error: &dyn Display) -> String {
-    format!("failed calling admission plugin \"{name}\": {error}")
-}
-
-/// The failure policy.
-fn failed(link: &Link, case: &mut Case, reason: &str, error: &dyn Display) {
-    let name = link.active.name();
-    let message = failing(name, error);
-    let ignore = link.active.failure_policy == FailurePolicy::Ignore;
-    if ignore || is_exempt(&case.request) {
-        tracing::warn!(plugin = name, %error, "admission plugin failed, the request passes");
-        let mut end = message.len().min(256);
-        while !message.is_char_boundary(end) {
-            end -= 1;
-        }
-        case.verdict.warnings.push(message.get(..end).unwrap_or_default().to_owned());
-        case.verdict
-            .audit_annotations
-            .push((format!("{}/failed-open", link.active.object), reason.to_owned()));
-    } else {
-        case.verdict.denied = Some(Box::new(Status::internal(message)));
-    }
 }

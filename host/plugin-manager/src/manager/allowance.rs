@@ -12,6 +12,7 @@ use crate::access;
 use crate::object::StageError;
 use crate::rollout::ENOUGH;
 use crate::set::ActivePlugin;
+use orlop_plugin::Kind;
 use std::sync::Arc;
 
 /// So often in a row an active revision may be too slow.
@@ -42,7 +43,7 @@ impl PluginManager {
         let spec = &plugin.facts.spec;
         let Ok(limits) = spec.limits() else { return false };
         let (old, manifest) = (&plugin.options, plugin.manifest());
-        let new = policy.options(&plugin.object, manifest, limits, spec.config.as_ref());
+        let new = policy.options(&plugin.object, manifest, plugin.builtin, limits, spec.config.as_ref());
         (&new.config, new.limits, new.deadline) == (&old.config, old.limits, old.deadline)
             && policy.failure_policy(&manifest.name, spec.failure_policy()) == plugin.failure_policy
     }
@@ -131,8 +132,14 @@ impl super::Entry {
                 if since.count() < ENOUGH {
                     return;
                 }
+                let mut fault = self.rollout.is_late(since.quantile(0.99));
+                if fault.is_some() && active.manifest().kind == Kind::Admission {
+                    // Clients choose how slow their requests are, and must not be able to roll a policy back.
+                    active.health.request_baseline();
+                    let fastest = now.quantile(0.0);
+                    fault = fault.filter(|_| self.rollout.is_late(fastest).is_some());
+                }
                 pace.judged = now;
-                let fault = self.rollout.is_late(since.quantile(0.99));
                 pace.late = if fault.is_some() { pace.late + 1 } else { 0 };
                 pace.fault = fault.filter(|_| pace.late >= LATE);
             }

@@ -118,7 +118,7 @@ pub(super) struct Rejected {
 
 impl Rolling {
     pub(super) fn failures(&self) -> u64 {
-        self.candidate.plugin.health.report().failures.saturating_sub(self.failures_before)
+        self.candidate.plugin.health.report().budgeted().saturating_sub(self.failures_before)
     }
 
     /// Figures and examples, for the status.

@@ -4,7 +4,8 @@ use super::entry::Entry;
 use super::report::{self, Standing, State};
 use super::{PluginManager, Session};
 use crate::comparison::{Candidate, Mode};
-use crate::set::ActivePlugin;
+use crate::policy::admission::{IGNORES_FAILURES, is_on_by_default};
+use crate::set::{ActivePlugin, FailurePolicy};
 use orlop_apimachinery::Object;
 use orlop_plugin::Kind;
 use std::sync::Arc;
@@ -40,13 +41,41 @@ pub(super) fn verdict(object: &Object, candidate: &Candidate) -> Verdict {
 
 impl PluginManager {
     /// The standing of a plugin, and whether this master tells users of it.
-    pub(super) fn standing(&self, entry: &Entry) -> Standing {
+    pub(super) fn standing(&self, name: &str, entry: &Entry) -> Standing {
         let speaks = self.speaker.speaks_for(entry.kind());
         let mut standing = Standing { speaks, ..entry.standing_now(&self.discovery) };
         if entry.kind() == Some(Kind::Scheduler) {
-            standing.tell_profiles(self.profiles.lock().get(&standing.plugin));
+            let in_force = self.profiles.lock();
+            standing.tell_profiles(in_force.profiles.get(&standing.plugin));
+            if let Some(reasons) = in_force.uncalled.get(&standing.plugin) {
+                standing.tell_uncalled(&reasons.join("; "));
+            }
+        }
+        if let Some(active) = entry.active.as_ref().filter(|_| entry.kind() == Some(Kind::Admission)) {
+            let policy = self.policy.borrow();
+            if let Some(why) = policy.why_uncalled(active.name(), active.builtin) {
+                standing.tell_uncalled(&format!("it is not called: {why}"));
+            }
+        }
+        if self.stager.names.carried_of_kind(Kind::Admission).any(|carried| carried == name) {
+            standing.weakened = self.weakened(entry, &standing);
         }
         standing
+    }
+
+    /// Why a built-in admission plugin that is on by default does not protect the cluster.
+    fn weakened(&self, entry: &Entry, standing: &Standing) -> Option<String> {
+        if !is_on_by_default(&standing.plugin) {
+            return None;
+        }
+        let Some(active) = &entry.active else {
+            return (standing.state == report::State::Disabled).then(|| "spec.enabled is false".to_owned());
+        };
+        let selection = active.facts.spec.selection().unwrap_or_default();
+        let why = self.policy.borrow().why_uncalled(active.name(), true);
+        why.or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
+            .or((!selection.is_everything()).then_some("a selector hides requests from it"))
+            .map(str::to_owned)
     }
 
     /// Whether this master tells users of what concerns this kind of plugin.

@@ -145,7 +145,7 @@ impl PluginManager {
         }
         head(&mut out, "stage", "gauge", "Where the newest revision of a plugin is; 1 for its stage.");
         for (name, entry) in self.entries.lock().iter() {
-            let standing = self.standing(entry);
+            let standing = self.standing(name, entry);
             let _ = writeln!(
                 out,
                 "orlop_plugin_stage{{plugin=\"{name}\",stage=\"{}\",state=\"{}\"}} 1",

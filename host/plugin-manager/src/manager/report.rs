@@ -93,6 +93,8 @@ pub(crate) struct Standing {
     pub(crate) canary: Value,
     /// Names in the manifest that stand for nothing.
     pub(crate) unknown: String,
+    /// Of a built-in admission plugin: why it does not check every request.
+    pub(crate) weakened: Option<String>,
     /// That enable it; `None` while the scheduler does not know it.
     pub(crate) profiles: Option<Vec<String>>,
     /// Rights that its newest revision needs.
@@ -195,6 +197,13 @@ impl Standing {
         }
     }
 
+    /// It is loaded, but the configuration keeps some or all calls from it.
+    pub(super) fn tell_uncalled(&mut self, why: &str) {
+        if matches!(self.state, State::Active | State::Shadow | State::Canary) {
+            self.message = format!("{}, but {why}", self.message);
+        }
+    }
+
     /// While the breaker is open.
     pub(super) fn suspend(&mut self, last: Option<(&'static str, String)>) {
         let (reason, error) = last.unwrap_or(("Failed", String::new()));
@@ -204,11 +213,11 @@ impl Standing {
             format!("suspended after repeated failures, last: {error}; it is tried again from time to time");
         self.message.push_str(match self.kind {
             "admission" => {
-                ". Apply a mended version, keep such objects from it by spec.objectSelector or \
+                ". Apply a fixed version, keep such objects from it by spec.objectSelector or \
                 spec.namespaceSelector, or let requests pass by spec.failurePolicy: Ignore"
             }
-            "scheduler" => ". Apply a mended version, or let pods pass by spec.failurePolicy: Ignore",
-            _ => ". Apply a mended version, or switch it off by spec.enabled: false",
+            "scheduler" => ". Apply a fixed version, or let pods pass by spec.failurePolicy: Ignore",
+            _ => ". Apply a fixed version, or switch it off by spec.enabled: false",
         });
     }
 
@@ -465,6 +474,9 @@ fn conditions(object: &Object, standing: &Standing) -> Vec<Value> {
     let mut all = vec![("Ready", standing.ready(), reason, standing.message.clone())];
     if !standing.unknown.is_empty() {
         all.push(("NamesKnown", "False", "UnknownNames", standing.unknown.clone()));
+    }
+    if let Some(why) = &standing.weakened {
+        all.push(("Enforcing", "False", "Weakened", why.clone()));
     }
     for (stage, name) in STAGES {
         let took = standing.passed.iter().find(|(s, _)| *s == stage).map(|(_, took)| *took);

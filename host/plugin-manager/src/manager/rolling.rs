@@ -109,7 +109,7 @@ impl PluginManager {
             let candidate =
                 Candidate { plugin: plugin.clone(), mode, comparison: Arc::new(comparison), serial };
             entry.candidate = Some(Rolling {
-                failures_before: plugin.health.report().failures,
+                failures_before: plugin.health.report().budgeted(),
                 candidate: Arc::new(candidate),
             });
             entry.rejected = None;

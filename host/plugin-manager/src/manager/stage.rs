@@ -242,7 +242,8 @@ impl Stager {
         if !spec.is_builtin() {
             access::check_shown(self.access.as_ref(), &object, &manifest, &given).await?;
         }
-        let options = policy.options(&object, &manifest, spec.limits()?, spec.config.as_ref());
+        let options =
+            policy.options(&object, &manifest, spec.is_builtin(), spec.limits()?, spec.config.as_ref());
         // Scheduler plugins may get all of their configuration from the profile.
         if manifest.kind != Kind::Scheduler || options.config != b"{}" {
             let (schema, config) = (manifest.config_schema.clone(), options.config.clone());

@@ -32,6 +32,7 @@ impl PluginManager {
         // Until admission is complete, requests wait at its door: the built-in checks first, then
         // what users added.
         self.load_builtins(Kind::Admission).await;
+        self.builtins_loaded.send_replace(true);
         session.cache.synced().await;
         session.ledger.synced().await;
         let mut changed = session.cache.list();
@@ -101,7 +102,7 @@ impl PluginManager {
     pub(super) fn awaited(&self, entries: &BTreeMap<String, Entry>) -> BTreeSet<String> {
         let policy = self.policy.borrow().clone();
         let is_asked = |entry: &Entry| {
-            (policy.user_admission || policy.admission.contains(&entry.called))
+            policy.calls(&entry.called, false)
                 && policy.failure_policy(&entry.called, entry.failure_policy) == FailurePolicy::Fail
         };
         let awaited = entries.values().filter(|entry| entry.is_awaited() && is_asked(entry));

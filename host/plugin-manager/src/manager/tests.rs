@@ -12,11 +12,12 @@ use super::*;
 use crate::policy;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use orlop_plugin::RuntimeOptions;
 use orlop_plugin::admission::AdmissionWorld;
+use orlop_plugin::{PluginError, RuntimeOptions};
 use orlop_plugin_fixtures::admission;
 use orlop_testkit::{MemoryApi, eventually};
 use serde_json::{Value, json};
+use std::time::Instant;
 use tokio_util::task::TaskTracker;
 
 struct Cluster {
@@ -178,7 +179,10 @@ impl Cluster {
             seed: 0,
         };
         let result = orlop_plugin::Slot::new(Arc::new(plugin)).mutate(&[request]).map(drop);
-        record(&active.health, &result);
+        match &result {
+            Ok(_) => active.health.succeeded(),
+            Err(error) => _ = active.health.failed(Instant::now(), error),
+        }
         result
     }
 

@@ -6,7 +6,7 @@ use crate::object::PluginSpec;
 use crate::set::{Facts, PluginSet};
 use orlop_plugin::RuntimeOptions;
 use orlop_plugin_fixtures::scheduler as fixture;
-use orlop_scheduler::framework::Delta;
+use orlop_scheduler::framework::{Delta, Hooks};
 use orlop_testkit::eventually;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::watch;
@@ -102,8 +102,8 @@ fn whoever_sorts_the_queue_is_known_by_its_manifest() {
     let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
     let sorter = revision(&runtime, r#"{"hooks": ["filter", "queue-sort"]}"#, &[]);
     let other = revision(&runtime, r#"{"hooks": ["filter"]}"#, &[]);
-    assert!(factory(&runtime, Some(&sorter), None).sorts_queue("Fixture"));
-    assert!(factory(&runtime, None, Some((&sorter, Mode::Shadow))).sorts_queue("Fixture"));
-    assert!(!factory(&runtime, Some(&other), None).sorts_queue("Fixture"));
-    assert!(!factory(&runtime, Some(&sorter), None).sorts_queue("PrioritySort"));
+    assert!(factory(&runtime, Some(&sorter), None).implements("Fixture", Hooks::QUEUE_SORT));
+    assert!(factory(&runtime, None, Some((&sorter, Mode::Shadow))).implements("Fixture", Hooks::QUEUE_SORT));
+    assert!(!factory(&runtime, Some(&other), None).implements("Fixture", Hooks::QUEUE_SORT));
+    assert!(!factory(&runtime, Some(&sorter), None).implements("PrioritySort", Hooks::QUEUE_SORT));
 }

@@ -25,6 +25,9 @@ pub trait Supervisor: Send {
     /// A call failed, or gave a valid answer about pods.
     fn ended(&self, outcome: Result<(), &RuntimeError>);
 
+    /// The last failure was the plugin's own, not that of one pod.
+    fn blame(&self) {}
+
     /// Whether the plugin may be asked now. After `true` the outcome is told by [`Self::ended`].
     fn admits(&self) -> bool;
 
@@ -186,6 +189,10 @@ impl SchedulerPlugin for WasmPlugin {
 
     fn nonsense(&mut self, message: String) -> PluginError {
         self.fail(&RuntimeError::BadOutput { message })
+    }
+
+    fn blame(&mut self) {
+        self.supervisor.blame();
     }
 
     fn reset(&mut self) -> Result<(), PluginError> {

@@ -24,7 +24,7 @@ pub(super) async fn start(
     async move {
         loop {
             let in_force = changes.borrow_and_update().clone();
-            manager.set_profiles(in_force.profiles);
+            manager.set_profiles(in_force.clone());
             if manager.speaks_for(Kind::Scheduler) {
                 for (name, (object, refused)) in &tried {
                     let remarks: Vec<&str> =

@@ -111,7 +111,7 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
         out.insert("asked".to_owned(), false.into());
         return Ok(Value::Object(out));
     }
-    let mut warnings = Vec::new();
+    let (mut warnings, mut annotations) = (Vec::new(), Map::new());
     for phase in &manifest.phases {
         let requests = vec![request.clone()];
         let call = match phase {
@@ -125,7 +125,12 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
             }
             Outcome::Answer(verdicts) => verdicts.get(0).cloned().unwrap_or(Value::Null),
         };
-        warnings.extend(verdict["warnings"].as_array().cloned().unwrap_or_default());
+        for warning in verdict["warnings"].as_array().into_iter().flatten() {
+            match warning.as_str().and_then(orlop_plugin::admission::audit_annotation) {
+                Some((key, value)) => _ = annotations.insert(key.to_owned(), value.into()),
+                None => warnings.push(warning.clone()),
+            }
+        }
         if verdict["allowed"] != true {
             out.insert("allowed".to_owned(), false.into());
             out.insert("status".to_owned(), verdict["status"].clone());
@@ -142,6 +147,9 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
     out.entry("allowed").or_insert(Value::Bool(true));
     if !warnings.is_empty() {
         out.insert("warnings".to_owned(), warnings.into());
+    }
+    if !annotations.is_empty() {
+        out.insert("auditAnnotations".to_owned(), annotations.into());
     }
     Ok(Value::Object(out))
 }

@@ -42,6 +42,8 @@ pub(crate) struct Answers {
     before: Option<Vec<u8>>,
     /// Else what rows gained since.
     gains: Vec<(Slot, i64)>,
+    /// Bit set of the slots whose score is out of range; usually empty. It is an error only on a feasible node.
+    out_of_range: Vec<u64>,
     /// Only of a plugin that answers row by row.
     pub(crate) memory: Memory,
 }
@@ -75,7 +77,7 @@ impl Answers {
 
     /// What counts of the plugin for a row, from 0 to 100, before its weight.
     pub(crate) fn score(&self, slot: Slot) -> u8 {
-        if self.everywhere != 0 { 100 } else { self.bytes.get(slot as usize).copied().unwrap_or(0) }
+        if self.everywhere != 0 { 100 } else { self.bytes.get(slot as usize).copied().unwrap_or(0).min(100) }
     }
 
     /// Takes in what was said of other rows like these.
@@ -126,14 +128,52 @@ impl Answers {
         self.weight != 0 && matches!(self.normalize, Normalize::Default | Normalize::Reverse)
     }
 
+    pub(crate) fn is_out_of_range(&self, slot: usize) -> bool {
+        bit(&self.out_of_range, slot)
+    }
+
+    /// Describes the first score of a feasible node that is out of range.
+    pub(crate) fn range_error(&self, feasible: &[u64]) -> Option<String> {
+        let words = self.out_of_range.iter().zip(feasible).map(|(bad, feasible)| bad & feasible);
+        let (at, word) = words.enumerate().find(|(_, word)| *word != 0)?;
+        let slot = at * 64 + word.trailing_zeros() as usize;
+        Some(match self.is_scaled() {
+            true => format!("a raw score of {}, below 0", self.raw.get(slot)?),
+            false => format!("a score of {}, above 100", self.bytes.get(slot)?),
+        })
+    }
+
+    /// `any` is whether one of the `values` is bad, which the callers find many at a time.
+    fn mark_range<T>(&mut self, rows: Rows<'_>, values: &[T], any: bool, is_bad: impl Fn(&T) -> bool) {
+        if matches!(rows, Rows::All) {
+            self.out_of_range.clear();
+        }
+        if !any && self.out_of_range.is_empty() {
+            return;
+        }
+        for (at, value) in values.iter().enumerate() {
+            let slot = match rows {
+                Rows::All => at,
+                Rows::Some(rows) => rows.get(at).map_or(at, |slot| *slot as usize),
+            };
+            if self.out_of_range.len() <= slot / 64 {
+                self.out_of_range.resize(slot / 64 + 1, 0);
+            }
+            put_bit(&mut self.out_of_range, slot, is_bad(value));
+        }
+    }
+
     /// Takes in raw scores.
     pub(crate) fn put_raw(&mut self, rows: Rows<'_>, values: Vec<i64>) {
+        let bits = values.iter().fold(0, |bits, raw| bits | raw);
+        if self.is_scaled() {
+            self.mark_range(rows, &values, bits < 0, |raw| *raw < 0);
+        }
         // A plugin's own normalisation may see more than these numbers, so that equal ones are news as well.
         self.raw_changed = true;
         match rows {
             Rows::All => {
-                let values =
-                    if values.iter().fold(0, |bits, raw| bits | raw) == 0 { Vec::new() } else { values };
+                let values = if bits == 0 { Vec::new() } else { values };
                 self.raw_replaced |= self.raw != values;
                 self.raw = values;
             }
@@ -152,6 +192,10 @@ impl Answers {
 
     /// Takes in scores from 0 to 100.
     pub(crate) fn put_bytes(&mut self, rows: Rows<'_>, values: Vec<u8>) {
+        if !self.is_scaled() {
+            let highest = values.iter().fold(0, |highest, score| highest.max(*score));
+            self.mark_range(rows, &values, highest > 100, |score| *score > 100);
+        }
         match rows {
             Rows::All => {
                 let mut old = std::mem::replace(&mut self.bytes, values);

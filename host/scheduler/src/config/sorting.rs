@@ -1,4 +1,4 @@
-//! The pods of all profiles stand in one queue, so one plugin has to say where.
+//! Hooks that one plugin answers alone. All profiles share one queue, so they must also agree on who sorts it.
 
 use super::{ConfigError, PluginSpec, ProfileSpec, SchedulerConfig, invalid};
 use crate::framework::Hooks;
@@ -6,6 +6,21 @@ use serde_json::{Map, Value};
 
 /// Orders the queue by priority, as the scheduler does by itself where no plugin sorts.
 pub const PRIORITY_SORT: &str = "PrioritySort";
+
+/// A hook at which plugins after the first are not called.
+pub(crate) struct ExclusiveHook {
+    pub(crate) hook: Hooks,
+    /// Its extension point, as a profile names it.
+    point: &'static str,
+    pub(crate) default_plugin: &'static str,
+}
+
+/// At `bind`, a plugin may pass a pod on to the next one; DefaultBinder never does.
+pub(crate) const EXCLUSIVE_HOOKS: [ExclusiveHook; 3] = [
+    ExclusiveHook { hook: Hooks::QUEUE_SORT, point: "queueSort", default_plugin: PRIORITY_SORT },
+    ExclusiveHook { hook: Hooks::POST_FILTER, point: "postFilter", default_plugin: "DefaultPreemption" },
+    ExclusiveHook { hook: Hooks::BIND, point: "bind", default_plugin: "DefaultBinder" },
+];
 
 impl SchedulerConfig {
     /// Refuses profiles that differ in the plugin that sorts the queue, or in its arguments. `sorts` says of a plugin
@@ -42,11 +57,37 @@ impl SchedulerConfig {
 }
 
 impl ProfileSpec {
+    /// The plugins that are enabled at a hook, in the order in which they are called.
+    fn at_hook(&self, hook: Hooks) -> impl Iterator<Item = &PluginSpec> {
+        let order = self.orders.iter().find(|(hooks, _)| hooks.has(hook)).map_or(&[][..], |(_, names)| names);
+        let named = order.iter().filter_map(|name| self.plugins.iter().find(|p| p.name == *name));
+        let others = self.plugins.iter().filter(|p| !order.contains(&p.name));
+        named.chain(others).filter(move |p| p.hooks.has(hook))
+    }
+
     /// The plugin that is asked where its pods stand in the queue.
     fn sorter(&self, sorts: impl Fn(&str) -> bool) -> Option<&PluginSpec> {
-        let order = self.orders.iter().find(|(hooks, _)| hooks.has(Hooks::QUEUE_SORT));
-        let named = order.into_iter().flat_map(|(_, names)| names);
-        let in_order = named.filter_map(|name| self.plugins.iter().find(|p| p.name == *name));
-        in_order.chain(&self.plugins).find(|p| p.hooks.has(Hooks::QUEUE_SORT) && sorts(&p.name))
+        self.at_hook(Hooks::QUEUE_SORT).find(|p| sorts(&p.name))
+    }
+
+    /// The enabled plugins that are never called at a hook that they implement, each with an explanation. A default
+    /// plugin that another one precedes was replaced on purpose, and is not listed.
+    pub(crate) fn uncalled(&self, implements: impl Fn(&str, Hooks) -> bool) -> Vec<(String, String)> {
+        let mut found = Vec::new();
+        for ExclusiveHook { hook, point, default_plugin } in EXCLUSIVE_HOOKS {
+            let mut names = self.at_hook(hook).map(|p| p.name.as_str()).filter(|name| implements(name, hook));
+            let Some(first) = names.find(|name| hook != Hooks::BIND || *name == default_plugin) else {
+                continue;
+            };
+            let profile = &self.scheduler_name;
+            found.extend(names.filter(|name| *name != default_plugin).map(|name| {
+                let message = format!(
+                    "{name} is not called at {point} because {first} comes first: run `orlop plugin disable {first} \
+                     --profile {profile}`, or list it in plugins.{point}.enabled of the profile"
+                );
+                (name.to_owned(), message)
+            }));
+        }
+        found
     }
 }

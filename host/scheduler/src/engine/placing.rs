@@ -282,7 +282,7 @@ impl Engine {
             return Err(NoAnswer::Failed("the profile is not there any more".to_owned()));
         };
         let placement = Placement { fields: profile.fields_of(plugin, &record.def), ..record.base.clone() };
-        profile.call(plugin, &self.table, true, now, |p| ask(p, &placement))
+        profile.call(plugin, &record.def, &self.table, true, now, |p| ask(p, &placement))
     }
 
     fn failure(&self, record: &Record, point: &str, plugin: usize, message: &str) -> Cause {

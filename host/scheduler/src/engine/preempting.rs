@@ -60,8 +60,8 @@ impl Engine {
         let terminating = self.victims_are_leaving(uid, priority, unfit);
         let Some(profile) = self.profiles.get_mut(at) else { return Preemption::Unavailable };
         let fields = profile.fields_of(plugin, def);
-        let eligible =
-            profile.call(plugin, &self.table, false, now, |p| p.eligible(&fields, possible, terminating));
+        let eligible = profile
+            .call(plugin, def, &self.table, false, now, |p| p.eligible(&fields, possible, terminating));
         let wanted = match eligible {
             Ok(Ok(wanted)) => wanted as usize,
             Ok(Err(why)) => return Preemption::Ineligible(why),
@@ -86,7 +86,7 @@ impl Engine {
         {
             return known.clone();
         }
-        let found = self.search(uid, (at, plugin, class, fields), priority, wanted, unfit, &mut reasons, now);
+        let found = self.search(uid, (at, plugin, class, def), priority, wanted, unfit, &mut reasons, now);
         match found {
             Ok(Some((slot, victims))) => {
                 self.evict(uid, priority, slot, &victims);
@@ -119,7 +119,7 @@ impl Engine {
     fn search(
         &mut self,
         uid: &Uid,
-        (at, plugin, class, fields): (usize, usize, u32, Arc<[u8]>),
+        (at, plugin, class, def): (usize, usize, u32, &ClassDef),
         priority: i32,
         wanted: usize,
         unfit: &Unfit,
@@ -128,7 +128,8 @@ impl Engine {
     ) -> Result<Option<(Slot, Vec<Uid>)>, Failed> {
         let Self { profiles, table, pods, on_node, nominated, budgets, .. } = self;
         let Some(profile) = profiles.get_mut(at) else { return Ok(None) };
-        let mut preemptor = Preemptor { profile, table: &*table, plugin, class, fields, now };
+        let fields = profile.fields_of(plugin, def);
+        let mut preemptor = Preemptor { profile, table: &*table, plugin, class, def, fields, now };
         let mut slots: Vec<Slot> =
             (0..table.slots()).filter(|s| bit(&unfit.resolvable, *s as usize)).collect();
         let offset = draw(self.seed, uid) % slots.len().max(1) as u64;

@@ -82,7 +82,8 @@ fn bring_up(
             n if n > slots / 4 + 16 => Ask::All,
             _ => Ask::Rows(rows),
         };
-        let introduced = loaded.sync_objects(table, now).and_then(|_| {
+        let ready = loaded.quarantine.check(&class.key, now).and_then(|()| loaded.sync_objects(table, now));
+        let introduced = ready.and_then(|_| {
             let standing = Standing::of(loaded, answers, class.id);
             if standing.known && !standing.stale && loaded.may_lag(table) {
                 let is_out = !answers.are_asked_for() && !answers.prepared.until_stale;
@@ -96,7 +97,7 @@ fn bring_up(
                     return Ok(());
                 }
             }
-            loaded.sync_mirror(table)?;
+            loaded.sync_mirror(table, now)?;
             let standing = Standing::of(loaded, answers, class.id);
             if !standing.known || standing.stale {
                 ask = Ask::All;
@@ -113,7 +114,7 @@ fn bring_up(
         answers.objects_round = loaded.objects_round;
         if let Err(error) = introduced {
             replaced |= answers.generation != 0;
-            give_up(loaded, answers, &error, now)?;
+            give_up(loaded, answers, &class.key, &error, table, now)?;
         }
         if answers.generation == 0 || !answers.are_asked_for() {
             ask = Ask::Nothing;
@@ -157,7 +158,7 @@ fn bring_up(
             }
         };
         if let Err(error) = answered {
-            give_up(loaded, answers, &error, now)?;
+            give_up(loaded, answers, &class.key, &error, table, now)?;
             gone = true;
         }
         if is_asked && answers.generation != 0 {
@@ -169,10 +170,14 @@ fn bring_up(
             class.start_over();
         }
         let changed = class.settle_feasible(table.live(), slots, &touched, anywhere);
-        gone = normalize(plugins, class, &changed, slots, now)?;
+        gone = settle(plugins, class, &changed, table, now)?;
         if !gone {
             break;
         }
+    }
+    if is_new {
+        let answered = plugins.iter_mut().zip(&class.answers).filter(|(_, answers)| answers.are_asked_for());
+        answered.for_each(|(loaded, _)| loaded.handled(&class.key, &class.pod));
     }
     class.settle_scores(&touched);
     class.cursor = table.head();
@@ -209,35 +214,42 @@ fn remember(loaded: &Loaded, answers: &mut Answers, table: &NodeTable, rows: &[S
     }
 }
 
-/// Lets plugins normalise what changed. Says whether one of them failed and is out.
-fn normalize(
+/// Lets plugins normalise what changed, and checks the scores of the feasible nodes. Says whether a plugin failed and
+/// is out.
+fn settle(
     plugins: &mut [Loaded],
     class: &mut Class,
     changed: &[bool],
-    slots: usize,
+    table: &NodeTable,
     now: Instant,
 ) -> Result<bool, Failed> {
-    let mut gone = false;
+    let (mut gone, slots) = (false, table.slots() as usize);
     for ((loaded, answers), changed) in plugins.iter_mut().zip(&mut class.answers).zip(changed) {
-        if !changed || answers.weight == 0 || !answers.normalize.is_own() {
+        if answers.weight == 0 {
             continue;
         }
         let plugin = &mut loaded.enabled.plugin;
-        let raw = answers.raw_scores(slots);
-        let normalized = plugin.normalize(class.id, &class.feasible, &raw);
-        match normalized.and_then(|bytes| check_bytes(plugin.as_mut(), bytes, slots)) {
-            Ok(bytes) => answers.put_bytes(Rows::All, bytes),
-            Err(error) => {
-                give_up(loaded, answers, &error, now)?;
-                gone = true;
-            }
+        let mut result = Ok(());
+        if *changed && answers.normalize.is_own() {
+            let normalized = plugin.normalize(class.id, &class.feasible, &answers.raw_scores(slots));
+            result = normalized
+                .and_then(|bytes| check_count(plugin.as_mut(), bytes, slots))
+                .map(|bytes| answers.put_bytes(Rows::All, bytes));
+        }
+        let in_range = result.and_then(|()| match answers.range_error(&class.feasible) {
+            Some(message) => Err(plugin.invalid_score(class.id, message)),
+            None => Ok(()),
+        });
+        if let Err(error) = in_range {
+            give_up(loaded, answers, &class.key, &error, table, now)?;
+            gone = true;
         }
     }
     Ok(gone)
 }
 
 /// Tells a plugin of the class.
-fn introduce(
+pub(super) fn introduce(
     loaded: &mut Loaded,
     id: u32,
     pod: &serde_json::Value,
@@ -268,10 +280,12 @@ fn introduce(
 fn give_up(
     loaded: &mut Loaded,
     answers: &mut Answers,
+    class: &[u8],
     error: &PluginError,
+    table: &NodeTable,
     now: Instant,
 ) -> Result<(), Failed> {
-    loaded.fail(error, now);
+    loaded.fail_on(class, error, table, now);
     answers.clear();
     if loaded.filters() && loaded.enabled.required {
         let plugin = loaded.descriptor.name.clone();
@@ -281,7 +295,7 @@ fn give_up(
     Ok(())
 }
 
-fn question(
+pub(super) fn question(
     loaded: &mut Loaded,
     answers: &mut Answers,
     id: u32,
@@ -314,31 +328,21 @@ fn question(
         answers.expect_news();
     } else if answers.normalize == Normalize::None {
         let bytes = plugin.score(id, rows)?;
-        answers.put_bytes(rows, check_bytes(plugin.as_mut(), bytes, asked)?);
+        answers.put_bytes(rows, check_count(plugin.as_mut(), bytes, asked)?);
     } else {
         let raw = plugin.score_raw(id, rows)?;
-        if raw.len() != asked {
-            return Err(plugin.nonsense(format!("{} scores for {asked} nodes", raw.len())));
-        }
-        // Signs and maxima of all together, here and below: without an early end they are found many at a time.
-        if answers.normalize != Normalize::Custom && raw.iter().fold(0, |bits, r| bits | *r) < 0 {
-            return Err(plugin.nonsense("a raw score below 0".to_owned()));
-        }
-        answers.put_raw(rows, raw);
+        answers.put_raw(rows, check_count(plugin.as_mut(), raw, asked)?);
     }
     Ok(())
 }
 
-fn check_bytes(
+fn check_count<T>(
     plugin: &mut dyn SchedulerPlugin,
-    bytes: Vec<u8>,
+    scores: Vec<T>,
     asked: usize,
-) -> Result<Vec<u8>, PluginError> {
-    if bytes.len() != asked {
-        return Err(plugin.nonsense(format!("{} scores for {asked} nodes", bytes.len())));
+) -> Result<Vec<T>, PluginError> {
+    if scores.len() == asked {
+        return Ok(scores);
     }
-    match bytes.iter().fold(0, |most, score| most.max(*score)) {
-        0..=100 => Ok(bytes),
-        most => Err(plugin.nonsense(format!("a score of {most}, above 100"))),
-    }
+    Err(plugin.nonsense(format!("{} scores for {asked} nodes", scores.len())))
 }

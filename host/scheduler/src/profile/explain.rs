@@ -59,7 +59,7 @@ impl Profile {
         {
             let text = format!("node(s) didn't satisfy plugin(s) [{NAMES_NODES}]");
             let rejected = left.iter().copied().filter(|slot| !bit(&answers.mask, *slot as usize));
-            let out = loaded.rejects_by(&text, id, rejected.collect(), (table, now))?;
+            let out = loaded.rejects_by(&text, (id, &class.key), rejected.collect(), (table, now))?;
             if !out.is_empty() {
                 left.retain(|slot| out.binary_search(slot).is_err());
                 unfit.events = unfit.events.or(loaded.descriptor.events);
@@ -76,7 +76,7 @@ impl Profile {
                 continue;
             }
             unfit.events = unfit.events.or(loaded.descriptor.events);
-            let explained = loaded.explain(id, &rows, table, now)?;
+            let explained = loaded.explain((id, &class.key), &rows, table, now)?;
             tally(&explained, &rows, &loaded.descriptor.name, &mut counts, &mut unfit);
         }
         // Nodes that fit are no business of evictions.
@@ -118,7 +118,7 @@ impl Profile {
                 continue;
             }
             let slots: Vec<Slot> = asked.iter().map(|(_, slot)| *slot).collect();
-            let explained = loaded.explain(class.id, &slots, table, now)?;
+            let explained = loaded.explain((class.id, &class.key), &slots, table, now)?;
             for (row, (at, _)) in asked.iter().enumerate() {
                 let Some(of_row) = all.get_mut(*at) else { continue };
                 of_row.extend(reasons(&explained, row).cloned());
@@ -144,15 +144,15 @@ impl Loaded {
     /// What the plugin says of rows that it rejected.
     pub(super) fn explain(
         &mut self,
-        class: u32,
+        (class, key): (u32, &[u8]),
         rows: &[Slot],
         table: &NodeTable,
         now: Instant,
     ) -> Result<Explanation, Failed> {
-        let explained = self.sync_mirror(table).and_then(|()| self.enabled.plugin.explain(class, rows));
+        let explained = self.sync_mirror(table, now).and_then(|()| self.enabled.plugin.explain(class, rows));
         let explained = explained.and_then(|e| check(e, rows.len()));
         explained.map_err(|error| {
-            self.fail(&error, now);
+            self.fail_on(key, &error, table, now);
             let plugin = self.descriptor.name.clone();
             Failed { message: format!("running {plugin:?} filter plugin: {error}"), plugin }
         })
@@ -162,7 +162,7 @@ impl Loaded {
     fn rejects_by(
         &mut self,
         text: &str,
-        class: u32,
+        class: (u32, &[u8]),
         mut rows: Vec<Slot>,
         (table, now): (&NodeTable, Instant),
     ) -> Result<Vec<Slot>, Failed> {

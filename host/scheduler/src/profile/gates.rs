@@ -88,22 +88,25 @@ impl Profile {
         cell.get_or_insert_with(|| self.fields(plugin, &def.pod)).clone()
     }
 
-    /// As [`Profile::ask`]; a plugin that rests is no plugin that refuses.
+    /// As [`Profile::ask`], about a pod of the class `def`. A plugin in a back-off counts as failing, not as refusing.
     pub(crate) fn call<R>(
         &mut self,
         plugin: usize,
+        def: &ClassDef,
         table: &NodeTable,
         mirror: bool,
         now: Instant,
         ask: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<R, PluginError>,
     ) -> Result<R, NoAnswer> {
-        let answer = self.ask(plugin, table, mirror, now, ask);
         let Some(loaded) = self.plugins.get_mut(plugin) else {
             return Err(NoAnswer::Failed("the plugin is not there any more".to_owned()));
         };
-        match answer {
+        let answer =
+            loaded.quarantine.check(&def.key, now).and_then(|()| loaded.ask(table, mirror, now, ask));
+        match answer.inspect_err(|error| loaded.fail_on(&def.key, error, table, now)) {
             Ok(answer) => {
                 loaded.failures = 0;
+                loaded.handled(&def.key, &def.pod);
                 Ok(answer)
             }
             Err(PluginError::Refused { message }) if !loaded.needs_reset => Err(NoAnswer::Refused(message)),
@@ -132,7 +135,7 @@ impl Profile {
         let mut blocked = None;
         for plugin in self.with_hook(Hooks::PRE_ENQUEUE).collect::<Vec<_>>() {
             let pod = self.fields_of(plugin, def);
-            match self.call(plugin, table, false, now, |p| p.pre_enqueue(&pod)) {
+            match self.call(plugin, def, table, false, now, |p| p.pre_enqueue(&pod)) {
                 Ok(None) => {}
                 Ok(Some(message)) => {
                     let events = self.plugin_events(plugin);
@@ -166,7 +169,7 @@ impl Profile {
             return known.clone();
         }
         let pod = self.fields_of(plugin, def);
-        match self.call(plugin, table, false, now, |p| p.sort_key(&pod)) {
+        match self.call(plugin, def, table, false, now, |p| p.sort_key(&pod)) {
             Ok(key) => def.known.sort.get_or_init(|| key.into()).clone(),
             Err(_) => by_priority(),
         }

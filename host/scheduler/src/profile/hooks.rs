@@ -53,10 +53,10 @@ impl Profile {
     }
 
     /// Asks the plugin at a position something, after it was told of watched objects and, with `mirror`, of the table. A
-    /// failure is noted, and the plugin rests.
+    /// failure is recorded against the plugin as a whole.
     ///
     /// # Errors
-    /// Where it gave no answer, or rests.
+    /// If it gave no answer, or is in a back-off.
     pub fn ask<T>(
         &mut self,
         at: usize,
@@ -68,13 +68,7 @@ impl Profile {
         let Some(loaded) = self.plugins.get_mut(at) else {
             return Err(PluginError::Refused { message: format!("the profile has no plugin at {at}") });
         };
-        let ready =
-            if mirror { loaded.sync(table, now) } else { loaded.sync_objects(table, now).map(|_| ()) };
-        let answer = ready.and_then(|()| question(loaded.enabled.plugin.as_mut()));
-        if let Err(error) = &answer {
-            loaded.fail(error, now);
-        }
-        answer
+        loaded.ask(table, mirror, now, question).inspect_err(|error| loaded.fail(error, now))
     }
 }
 

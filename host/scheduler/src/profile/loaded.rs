@@ -1,12 +1,15 @@
 //! One plugin of a profile: what it was told, and whether it is to be called.
 
 use super::Enabled;
+use super::quarantine::{Quarantine, backoff};
 use crate::columns::ColumnSet;
-use crate::framework::{Delta, Descriptor, Hooks, Normalize, PluginError, Stale};
+use crate::framework::{Delta, Descriptor, Hooks, Normalize, PluginError, SchedulerPlugin, Stale};
 use crate::objects::Told;
 use crate::projection::Projection;
 use crate::table::{MirrorState, NodeTable};
+use serde_json::Value;
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// So many objects go to a plugin in one call, so that it answers in time however many there are.
@@ -17,6 +20,12 @@ const ROWS_AT_ONCE: usize = 1024;
 
 /// Stale classes that are remembered one by one; beyond, all are.
 const MAX_STALE: usize = 1024;
+
+/// How long a successful probe vouches for the plugin.
+const PROBE_VALIDITY: Duration = Duration::from_secs(10);
+
+/// Largest class, in bytes of its key, that is kept for probes.
+const MAX_PROBE_BYTES: usize = 16 << 10;
 
 pub(crate) struct Loaded {
     pub(super) enabled: Enabled,
@@ -37,6 +46,10 @@ pub(crate) struct Loaded {
     pub(super) needs_reset: bool,
     pub(super) failures: u32,
     resting: Option<(Instant, String)>,
+    pub(super) quarantine: Quarantine,
+    /// The first small pod that it handled.
+    pub(super) known_good: Option<Arc<Value>>,
+    probed: Option<Instant>,
 }
 
 impl Loaded {
@@ -56,6 +69,9 @@ impl Loaded {
             needs_reset: false,
             failures: 0,
             resting: None,
+            quarantine: Quarantine::default(),
+            known_good: None,
+            probed: None,
         }
     }
 
@@ -80,14 +96,40 @@ impl Loaded {
         self.filters() || self.scores()
     }
 
-    /// Notes a failure. The plugin rests, and starts from nothing when it is called again.
+    /// Records a failure of the plugin as a whole. It is not called during a back-off, and then starts from nothing.
     pub(super) fn fail(&mut self, error: &PluginError, now: Instant) {
-        if !matches!(error, PluginError::Refused { .. }) {
-            self.needs_reset = true;
-            self.failures = self.failures.saturating_add(1);
-            let rest = Duration::from_secs(1 << (self.failures - 1).min(6)).min(Duration::from_secs(60));
-            self.resting = Some((now + rest, error.to_string()));
-            tracing::warn!(plugin = %self.descriptor.name, %error, "scheduler plugin failed");
+        if matches!(error, PluginError::Refused { .. }) || self.resting.is_some() {
+            return;
+        }
+        self.needs_reset = true;
+        self.failures = self.failures.saturating_add(1);
+        self.resting = Some((now + backoff(self.failures), error.to_string()));
+        self.enabled.plugin.blame();
+        tracing::warn!(plugin = %self.descriptor.name, %error, "scheduler plugin failed");
+    }
+
+    /// Records a failure of a call about the class with this key. If the plugin still handles an ordinary pod, only that
+    /// class is affected.
+    pub(super) fn fail_on(&mut self, class: &[u8], error: &PluginError, table: &NodeTable, now: Instant) {
+        let is_known = self.resting.is_some() || self.quarantine.check(class, now).is_err();
+        if matches!(error, PluginError::Refused { .. }) || is_known {
+            return;
+        }
+        self.needs_reset = true;
+        if self.probed.is_none_or(|at| now >= at + PROBE_VALIDITY) {
+            if self.probe(table, now).is_err() {
+                return self.fail(error, now);
+            }
+            self.probed = Some(now);
+        }
+        self.quarantine.add(class, error, now);
+        tracing::warn!(plugin = %self.descriptor.name, %error, "scheduler plugin failed on one class of pods");
+    }
+
+    /// Records that all calls about a class succeeded.
+    pub(super) fn handled(&mut self, class: &[u8], pod: &Arc<Value>) {
+        if self.known_good.is_none() && class.len() <= MAX_PROBE_BYTES {
+            self.known_good = Some(pod.clone());
         }
     }
 
@@ -104,7 +146,11 @@ impl Loaded {
                 let message = "the plugin is not called for a while after repeated failures".to_owned();
                 return Err(PluginError::Refused { message });
             }
-            self.enabled.plugin.reset()?;
+            let reset = self.enabled.plugin.reset();
+            if matches!(reset, Err(PluginError::Refused { .. })) {
+                self.enabled.plugin.blame();
+            }
+            reset?;
             self.needs_reset = false;
             self.generation += 1;
             self.stale.clear();
@@ -121,6 +167,10 @@ impl Loaded {
 
     /// Tells the plugin of watched objects. Says whether there was news.
     pub(super) fn sync_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
+        self.send_objects(table, now).inspect_err(|error| self.fail(error, now))
+    }
+
+    fn send_objects(&mut self, table: &NodeTable, now: Instant) -> Result<bool, PluginError> {
         self.wake(now)?;
         let Some(news) = self.objects.news(table.objects()) else { return Ok(false) };
         let (first, rest) = news.changes.split_at(news.changes.len().min(OBJECTS_AT_ONCE));
@@ -145,14 +195,33 @@ impl Loaded {
             && table.behind(&self.state).is_some_and(|changes| changes < ROWS_AT_ONCE as u64)
     }
 
+    /// Makes a call after updating the watched objects and, with `mirror`, the nodes. The caller records a failure.
+    pub(super) fn ask<T>(
+        &mut self,
+        table: &NodeTable,
+        mirror: bool,
+        now: Instant,
+        question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
+    ) -> Result<T, PluginError> {
+        self.sync_objects(table, now)?;
+        if mirror {
+            self.sync_mirror(table, now)?;
+        }
+        question(self.enabled.plugin.as_mut())
+    }
+
     /// Brings the plugin up to date: objects first, then its mirror.
     pub(super) fn sync(&mut self, table: &NodeTable, now: Instant) -> Result<(), PluginError> {
         self.sync_objects(table, now)?;
-        self.sync_mirror(table)
+        self.sync_mirror(table, now)
     }
 
     /// Tells the plugin what changed in the table, after [`Loaded::sync_objects`].
-    pub(super) fn sync_mirror(&mut self, table: &NodeTable) -> Result<(), PluginError> {
+    pub(super) fn sync_mirror(&mut self, table: &NodeTable, now: Instant) -> Result<(), PluginError> {
+        self.send_delta(table).inspect_err(|error| self.fail(error, now))
+    }
+
+    fn send_delta(&mut self, table: &NodeTable) -> Result<(), PluginError> {
         for attempt in 0..2 {
             let Some(delta) = table.delta(self.descriptor.columns, &mut self.state) else {
                 return Ok(());

@@ -76,7 +76,7 @@ impl Profile {
                     .map(|(slot, pods)| (*slot, pods.as_slice()))
                     .collect();
                 let words = left.len().div_ceil(64);
-                let mask = loaded.sync_mirror(table).and_then(|()| {
+                let mask = loaded.sync_mirror(table, now).and_then(|()| {
                     let delta = table.overlay(loaded.descriptor.columns, &mut loaded.state, &of_left);
                     let plugin = &mut loaded.enabled.plugin;
                     match plugin.overlay(id, &delta) {
@@ -91,7 +91,7 @@ impl Profile {
                 match mask {
                     Ok(mask) => (0..left.len()).map(|at| bit(&mask, at)).collect(),
                     Err(error) => {
-                        loaded.fail(&error, now);
+                        loaded.fail_on(&class.key, &error, table, now);
                         if loaded.enabled.required {
                             let plugin = loaded.descriptor.name.clone();
                             let message = format!("running {plugin:?} filter plugin: {error}");

@@ -10,6 +10,7 @@ mod columns;
 mod engine;
 mod exchange;
 mod explaining;
+mod isolation;
 mod lagging;
 mod listener;
 mod live;

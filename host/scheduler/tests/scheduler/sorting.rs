@@ -17,8 +17,8 @@ impl PluginFactory for WithSorter {
     fn names(&self) -> Vec<String> {
         Builtin.names().into_iter().chain(["S".to_owned()]).collect()
     }
-    fn sorts_queue(&self, name: &str) -> bool {
-        name == "S" || Builtin.sorts_queue(name)
+    fn implements(&self, name: &str, hook: Hooks) -> bool {
+        name == "S" && hook == Hooks::QUEUE_SORT || Builtin.implements(name, hook)
     }
     fn open(&self, name: &str, args: &Value) -> Result<Box<dyn SchedulerPlugin>, PluginError> {
         if name == "S" {
@@ -89,5 +89,24 @@ fn different_sorters_keep_no_scheduler_from_starting() {
     for other in ["Gone", "PrioritySort"] {
         std::fs::write(&file, config(&(profile("one", "S") + &profile("two", other)))).unwrap();
         start(file.clone()).map(drop).unwrap();
+    }
+}
+
+#[test]
+fn a_second_queue_sort_plugin_is_reported_until_it_is_the_first() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
+    let uncalled = |profiles: &str| {
+        std::fs::write(&file, config(profiles)).unwrap();
+        start(file.clone()).unwrap().in_force().borrow().uncalled.clone()
+    };
+    let second = uncalled("- {plugins: {multiPoint: {enabled: [{name: S}]}}}\n");
+    assert!(second["S"][0].starts_with("S is not called at queueSort because PrioritySort comes first"));
+    assert_eq!(second.len(), 1);
+    for first in [
+        "- {plugins: {multiPoint: {enabled: [{name: S}], disabled: [{name: PrioritySort}]}}}\n",
+        "- {plugins: {multiPoint: {enabled: [{name: S}]}, queueSort: {enabled: [{name: S}]}}}\n",
+    ] {
+        assert!(uncalled(first).is_empty(), "{first}");
     }
 }

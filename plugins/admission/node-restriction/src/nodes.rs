@@ -51,6 +51,10 @@ pub(crate) fn check(node: &str, request: &Request) -> Result<(), String> {
     if name != node {
         return Err(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
+    if request.operation == Operation::Delete {
+        // It would register again without the taints and labels that an administrator gave it.
+        return Err(format!("node {node:?} is not allowed to delete its Node"));
+    }
     // A list that is missing is as good as an empty one.
     let differs = |pointer: &str| {
         let of = |node: &Value| node.pointer(pointer).and_then(Value::as_array).cloned().unwrap_or_default();
@@ -91,6 +95,14 @@ mod tests {
         let mut request = Request::new(operation, &Gvr::new("", "v1", "nodes"), "Node", "", new);
         request.old_object = old.unwrap_or_default();
         check("a", &request)
+    }
+
+    #[test]
+    fn a_node_cannot_delete_itself() {
+        let mut request =
+            Request::new(Operation::Delete, &Gvr::new("", "v1", "nodes"), "Node", "", Value::Null);
+        request.name = "a".to_owned();
+        assert_eq!(check("a", &request), Err("node \"a\" is not allowed to delete its Node".to_owned()));
     }
 
     #[test]

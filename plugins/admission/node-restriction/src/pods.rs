@@ -74,9 +74,21 @@ pub(crate) fn check(node: &str, pod: &Value, own: &Value) -> Result<(), String> 
         return Err(format!("node {node:?} can not create pods that reference a service account"));
     }
     for (fields, what) in [
-        (&["secretRef", "secretKeyRef", "secret", "imagePullSecrets"][..], "secrets"),
+        (
+            &[
+                "secretRef",
+                "secretKeyRef",
+                "secret",
+                "secretName",
+                "nodePublishSecretRef",
+                "imagePullSecrets",
+            ][..],
+            "secrets",
+        ),
         (&["configMapRef", "configMapKeyRef", "configMap"], "configmaps"),
-        (&["persistentVolumeClaim"], "persistentvolumeclaims"),
+        (&["persistentVolumeClaim", "volumeClaimTemplate"], "persistentvolumeclaims"),
+        (&["clusterTrustBundle"], "clustertrustbundles"),
+        (&["podCertificate"], "podcertificates"),
         (&["resourceClaims"], "resourceclaims"),
     ] {
         if mentions(spec, fields) {
@@ -130,6 +142,13 @@ mod tests {
             ),
             "node \"a\" can not create pods that reference secrets"
         );
+        for source in [
+            json!({"azureFile": {"secretName": "s"}}),
+            json!({"csi": {"nodePublishSecretRef": {"name": "s"}}}),
+            json!({"ephemeral": {"volumeClaimTemplate": {"spec": {}}}}),
+        ] {
+            assert!(changed("/spec/volumes/0", source).contains("can not create pods that reference"));
+        }
         assert_eq!(
             changed("/spec/containers/0", json!({"envFrom": [{"configMapRef": {"name": "s"}}]})),
             "node \"a\" can not create pods that reference configmaps"

@@ -66,10 +66,10 @@ impl Config {
     /// What is wrong with it.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let Raw { defaults, exemptions } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
-        standard("audit", &defaults.audit, &defaults.audit_version)?;
         Ok(Self {
             defaults: Policy {
                 enforce: standard("enforce", &defaults.enforce, &defaults.enforce_version)?,
+                audit: standard("audit", &defaults.audit, &defaults.audit_version)?,
                 warn: standard("warn", &defaults.warn, &defaults.warn_version)?,
             },
             namespaces: exemptions.namespaces,
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn nothing_is_enforced_by_default() {
         let config = Config::read(b"{}").unwrap();
-        assert_eq!(config.defaults, Policy { enforce: Standard::PRIVILEGED, warn: Standard::PRIVILEGED });
+        assert!(config.defaults.is_privileged());
         let config = br#"{"defaults": {"enforce": "baseline", "warn-version": "v1.30"}, "exemptions": {"namespaces": ["kube-system"]}}"#;
         let config = Config::read(config).unwrap();
         assert_eq!(config.defaults.enforce.to_string(), "baseline:latest");

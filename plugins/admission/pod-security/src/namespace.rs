@@ -4,7 +4,7 @@
 
 use crate::checks;
 use crate::config::Config;
-use crate::policy::{Level, Policy, Standard};
+use crate::policy::{Level, Policy, Standard, has_label};
 use orlop_sdk::admission::{Operation, Request, Response};
 use orlop_sdk::apimachinery::Status;
 use serde_json::Value;
@@ -24,8 +24,10 @@ fn labels(namespace: &Value) -> &Value {
 pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     let (new, faults) = Policy::of(labels(&request.object), config.defaults);
     let invalid = |faults| Response::deny(Status::invalid("", "Namespace", &request.name, faults));
+    let mut response = Response::allow();
     if request.operation != Operation::Update {
-        return if faults.is_empty() { Response::allow() } else { invalid(faults) };
+        response.warnings.extend(ignored(config, request, new));
+        return if faults.is_empty() { response } else { invalid(faults) };
     }
     let (old, before) = Policy::of(labels(&request.old_object), config.defaults);
     if !faults.is_empty() && faults != before {
@@ -34,12 +36,26 @@ pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     let is_stricter = new.enforce != old.enforce
         && new.enforce.level != Level::Privileged
         && (new.enforce.version != old.enforce.version || new.enforce.level > old.enforce.level);
-    let mut response = Response::allow();
-    if is_stricter && !config.exempts_namespace(&request.name) {
+    if is_stricter && config.exempts_namespace(&request.name) {
+        response.warnings.extend(ignored(config, request, new));
+    } else if is_stricter {
         let pods = request.context(1).as_array().map_or(&[][..], Vec::as_slice);
         response.warnings = violations(config, &request.name, new.enforce, pods);
     }
     response
+}
+
+/// The warning that the labels of an exempt namespace have no effect.
+fn ignored(config: &Config, request: &Request, policy: Policy) -> Option<String> {
+    if !config.exempts_namespace(&request.name) || policy.is_privileged() || policy == config.defaults {
+        return None;
+    }
+    let labels = labels(&request.object);
+    let is_set = |mode: &str| has_label(labels, mode) || has_label(labels, &format!("{mode}-version"));
+    let modes = policy.modes().into_iter().filter(|(mode, it)| it.level != Level::Privileged && is_set(mode));
+    let modes: Vec<String> = modes.map(|(mode, standard)| format!("{mode}={standard}")).collect();
+    let (name, modes) = (&request.name, modes.join(", "));
+    Some(format!("namespace {name:?} is exempt from Pod Security, and the policy ({modes}) will be ignored"))
 }
 
 /// Names the pods that violate a level, together where they do in the same way.

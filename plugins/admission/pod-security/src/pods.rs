@@ -4,7 +4,7 @@
 
 use crate::checks;
 use crate::config::Config;
-use crate::policy::{Level, Policy};
+use crate::policy::{Level, PREFIX, Policy, Standard};
 use orlop_sdk::admission::{Operation, Request, Response};
 use serde_json::Value;
 
@@ -12,40 +12,67 @@ use serde_json::Value;
 const SECCOMP_POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
 const SECCOMP_CONTAINER: &str = "container.seccomp.security.alpha.kubernetes.io/";
 
-fn policy(config: &Config, request: &Request) -> Policy {
-    let labels = request.context(0).pointer("/metadata/labels").unwrap_or(&Value::Null);
-    Policy::of(labels, config.defaults).0
+/// Longest list of violations in a warning or an audit annotation. The host rejects warnings above 4 KiB.
+const MAX_DETAILS: usize = 3800;
+
+fn annotate(response: &mut Response, key: &str, value: &str) {
+    response.annotate(&format!("{PREFIX}{key}"), value);
 }
 
-/// Refuses a pod that violates what is enforced, and warns of the rest.
+fn allow_with(key: &str, value: &str) -> Response {
+    let mut response = Response::allow();
+    annotate(&mut response, key, value);
+    response
+}
+
+/// The policy of the request's namespace, and what is wrong with its labels.
+fn policy(config: &Config, request: &Request) -> (Policy, Option<String>) {
+    let labels = request.context(0).pointer("/metadata/labels").unwrap_or(&Value::Null);
+    let (policy, errors) = Policy::of(labels, config.defaults);
+    let errors: Vec<String> =
+        errors.iter().map(|error| format!("{}: {}", error.field, error.message)).collect();
+    let errors = match errors.as_slice() {
+        [] => None,
+        [one] => Some(one.clone()),
+        all => Some(format!("[{}]", all.join(", "))),
+    };
+    (policy, errors)
+}
+
+/// Refuses a pod that violates what is enforced; warns of and audits the other modes.
 pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     if config.exempts_namespace(&request.namespace) {
-        return Response::allow();
+        return allow_with("exempt", "namespace");
     }
-    let policy = policy(config, request);
-    if policy.enforce.level == Level::Privileged && policy.warn.level == Level::Privileged {
-        return Response::allow();
+    let (policy, error) = policy(config, request);
+    if error.is_none() && policy.is_privileged() {
+        return allow_with("enforce-policy", &Standard::PRIVILEGED.to_string());
     }
     let pod = &request.object;
     if request.operation == Operation::Update && !is_significant(pod, &request.old_object) {
         return Response::allow();
     }
-    let spec = pod.get("spec").unwrap_or(&Value::Null);
-    if config.exempts_runtime(spec) {
-        return Response::allow();
+    if config.exempts_runtime(pod.get("spec").unwrap_or(&Value::Null)) {
+        return allow_with("exempt", "runtimeClass");
     }
     let found = checks::evaluate(policy.enforce, pod);
-    if !found.is_empty() {
+    let mut response = if found.is_empty() {
+        Response::allow()
+    } else {
         let why = format!("violates PodSecurity \"{}\": {}", policy.enforce, checks::details(&found));
-        return Response::deny(request.forbidden(&why));
-    }
-    warn(policy, pod)
+        Response::deny(request.forbidden(&why))
+    };
+    annotate(&mut response, "enforce-policy", &policy.enforce.to_string());
+    report(response, policy, error, pod)
 }
 
-/// Warns of a workload whose pods would be refused or warned of.
+/// Warns of and audits a workload's pod template. `enforce` applies to the pods themselves.
 pub(crate) fn validate_template(config: &Config, request: &Request) -> Response {
-    let policy = policy(config, request);
-    if config.exempts_namespace(&request.namespace) || policy.warn.level == Level::Privileged {
+    if config.exempts_namespace(&request.namespace) {
+        return allow_with("exempt", "namespace");
+    }
+    let (policy, error) = policy(config, request);
+    if error.is_none() && policy.warn.level == Level::Privileged && policy.audit.level == Level::Privileged {
         return Response::allow();
     }
     let path = match request.resource.as_str() {
@@ -58,19 +85,36 @@ pub(crate) fn validate_template(config: &Config, request: &Request) -> Response 
         return Response::allow();
     };
     if config.exempts_runtime(template.get("spec").unwrap_or(&Value::Null)) {
-        return Response::allow();
+        return allow_with("exempt", "runtimeClass");
     }
-    warn(policy, template)
+    report(Response::allow(), policy, error, template)
 }
 
-fn warn(policy: Policy, pod: &Value) -> Response {
-    let found = checks::evaluate(policy.warn, pod);
-    let mut response = Response::allow();
-    if !found.is_empty() {
-        let details = checks::details(&found);
-        response.warnings.push(format!("would violate PodSecurity \"{}\": {details}", policy.warn));
+/// Adds what the modes `audit` and `warn` find. A refusal gets no warning.
+fn report(mut response: Response, policy: Policy, error: Option<String>, pod: &Value) -> Response {
+    if let Some(error) = error {
+        annotate(&mut response, "error", &format!("Failed to parse policy: {error}"));
+    }
+    if let Some(message) = would_violate(policy.audit, pod) {
+        annotate(&mut response, "audit-violations", &message);
+    }
+    if response.denied().is_none() {
+        response.warnings.extend(would_violate(policy.warn, pod));
     }
     response
+}
+
+fn would_violate(standard: Standard, pod: &Value) -> Option<String> {
+    let found = checks::evaluate(standard, pod);
+    if found.is_empty() {
+        return None;
+    }
+    let mut details = checks::details(&found);
+    if details.len() > MAX_DETAILS {
+        details.truncate(details.floor_char_boundary(MAX_DETAILS));
+        details.push_str("...");
+    }
+    Some(format!("would violate PodSecurity \"{standard}\": {details}"))
 }
 
 /// Whether an update changes what checks look at. All else of a pod's security is fixed when it is made.
@@ -144,6 +188,32 @@ mod tests {
         assert!(validate(&config("{}"), &update).denied().is_none(), "it is no worse than it was");
         update.old_object["spec"]["containers"][0]["image"] = json!("two");
         assert!(validate(&config("{}"), &update).denied().is_some());
+    }
+
+    #[test]
+    fn audit_mode_annotates_pods_and_workloads_without_warning() {
+        let labels = json!({"pod-security.kubernetes.io/audit": "baseline"});
+        let violation = "orlop.dev/audit-annotation:pod-security.kubernetes.io/audit-violations=would violate \
+                         PodSecurity \"baseline:latest\": host namespaces (hostNetwork=true)";
+        let enforced =
+            "orlop.dev/audit-annotation:pod-security.kubernetes.io/enforce-policy=privileged:latest";
+        let response = validate(&config("{}"), &request("pods", pod(), labels.clone()));
+        assert!(response.denied().is_none());
+        assert_eq!(response.warnings, [enforced, violation]);
+        let deployment = json!({"spec": {"template": pod()}});
+        let by_default = config(r#"{"defaults": {"audit": "baseline"}}"#);
+        let response = validate_template(&by_default, &request("deployments", deployment, Value::Null));
+        assert_eq!(response.warnings, [violation]);
+    }
+
+    #[test]
+    fn a_warning_about_many_containers_stays_within_the_hosts_limit() {
+        let containers: Vec<Value> = (0..500).map(|i| json!({"name": format!("container-{i}")})).collect();
+        let labels = json!({"pod-security.kubernetes.io/warn": "restricted", "pod-security.kubernetes.io/audit": "restricted"});
+        let response =
+            validate(&config("{}"), &request("pods", json!({"spec": {"containers": containers}}), labels));
+        assert_eq!(response.warnings.len(), 3);
+        assert!(response.warnings.iter().all(|warning| warning.len() <= 4096));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use orlop_sdk::apimachinery::status::Cause;
 use serde_json::Value;
 use std::fmt;
 
-const PREFIX: &str = "pod-security.kubernetes.io/";
+pub(crate) const PREFIX: &str = "pod-security.kubernetes.io/";
 
 /// How much a pod may. Each allows less than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,10 +82,16 @@ impl fmt::Display for Standard {
     }
 }
 
+/// Whether a namespace has this label of Pod Security.
+pub(crate) fn has_label(labels: &Value, key: &str) -> bool {
+    labels.get(format!("{PREFIX}{key}")).is_some()
+}
+
 /// What a namespace asks of its pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     pub(crate) enforce: Standard,
+    pub(crate) audit: Standard,
     pub(crate) warn: Standard,
 }
 
@@ -115,10 +121,26 @@ impl Policy {
             standard
         };
         let enforce = read("enforce", defaults.enforce, Level::Restricted);
-        // Checked like the others, though plugins add nothing to the audit log.
-        read("audit", Standard::PRIVILEGED, Level::Privileged);
-        let warn = read("warn", defaults.warn, Level::Privileged);
-        (Self { enforce, warn }, faults)
+        let audit = read("audit", defaults.audit, Level::Privileged);
+        let mut warn = read("warn", defaults.warn, Level::Privileged);
+        // A namespace that only sets `enforce` warns of workloads whose pods it will refuse.
+        if has_label(labels, "enforce") && !has_label(labels, "warn") && enforce.level > warn.level {
+            warn.level = enforce.level;
+            if !has_label(labels, "warn-version") {
+                warn.version = enforce.version;
+            }
+        }
+        (Self { enforce, audit, warn }, faults)
+    }
+
+    /// The three modes by name.
+    pub(crate) const fn modes(self) -> [(&'static str, Standard); 3] {
+        [("enforce", self.enforce), ("audit", self.audit), ("warn", self.warn)]
+    }
+
+    /// Whether no mode restricts anything.
+    pub(crate) fn is_privileged(self) -> bool {
+        self.modes().iter().all(|(_, standard)| standard.level == Level::Privileged)
     }
 }
 
@@ -127,7 +149,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    const OPEN: Policy = Policy { enforce: Standard::PRIVILEGED, warn: Standard::PRIVILEGED };
+    const OPEN: Policy =
+        Policy { enforce: Standard::PRIVILEGED, audit: Standard::PRIVILEGED, warn: Standard::PRIVILEGED };
 
     #[test]
     fn versions_are_minor_versions() {
@@ -138,6 +161,17 @@ mod tests {
             assert_eq!(Version::parse(bad), Err("must be \"latest\" or \"v1.x\""), "{bad}");
         }
         assert!(Version::LATEST.has(99) && Version(Some(24)).has(24) && !Version(Some(24)).has(25));
+    }
+
+    #[test]
+    fn warn_follows_a_stricter_enforce_label_unless_it_is_set() {
+        let warn = |labels: &[(&str, &str)]| {
+            let labels = labels.iter().map(|(key, value)| (format!("{PREFIX}{key}"), json!(value)));
+            Policy::of(&Value::Object(labels.collect()), OPEN).0.warn.to_string()
+        };
+        assert_eq!(warn(&[("enforce", "restricted"), ("enforce-version", "v1.30")]), "restricted:v1.30");
+        assert_eq!(warn(&[("enforce", "baseline"), ("warn-version", "v1.25")]), "baseline:v1.25");
+        assert_eq!(warn(&[("enforce", "restricted"), ("warn", "privileged")]), "privileged:latest");
     }
 
     #[test]

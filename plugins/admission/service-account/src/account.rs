@@ -6,6 +6,7 @@ use orlop_sdk::admission::{Patch, Request, Response};
 use serde_json::{Value, json};
 
 const DEFAULT: &str = "default";
+const EPHEMERAL: &str = "ephemeralcontainers";
 const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// Text at a JSON pointer; empty where there is none.
@@ -33,7 +34,7 @@ fn named(pod: &Value) -> &str {
 /// Fills in what is missing, then refuses what [`check`] refuses.
 pub(crate) fn mutate(request: &Request) -> Response {
     let pod = &request.object;
-    if is_mirror(pod) {
+    if is_mirror(pod) || request.subresource == EPHEMERAL {
         return match check(request) {
             Ok(()) => Response::allow(),
             Err(why) => Response::deny(request.forbidden(&why)),
@@ -77,6 +78,9 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
         return Err(format!("no service account specified for pod {}/{}", request.namespace, request.name));
     }
     exists(request, name)?;
+    if request.subresource == EPHEMERAL {
+        return references::check_ephemeral(request.context(0), pod);
+    }
     references::check(request.context(0), pod)
 }
 

@@ -2,41 +2,71 @@
 
 use crate::account::{items, text};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 const ENFORCE: &str = "kubernetes.io/enforce-mountable-secrets";
 const LISTS: [&str; 3] = ["/spec/initContainers", "/spec/containers", "/spec/ephemeralContainers"];
 
-/// Checks a pod's secrets against its account's, where the account asks for it.
-pub(crate) fn check(account: &Value, pod: &Value) -> Result<(), String> {
+/// The names of the Secrets that an account allows; `None` if it allows all.
+fn mountable(account: &Value) -> Option<BTreeSet<&str>> {
     let enforce =
         account.pointer("/metadata/annotations").and_then(|a| a.get(ENFORCE)).and_then(Value::as_str);
-    if !enforce.is_some_and(|v| ["1", "t", "T", "TRUE", "true", "True"].contains(&v)) {
-        return Ok(());
-    }
+    let is_enforced = enforce.is_some_and(|v| ["1", "t", "T", "TRUE", "true", "True"].contains(&v));
+    is_enforced.then(|| items(account, "/secrets").iter().map(|s| text(s, "/name")).collect())
+}
+
+fn not_allowed(what: &str, secret: &str, account: &Value) -> String {
     let name = text(account, "/metadata/name");
-    let mountable: Vec<&str> = items(account, "/secrets").iter().map(|s| text(s, "/name")).collect();
-    for volume in items(pod, "/spec/volumes") {
-        let secret = text(volume, "/secret/secretName");
-        if volume.get("secret").is_some() && !mountable.contains(&secret) {
-            return Err(format!(
-                "volume with secret.secretName=\"{secret}\" is not allowed because service account {name} does not reference that secret"
-            ));
+    format!(
+        "{what} secret.secretName=\"{secret}\" is not allowed because service account {name} does not reference that secret"
+    )
+}
+
+fn check_containers(
+    account: &Value,
+    allowed: &BTreeSet<&str>,
+    what: &str,
+    containers: &[Value],
+) -> Result<(), String> {
+    for container in containers {
+        let name = text(container, "/name");
+        for env in
+            items(container, "/env").iter().filter(|env| env.pointer("/valueFrom/secretKeyRef").is_some())
+        {
+            let secret = text(env, "/valueFrom/secretKeyRef/name");
+            if !allowed.contains(secret) {
+                let what = format!("{what} {name} with envVar {} referencing", text(env, "/name"));
+                return Err(not_allowed(&what, secret, account));
+            }
         }
-    }
-    for (what, list) in [("init container", LISTS[0]), ("container", LISTS[1])] {
-        for container in items(pod, list) {
-            for env in items(container, "/env") {
-                let secret = text(env, "/valueFrom/secretKeyRef/name");
-                if !secret.is_empty() && !mountable.contains(&secret) {
-                    return Err(format!(
-                        "{what} {} with envVar {} referencing secret.secretName=\"{secret}\" is not allowed because service account {name} does not reference that secret",
-                        text(container, "/name"),
-                        text(env, "/name"),
-                    ));
-                }
+        for source in items(container, "/envFrom").iter().filter(|source| source.get("secretRef").is_some()) {
+            let secret = text(source, "/secretRef/name");
+            if !allowed.contains(secret) {
+                return Err(not_allowed(&format!("{what} {name} with envFrom referencing"), secret, account));
             }
         }
     }
+    Ok(())
+}
+
+/// Checks the Secrets of a pod's ephemeral containers against its account's, if the account asks for it.
+pub(crate) fn check_ephemeral(account: &Value, pod: &Value) -> Result<(), String> {
+    let Some(allowed) = mountable(account) else { return Ok(()) };
+    check_containers(account, &allowed, "ephemeral container", items(pod, LISTS[2]))
+}
+
+/// Checks a new pod's Secrets against its account's, if the account asks for it.
+pub(crate) fn check(account: &Value, pod: &Value) -> Result<(), String> {
+    let Some(allowed) = mountable(account) else { return Ok(()) };
+    let name = text(account, "/metadata/name");
+    for volume in items(pod, "/spec/volumes") {
+        let secret = text(volume, "/secret/secretName");
+        if volume.get("secret").is_some() && !allowed.contains(secret) {
+            return Err(not_allowed("volume with", secret, account));
+        }
+    }
+    check_containers(account, &allowed, "init container", items(pod, LISTS[0]))?;
+    check_containers(account, &allowed, "container", items(pod, LISTS[1]))?;
     let pull: Vec<&str> = items(account, "/imagePullSecrets").iter().map(|s| text(s, "/name")).collect();
     for (i, reference) in items(pod, "/spec/imagePullSecrets").iter().enumerate() {
         let secret = text(reference, "/name");
@@ -90,6 +120,23 @@ mod tests {
         let pull = json!({ "spec": { "imagePullSecrets": [{ "name": "r" }] } });
         assert!(
             check(&account, &pull).unwrap_err().starts_with("imagePullSecrets[0].name=\"r\" is not allowed")
+        );
+    }
+
+    #[test]
+    fn env_from_and_ephemeral_containers_are_limited_too() {
+        let account = json!({
+            "metadata": { "name": "strict", "annotations": { (ENFORCE): "true" } },
+            "secrets": [{ "name": "a" }],
+        });
+        let with = |list: &str, secret: &str| json!({ "spec": { list: [{ "name": "c", "envFrom": [{ "secretRef": { "name": secret } }] }] } });
+        for list in ["containers", "initContainers"] {
+            assert!(check(&account, &with(list, "a")).is_ok() && check(&account, &with(list, "b")).is_err());
+        }
+        assert!(check_ephemeral(&account, &with("ephemeralContainers", "a")).is_ok());
+        assert_eq!(
+            check_ephemeral(&account, &with("ephemeralContainers", "b")).unwrap_err(),
+            "ephemeral container c with envFrom referencing secret.secretName=\"b\" is not allowed because service account strict does not reference that secret"
         );
     }
 

@@ -179,6 +179,12 @@ impl Response {
         Self { outcome: Outcome::Deny(Box::new(status)), warnings: Vec::new() }
     }
 
+    /// Adds an annotation to the request's audit event, as `<Plugin object>/<key>`. It counts as one of the warnings, and
+    /// the client does not see it.
+    pub fn annotate(&mut self, key: &str, value: &str) {
+        self.warnings.push(format!("orlop.dev/audit-annotation:{key}={value}"));
+    }
+
     /// The refusal, if it is one.
     #[must_use]
     pub fn denied(&self) -> Option<&Status> {

@@ -816,11 +816,11 @@ pub mod exports {
                     #[allow(async_fn_in_trait)]
                     fn filter(class: u32, rows: _rt::Vec<u32>) -> _rt::Vec<u64>;
                     /// How well nodes fit, 0 to 100. `rows` empty: one byte per slot; else one per row. Values of empty slots and of nodes
-                    /// that did not pass every filter do not count, but are checked like all others: write 0. A value above 100 is a
+                    /// that did not pass every filter are ignored. On a node that passed every filter, a value above 100 is a
                     /// failure.
                     #[allow(async_fn_in_trait)]
                     fn score(class: u32, rows: _rt::Vec<u32>) -> _rt::Vec<u8>;
-                    /// In place of `score` where the manifest's `normalize` is not `none`. A negative number is a failure,
+                    /// In place of `score` where the manifest's `normalize` is not `none`. On a feasible node a negative number is a failure,
                     /// except with `custom`.
                     #[allow(async_fn_in_trait)]
                     fn score_raw(class: u32, rows: _rt::Vec<u32>) -> _rt::Vec<i64>;

@@ -134,7 +134,7 @@ pub trait NodePlugin: 'static {
     }
 
     /// How well it fits: 0 to 100, or any number not below 0 where the manifest names a
-    /// normalisation.
+    /// normalisation. It is also called for nodes that a filter rejects; those scores are ignored, whatever they are.
     fn score(&self, prepared: &Self::Prepared, node: &Node<'_>) -> i64 {
         let _ = (prepared, node);
         0

@@ -170,7 +170,7 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// 0 to 100 per row; all slots where `rows` is empty.
+    /// A score per row; all slots where `rows` is empty.
     ///
     /// # Errors
     /// See above.
@@ -181,18 +181,18 @@ impl Instance<SchedulerWorld> {
         )
     }
 
-    /// A raw score per row, not negative where the host scales them; all slots where `rows` is empty.
+    /// A raw score per row; all slots where `rows` is empty.
     ///
     /// # Errors
     /// See above.
     pub fn score_raw(&mut self, class: u32, rows: &[u32]) -> Result<Vec<i64>, PluginError> {
         self.call_checked(
             |world, store| either!(world, call_score_raw(store, class, rows)),
-            |world, answer| check::raw_scores(answer, world.due(rows), world.scaled),
+            |world, answer| check::scores(answer, world.due(rows)),
         )
     }
 
-    /// 0 to 100 per slot.
+    /// A score per slot.
     ///
     /// # Errors
     /// See above.

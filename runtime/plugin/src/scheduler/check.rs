@@ -45,24 +45,9 @@ pub(super) fn bits(answer: Vec<u64>, due: usize) -> Result<Vec<u64>, PluginError
     Ok(answer)
 }
 
-/// Scores of so many rows.
-pub(super) fn scores(answer: Vec<u8>, due: usize) -> Result<Vec<u8>, PluginError> {
-    let answer = length(answer, due, "scores")?;
-    // One pass without an early end, so that it is done many at a time.
-    match answer.iter().fold(0, |most, score| most.max(*score)) {
-        0..=100 => Ok(answer),
-        most => bad(format!("a score of {most}, above 100")),
-    }
-}
-
-/// Raw scores of so many rows; `scaled` by the host, they must not be negative.
-pub(super) fn raw_scores(answer: Vec<i64>, due: usize, scaled: bool) -> Result<Vec<i64>, PluginError> {
-    let answer = length(answer, due, "scores")?;
-    // The sign of all of them together, which is found many at a time; a minimum is not.
-    if scaled && answer.iter().fold(0, |bits, score| bits | *score) < 0 {
-        return bad(format!("a raw score of {}, below 0", answer.iter().min().unwrap_or(&0)));
-    }
-    Ok(answer)
+/// Scores of so many rows. Their range is the scheduler's to check, because it matters only on feasible nodes.
+pub(super) fn scores<T>(answer: Vec<T>, due: usize) -> Result<Vec<T>, PluginError> {
+    length(answer, due, "scores")
 }
 
 /// Classes whose answers are stale: each is prepared, or 0 alone.

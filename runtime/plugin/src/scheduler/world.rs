@@ -49,8 +49,6 @@ pub struct SchedulerWorld {
     pub(super) slots: usize,
     /// Classes that are prepared and not released.
     pub(super) classes: HashSet<u32>,
-    /// Whether raw scores are scaled by the host, which needs them not to be negative.
-    pub(super) scaled: bool,
 }
 
 fn incompatible(message: String) -> PluginError {
@@ -116,7 +114,7 @@ impl World for SchedulerWorld {
     fn new(
         store: &mut Store,
         instance: &wasmtime::component::Instance,
-        manifest: &Manifest,
+        _manifest: &Manifest,
     ) -> wasmtime::Result<Self> {
         /// The exports of an optional interface, where they are there.
         macro_rules! find {
@@ -133,7 +131,6 @@ impl World for SchedulerWorld {
         } else {
             PluginExports::V1(plugin_v1::GuestIndices::new(&pre)?.load(&mut *store, instance)?)
         };
-        let normalize = manifest.scheduler.as_ref().map(|s| s.normalize.as_str()).unwrap_or_default();
         Ok(Self {
             plugin,
             overlay: find!(pre, overlay),
@@ -143,7 +140,6 @@ impl World for SchedulerWorld {
             preemption: find!(pre, preemption),
             slots: 0,
             classes: HashSet::new(),
-            scaled: matches!(normalize, "default" | "reverse"),
         })
     }
 }

@@ -125,6 +125,10 @@ async fn change(
         eprintln!("error: the server's scheduler.yaml decides about {called} in {profile}; change it there");
         return Ok(Verdict::No);
     }
+    for remark in message.split("; ").filter(|remark| remark.starts_with(&format!("{called} is not called ")))
+    {
+        eprintln!("warning: {remark}");
+    }
     println!("{called} is {} in {profile}", if enables { "enabled" } else { "disabled" });
     Ok(Verdict::Yes)
 }

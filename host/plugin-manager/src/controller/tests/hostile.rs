@@ -106,3 +106,18 @@ async fn nobody_waits_for_a_shadow_that_fails() {
         assert_eq!(bench.candidate.comparison.numbers().compared, 0, "{what}: it said nothing");
     }
 }
+
+#[test]
+fn failures_on_one_key_do_not_suspend_a_controller_that_handles_others() {
+    let runtime = runtime();
+    let body = format!("(if (i32.gt_u (local.get 1) (i32.const 1000)) (then unreachable)) {ANSWER}");
+    let picky = hostile(&runtime, r#"{\"plans\": [{}]}"#, &body);
+    let spec = spec(&runtime, Some(&*picky), &picky, Arc::default()).unwrap();
+    let poison = serde_json::json!({ "now": 1, "items": [{ "object": "x".repeat(2000) }] }).to_string();
+    for _ in 0..5 {
+        assert!(spec.plugin.instantiate().unwrap().reconcile(poison.as_bytes(), 1).is_err());
+        spec.plugin.failed(&PluginFailure::Overfed("too many pods".to_owned()));
+    }
+    assert_eq!(picky.health.report().failures, 10);
+    assert!(!picky.health.take_tripped() && !spec.plugin.is_broken());
+}

@@ -85,7 +85,7 @@ async fn a_candidate_begins_anew_beside_what_takes_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_becomes_slow_is_rolled_back() {
+async fn what_is_slow_on_every_request_is_rolled_back() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     let wasm = admission::plugin("Good", admission::DENY);
@@ -100,7 +100,7 @@ async fn what_becomes_slow_is_rolled_back() {
         entry.keep_pace();
         entry.fault().map(ToOwned::to_owned)
     };
-    for (answers, millis) in [(0, 0), (10_000, 1), (50, 20), (50, 1), (50, 20), (5, 20), (50, 20)] {
+    for (answers, millis) in [(0, 0), (50, 20), (5, 20), (50, 20)] {
         assert_eq!(judge(answers, millis), None, "{answers} answers in {millis} ms");
     }
     assert!(judge(50, 20).is_some_and(|fault| fault.contains("5 ms are allowed")));
@@ -109,5 +109,27 @@ async fn what_becomes_slow_is_rolled_back() {
     cluster.says("good", "was too slow: 99 of 100 answers").await;
     assert_eq!(cluster.status("good", "conditions")[0]["reason"], "TooSlow");
     assert!(cluster.active("good").unwrap().builtin);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_requests_do_not_roll_back_an_admission_plugin_that_is_fast_on_others() {
+    let cluster = Cluster::start(used_api()).await;
+    let wasm = admission::plugin("Mine", admission::DENY);
+    cluster.apply(
+        "mine",
+        json!({ "source": inline(&wasm), "rollout": { "latencyBudget": { "milliseconds": 5 } } }),
+    );
+    cluster.until("mine", "Active").await;
+    let health = cluster.active("mine").unwrap().health.clone();
+    health.latency.add(Duration::from_millis(1));
+    for _ in 0..10 {
+        (0..50).for_each(|_| health.latency.add(Duration::from_millis(20)));
+        let mut entries = cluster.manager.entries.lock();
+        let entry = entries.get_mut("mine").unwrap();
+        entry.keep_pace();
+        assert_eq!(entry.fault(), None);
+    }
+    assert!(health.take_baseline_request());
     cluster.stop().await;
 }

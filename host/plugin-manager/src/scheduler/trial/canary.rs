@@ -212,11 +212,6 @@ fn wrong_count(found: usize, rows: usize) -> Option<String> {
     (found != rows).then(|| format!("{found} scores for {rows} nodes"))
 }
 
-fn wrong_bytes(scores: &[u8], rows: usize) -> Option<String> {
-    let high = scores.iter().find(|score| **score > 100);
-    wrong_count(scores.len(), rows).or_else(|| high.map(|score| format!("a score of {score}, above 100")))
-}
-
 impl SchedulerPlugin for Canary {
     fn descriptor(&self) -> &Descriptor {
         self.active.descriptor()
@@ -236,6 +231,19 @@ impl SchedulerPlugin for Canary {
 
     fn nonsense(&mut self, message: String) -> PluginError {
         self.active.nonsense(message)
+    }
+
+    fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
+        if self.classes.get(&class).is_none_or(|class| class.candidate.is_none()) {
+            return self.active.invalid_score(class, message);
+        }
+        // The active revision did not fail, and decides about the pod's next attempt.
+        self.tell::<()>(|candidate| Err(candidate.nonsense(message.clone())));
+        PluginError::Refused { message: format!("its canary returned {message}") }
+    }
+
+    fn blame(&mut self) {
+        self.active.blame();
     }
 
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
@@ -331,24 +339,19 @@ impl SchedulerPlugin for Canary {
 
     fn score(&mut self, id: u32, asked: Rows<'_>) -> Result<Vec<u8>, PluginError> {
         let rows = self.count(asked);
-        let faulty = |scores: &Vec<u8>| wrong_bytes(scores, rows);
+        let faulty = |scores: &Vec<u8>| wrong_count(scores.len(), rows);
         self.about(id, |p| unasked_scores(p, rows), faulty, |p| p.score(id, asked))
     }
 
     fn score_raw(&mut self, id: u32, asked: Rows<'_>) -> Result<Vec<i64>, PluginError> {
-        use orlop_scheduler::framework::Normalize;
         let rows = self.count(asked);
-        let signed = self.descriptor().normalize == Normalize::Custom;
-        let faulty = |scores: &Vec<i64>| {
-            let negative = !signed && scores.iter().any(|score| *score < 0);
-            wrong_count(scores.len(), rows).or_else(|| negative.then(|| "a raw score below 0".to_owned()))
-        };
+        let faulty = |scores: &Vec<i64>| wrong_count(scores.len(), rows);
         self.about(id, |p| unasked_scores(p, rows), faulty, |p| p.score_raw(id, asked))
     }
 
     fn normalize(&mut self, id: u32, feasible: &[u64], raw: &[i64]) -> Result<Vec<u8>, PluginError> {
         let slots = self.count(Rows::All);
-        let faulty = |scores: &Vec<u8>| wrong_bytes(scores, slots);
+        let faulty = |scores: &Vec<u8>| wrong_count(scores.len(), slots);
         self.about(id, |p| unasked_scores(p, slots), faulty, |p| p.normalize(id, feasible, raw))
     }
 

@@ -202,6 +202,14 @@ impl SchedulerPlugin for Shadow {
         self.active.nonsense(message)
     }
 
+    fn invalid_score(&mut self, class: u32, message: String) -> PluginError {
+        self.active.invalid_score(class, message)
+    }
+
+    fn blame(&mut self) {
+        self.active.blame();
+    }
+
     fn names(&mut self, rows: &[u32], name: &dyn Fn(u32) -> Option<Arc<str>>) {
         if self.follows(false) || self.course == Course::Resuming {
             let names: Vec<_> = rows.iter().map(|slot| (*slot, name(*slot))).collect();

@@ -102,6 +102,8 @@ fn failures_end_the_instance_and_open_the_breaker_until_an_answer_about_pods() {
         assert!(matches!(plugin.filter(1, Rows::All), Err(PluginError::Trap { .. })));
         assert!(matches!(plugin.filter(1, Rows::All), Err(PluginError::Trap { .. })), "the instance is gone");
         assert_eq!(health.report().failures, failures, "a call that was not made is no failure");
+        assert!(!health.report().open, "only the scheduler knows whether a pod was at fault");
+        plugin.blame();
         plugin.reset().unwrap();
     }
     assert!(!plugin.admits() && health.report().open);

@@ -3,7 +3,7 @@
 use super::super::Pod;
 use crate::framework::{CandidatePods, PluginError, SchedulerPlugin};
 use crate::pod::Uid;
-use crate::profile::{Failed, Judged, Profile, Row};
+use crate::profile::{ClassDef, Failed, Judged, Profile, Row};
 use crate::table::{NodeTable, PodChange, Slot};
 use serde_json::Value;
 use std::sync::Arc;
@@ -47,6 +47,8 @@ pub(super) struct Preemptor<'a> {
     pub(super) plugin: usize,
     pub(super) class: u32,
     pub(super) fields: Arc<[u8]>,
+    /// The class of the pod that preempts.
+    pub(super) def: &'a ClassDef,
     pub(super) now: Instant,
 }
 
@@ -134,7 +136,7 @@ impl Preemptor<'_> {
         &mut self,
         ask: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<R, PluginError>,
     ) -> Result<R, Failed> {
-        let answer = self.profile.call(self.plugin, self.table, false, self.now, ask);
+        let answer = self.profile.call(self.plugin, self.def, self.table, false, self.now, ask);
         answer.map_err(|error| self.failed(error.message()))
     }
 

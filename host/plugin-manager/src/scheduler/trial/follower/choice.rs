@@ -10,6 +10,9 @@ impl Follower {
     pub(in crate::scheduler::trial) fn choose(&mut self, choice: &Choice) {
         let Some(feasible) = self.feasible(choice) else { return };
         let Some(scores) = self.scores(choice, &feasible) else { return };
+        if let Some(score) = on_feasible(&scores, &feasible).find(|score| *score > 100) {
+            return self.tell::<()>(|plugin| Err(plugin.nonsense(format!("a score of {score}, above 100"))));
+        }
         let score = |slot: usize| scores.get(slot).copied().map_or(0, i64::from);
         let total = |slot: usize| choice.totals.get(slot).copied().unwrap_or(0) + choice.weight * score(slot);
         let fits = (0..self.slots).filter(|slot| bit(&feasible, *slot));
@@ -73,8 +76,10 @@ impl Follower {
         if normalize.is_own() {
             return self.ask(|plugin| plugin.normalize(class, feasible, &raw))?.ok();
         }
-        let fit = raw.iter().enumerate().filter(|(slot, _)| bit(feasible, *slot)).map(|(_, raw)| *raw);
-        let top = i128::from(fit.max().unwrap_or(0));
+        if let Some(score) = on_feasible(&raw, feasible).find(|score| *score < 0) {
+            return self.ask(|plugin| Err(plugin.nonsense(format!("a raw score of {score}, below 0"))))?.ok();
+        }
+        let top = i128::from(on_feasible(&raw, feasible).max().unwrap_or(0));
         let share = |raw: &i64| {
             let share = if top == 0 { 0 } else { (100 * i128::from(*raw) / top).clamp(0, 100) };
             let share = u8::try_from(share).unwrap_or(100);
@@ -82,4 +87,8 @@ impl Follower {
         };
         Some(raw.iter().map(share).collect())
     }
+}
+
+fn on_feasible<T: Copy>(scores: &[T], feasible: &[u64]) -> impl Iterator<Item = T> {
+    scores.iter().enumerate().filter(|(slot, _)| bit(feasible, *slot)).map(|(_, score)| *score)
 }

@@ -1,0 +1,83 @@
+//! Ordinary requests, which tell a request that a plugin cannot handle from a plugin that handles none.
+//!
+//! Their verdicts are discarded.
+
+use super::wire;
+use crate::health::PROBE_BYTES;
+use orlop_apimachinery::{Object, UserInfo};
+use orlop_client::admission::{AdmissionRequest, Operation};
+use orlop_plugin::admission::Request;
+use orlop_plugin::manifest::admission::Phase;
+use serde_json::json;
+use std::sync::{Arc, OnceLock};
+
+const NAME: &str = "orlop-probe";
+
+/// For each phase, the first small request that a revision handled.
+#[derive(Default)]
+pub(super) struct KnownGood {
+    mutate: OnceLock<Request>,
+    validate: OnceLock<Request>,
+}
+
+impl KnownGood {
+    const fn of(&self, phase: Phase) -> &OnceLock<Request> {
+        match phase {
+            Phase::Mutate => &self.mutate,
+            Phase::Validate => &self.validate,
+        }
+    }
+
+    pub(super) fn get(&self, phase: Phase) -> Option<&Request> {
+        self.of(phase).get()
+    }
+
+    /// To be called after each successful call. A Secret is not kept beyond its request.
+    pub(super) fn handled(&self, phase: Phase, requests: &[Request]) {
+        if self.get(phase).is_none()
+            && let Some(request) =
+                requests.iter().find(|r| wire::size(r) <= PROBE_BYTES && r.resource != "secrets")
+        {
+            self.of(phase).get_or_init(|| request.clone());
+        }
+    }
+}
+
+/// A small dry run of the same operation on the same resource, with nothing in it that the sender of `like` chose.
+pub(super) fn synthetic(like: &AdmissionRequest) -> AdmissionRequest {
+    let namespace = if like.namespace.is_empty() { "" } else { "default" };
+    let mut object = json!({
+        "apiVersion": like.gvk.api_version(),
+        "kind": &*like.gvk.kind,
+        "metadata": { "name": NAME, "uid": NAME, "labels": { "app": NAME }, "annotations": {} },
+        "spec": {},
+    });
+    if !namespace.is_empty() {
+        object["metadata"]["namespace"] = namespace.into();
+    }
+    let pod = json!({ "containers": [{ "name": "app", "image": NAME, "resources": {} }] });
+    let template = json!({ "metadata": { "labels": { "app": NAME } }, "spec": pod });
+    match &*like.gvk.kind {
+        "Pod" => object["spec"] = pod,
+        "Deployment" | "ReplicaSet" | "StatefulSet" | "DaemonSet" | "Job" => {
+            let selector = json!({ "matchLabels": { "app": NAME } });
+            object["spec"] = json!({ "replicas": 1, "selector": selector, "template": template });
+        }
+        _ => {}
+    }
+    let has_old = matches!(like.operation, Operation::Update | Operation::Delete);
+    AdmissionRequest {
+        uid: NAME.to_owned(),
+        operation: like.operation,
+        gvr: like.gvr.clone(),
+        gvk: like.gvk.clone(),
+        subresource: like.subresource.clone(),
+        namespace: namespace.to_owned(),
+        name: NAME.to_owned(),
+        old_object: Object::from_value(&object).ok().filter(|_| has_old).map(Arc::new),
+        object: (like.operation != Operation::Delete).then_some(object),
+        user: UserInfo::new(NAME, Vec::<String>::new()),
+        options: json!({}),
+        dry_run: true,
+    }
+}
