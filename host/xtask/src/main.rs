@@ -8,6 +8,7 @@ mod artifacts;
 mod bindings;
 mod cluster;
 mod dashboard;
+mod dependencies;
 mod image;
 mod lints;
 mod package;

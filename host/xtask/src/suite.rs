@@ -3,7 +3,7 @@
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, root, run, step, which};
-use crate::{api_support, artifacts, bindings, lints, prerequisites, tidy};
+use crate::{api_support, artifacts, bindings, dependencies, lints, prerequisites, tidy};
 use anyhow::{Result, bail, ensure};
 use std::process::Command;
 use std::thread;
@@ -86,7 +86,8 @@ fn texts() -> Result<()> {
     run(cargo().args(["fmt", "--all", "--check"]))?;
     step("checking the rules of the tree");
     tidy::check()?;
-    bindings::check()
+    bindings::check()?;
+    dependencies::check()
 }
 
 /// Formats, and applies what the lints can repair.

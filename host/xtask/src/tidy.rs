@@ -1,7 +1,7 @@
 //! The rules of the tree that no lint knows: which crate may depend on which, who alone may know
-//! a heavy library, and that every crate takes the workspace's lints.
+//! a heavy library, that every crate takes the workspace's lints, and that each release has its own version.
 
-use crate::shell::{cargo, output};
+use crate::shell::{cargo, output, root};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::fs;
@@ -19,7 +19,7 @@ const LAYERS: &[&[&str]] = &[
         "orlop-telemetry",
         "orlop-yaml",
     ],
-    &["orlop-cel", "orlop-grpc", "orlop-spdy"],
+    &["orlop-cel", "orlop-grpc", "orlop-record", "orlop-spdy"],
     &["orlop-registry", "orlop-store", "orlop-client", "orlop-pki", "orlop-plugin", "orlop-container"],
     &[
         "orlop-apiserver",
@@ -78,6 +78,8 @@ pub(crate) fn check() -> Result<()> {
             }
         }
     }
+    breaches
+        .extend(version_breach(&fs::read_to_string(root().join("CHANGELOG.md"))?, env!("CARGO_PKG_VERSION")));
     if breaches.is_empty() {
         return Ok(());
     }
@@ -86,4 +88,25 @@ pub(crate) fn check() -> Result<()> {
 
 fn layer(name: &str) -> Option<usize> {
     LAYERS.iter().position(|crates| crates.contains(&name))
+}
+
+/// Changes are listed under the version that will carry them, so two releases cannot share one.
+fn version_breach(changelog: &str, version: &str) -> Option<String> {
+    let mut headings = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+    let is_own = headings.next() == Some(version) && headings.all(|heading| heading != version);
+    (!is_own).then(|| {
+        format!("CHANGELOG.md: the first section, and no other, must be `## {version}`, as in Cargo.toml")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_changes_need_a_new_version() {
+        assert_eq!(version_breach("# Changelog\n## 0.2.0\n## 0.1.0\n", "0.2.0"), None);
+        assert!(version_breach("## Unreleased\n## 0.1.0\n", "0.1.0").is_some());
+        assert!(version_breach("## 0.1.0\n## 0.1.0\n", "0.1.0").is_some());
+    }
 }
