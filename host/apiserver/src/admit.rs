@@ -10,6 +10,7 @@
 mod phases;
 
 use crate::core::{Core, RequestCx, Target, new_uid};
+use crate::decode::in_turn;
 use crate::managed::{self, WriteKind};
 use crate::metadata;
 use crate::query::WriteQuery;
@@ -22,6 +23,7 @@ use orlop_apimachinery::{Object, Status};
 use orlop_client::admission::{Admission, AdmissionRequest, Operation};
 use orlop_registry::{Context, GenerationRule, Resource};
 use serde_json::{Value, json};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 /// The admission plugins in force.
@@ -89,6 +91,15 @@ impl<'a> Change<'a> {
         }
     }
 
+    /// Checks the limits on the size and shape of the object, and returns its size in bytes.
+    fn check_limits(self, row: &Resource, new: &Value) -> Result<usize, Status> {
+        match self {
+            Self::Bind => Ok(0),
+            Self::Create | Self::Update(..) => orlop_registry::limits::check(row, new, self.old())
+                .or_else(|exceeded| refuse(row, new, exceeded).map(|()| 0)),
+        }
+    }
+
     /// Says what follows from the object, which is as it will be stored, and checks it.
     fn settle(self, cx: &Context<'_>, target: &Target<'_>, new: &mut Value) -> Result<(), Status> {
         let (row, strategy) = (target.row, &target.row.strategy);
@@ -115,7 +126,7 @@ impl<'a> Change<'a> {
                         // Custom types say themselves what a change may leave as it is.
                         if !found.is_empty() && row.custom.is_none() {
                             // What was stored under milder rules can still be changed elsewhere.
-                            let before = strategy.validate(cx, old);
+                            let before: HashSet<Cause> = strategy.validate(cx, old).into_iter().collect();
                             found.retain(|fault| !before.contains(fault));
                         }
                         faults.extend(found);
@@ -155,7 +166,10 @@ impl Core {
         let (row, Asked { change, before, query }) = (target.row, asked);
         let Wish { mut object, kind } = wish;
         let context = cx.context();
-        self.begin(cx, &context, target, asked, kind, &mut object)?;
+        self.ensure_policies_readable(cx, target)?;
+        let size = change.check_limits(row, &object)?;
+        in_turn(size, || self.begin(cx, &context, target, asked, kind, &mut object)).await?;
+        let size = change.check_limits(row, &object)?;
         if change.is_guarded() {
             self.guard(cx, target, &object, change.old()).await?;
         }
@@ -166,7 +180,7 @@ impl Core {
             Change::Create | Change::Update(..) => self.hooks(cx, target, operation),
         };
         if hooks.is_empty() && !self.admits(target, operation) {
-            change.settle(&context, target, &mut object)?;
+            in_turn(size, || change.settle(&context, target, &mut object)).await?;
         } else {
             let options = options(operation, query);
             let mut request = AdmissionRequest {
@@ -175,6 +189,7 @@ impl Core {
                 ..admission_request(cx, target, operation, options, query.dry_run)
             };
             let mend = |object: &mut Value| {
+                change.check_limits(row, object)?;
                 schema::after_admission(row, object)?;
                 row.strategy.default(object);
                 // Admission changes no more than the endpoint does.
@@ -188,7 +203,7 @@ impl Core {
                 self.guard(cx, target, &object, change.old()).await?;
             }
             // Only here the spec is what will be stored, and all that follows from it is right.
-            change.settle(&context, target, &mut object)?;
+            in_turn(size, || change.settle(&context, target, &mut object)).await?;
             request.object = Some(object);
             self.validate(cx, target, &hooks, &request).await?;
             object = request.object.take().unwrap_or_default();
@@ -217,7 +232,7 @@ impl Core {
             Change::Bind => return Ok(()),
             Change::Update(Part::Field, _) => {}
             Change::Create | Change::Update(..) => {
-                schema::defaults(row, object);
+                schema::defaults(row, object)?;
                 row.strategy.default(object);
             }
         }
@@ -247,6 +262,7 @@ impl Core {
         before: Option<&Arc<Object>>,
         options: impl FnOnce() -> (Value, bool),
     ) -> Result<Option<Value>, Status> {
+        self.ensure_policies_readable(cx, target)?;
         let hooks = self.hooks(cx, target, operation);
         if hooks.is_empty() && !self.admits(target, operation) {
             return Ok(object);

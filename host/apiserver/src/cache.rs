@@ -15,23 +15,29 @@ mod objects;
 mod packer;
 mod queue;
 mod recall;
+mod rollback;
+mod unreadable;
 mod watcher;
 
 pub(crate) use cacher::Cacher;
 pub(crate) use drafts::Draft;
 use drafts::{Announced, Drafts};
 pub(crate) use entry::{Entry, field_values};
+pub use unreadable::UnreadableObjects;
+use unreadable::{Unreadable, UnreadableByKey};
 pub(crate) use watcher::{Delivery, EventType, Filter, Scope, Subscription};
 
 use crate::resources::Resources;
 use crate::storage;
 use bytes::Bytes;
+use orlop_apimachinery::Status;
 use orlop_registry::apiextensions::{GROUP, RESOURCE};
 use orlop_registry::{Resource, built_in, find};
-use orlop_store::{Event, EventKind, Range, Store, StoreError};
+use orlop_store::{Event, EventKind, Range, RangeResult, Store, StoreError};
 use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -51,6 +57,11 @@ pub(crate) struct WatchCache {
     revision: watch::Sender<u64>,
     drafts: Drafts,
     store: Arc<dyn Store>,
+    unreadable_policy: RwLock<Option<Status>>,
+    /// Set when a CRD becomes readable again: its objects were not cached meanwhile.
+    is_incomplete: AtomicBool,
+    /// See [`crate::ApiServer::take_lost_revision`].
+    lost_revision: AtomicU64,
 }
 
 /// An entry and its key.
@@ -60,6 +71,11 @@ type Keyed = (Box<str>, Arc<Entry>);
 struct Custom {
     definition: String,
     cacher: Arc<Cacher>,
+}
+
+fn all_objects() -> Range {
+    let start = Bytes::from_static(storage::ROOT.as_bytes());
+    Range { end: storage::prefix_end(&start), start, ..Range::default() }
 }
 
 impl WatchCache {
@@ -84,6 +100,9 @@ impl WatchCache {
             revision,
             drafts: Drafts::default(),
             store,
+            unreadable_policy: RwLock::default(),
+            is_incomplete: AtomicBool::new(false),
+            lost_revision: AtomicU64::new(0),
         };
         crate::metrics::follow(&cache);
         cache.definitions = find(GROUP, "v1", RESOURCE).and_then(|row| cache.cacher(row));
@@ -131,7 +150,8 @@ impl WatchCache {
             if let Some((prefix, row)) = wanted.and_then(|row| Some((row.storage()?, row))) {
                 let cacher = Arc::new(Cacher::new(row));
                 let before = old.as_ref().map(|(_, cacher)| cacher.renewed()).unwrap_or_default();
-                cacher.reset(before, revision);
+                let unreadable = old.as_ref().map(|(_, cacher)| cacher.with_unreadable(Clone::clone));
+                cacher.reset(before, unreadable.unwrap_or_default(), revision);
                 custom.insert(prefix.to_owned(), Custom { definition: name.to_owned(), cacher });
             }
         }
@@ -165,12 +185,15 @@ impl WatchCache {
         if self.wait_for(revision).await { Ok(revision) } else { Err(StoreError::Unavailable) }
     }
 
-    /// Loads the current state. Returns the revision from which to pump.
+    /// Loads the current state, and fails if an encryption key is missing. Returns the revision from which to pump.
     pub(crate) async fn load(&self) -> Result<u64, StoreError> {
-        let start = Bytes::from_static(storage::ROOT.as_bytes());
-        let end = storage::prefix_end(&start);
-        let all = self.store.range(Range { start, end, ..Range::default() }).await?;
+        Ok(self.replace(self.store.range(all_objects()).await?))
+    }
+
+    fn replace(&self, all: RangeResult) -> u64 {
+        self.is_incomplete.store(false, Ordering::Relaxed);
         self.load_definitions(&all.kvs, all.revision);
+        let mut unreadable: HashMap<*const Cacher, UnreadableByKey> = HashMap::new();
         let mut loads: HashMap<*const Cacher, Vec<Keyed>> = HashMap::new();
         // Each value goes as its entry comes: there is no room for all of them twice.
         for kv in all.kvs {
@@ -185,14 +208,20 @@ impl WatchCache {
                 }
                 Err(error) => {
                     tracing::error!(key = %String::from_utf8_lossy(&kv.key), %error, "stored object cannot be read");
+                    let found = Unreadable::new(kv.mod_revision, error);
+                    self.suspend_admission(&cacher, key, &found);
+                    unreadable.entry(Arc::as_ptr(&cacher)).or_default().insert(key.into(), found);
                 }
             }
         }
         for cacher in self.cachers() {
-            cacher.reset(loads.remove(&Arc::as_ptr(&cacher)).unwrap_or_default(), all.revision);
+            let id = Arc::as_ptr(&cacher);
+            let (loaded, unreadable) = (loads.remove(&id), unreadable.remove(&id));
+            cacher.reset(loaded.unwrap_or_default(), unreadable.unwrap_or_default(), all.revision);
         }
+        self.review_policies();
         self.revision.send_replace(all.revision);
-        Ok(all.revision)
+        all.revision
     }
 
     /// Defines the types of which there are definitions, and forgets all others.
@@ -222,6 +251,10 @@ impl WatchCache {
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
+                () = self.needs_reload() => {
+                    tracing::info!("objects that were unreadable can be read now, reloading the cache");
+                    self.reload(&mut from).await;
+                }
                 ended = self.pump_once(&mut from) => {
                     if cancel.is_cancelled() { return; }
                     match ended {
@@ -242,8 +275,8 @@ impl WatchCache {
     }
 
     async fn reload(&self, from: &mut u64) {
-        match self.load().await {
-            Ok(revision) => *from = revision,
+        match self.store.range_with_unreadable(all_objects()).await {
+            Ok(all) => *from = self.replace(all),
             Err(error) => tracing::warn!(%error, "the store cannot be read"),
         }
     }
@@ -255,6 +288,10 @@ impl WatchCache {
         while let Some(batch) = batches.recv().await {
             let batch = batch?;
             self.apply(&batch.events);
+            if self.is_incomplete.load(Ordering::Relaxed) {
+                self.reload(from).await;
+                return Ok(());
+            }
             *from = batch.revision.max(*from);
             let revision = *from;
             self.revision.send_if_modified(|r| {
@@ -273,18 +310,11 @@ impl WatchCache {
                 at += 1;
                 continue;
             };
-            if self.defines(&cacher) {
-                // What follows in this batch may be of the type that it defines.
-                at += 1;
-                if let Some(change) = self.decode(name, event) {
-                    // The type is served before anybody hears of it.
-                    self.define(name, change.2.as_deref(), event.kv.mod_revision);
-                    cacher.apply(std::iter::once(change));
-                }
-                continue;
-            }
-            let mut run = Vec::new();
-            while let Some(event) = events.get(at) {
+            let is_definition = self.defines(&cacher);
+            // What follows a definition in this batch may be of the type that it defines.
+            let mut run = vec![(name, event)];
+            at += 1;
+            while let Some(event) = events.get(at).filter(|_| !is_definition) {
                 match self.locate(&event.kv.key) {
                     Some((same, key)) if Arc::ptr_eq(&same, &cacher) => run.push((key, event)),
                     Some(_) => break,
@@ -292,8 +322,41 @@ impl WatchCache {
                 }
                 at += 1;
             }
-            cacher.apply(run.into_iter().filter_map(|(key, event)| self.decode(key, event)));
+            self.apply_run(&cacher, run, is_definition);
         }
+    }
+
+    /// Applies consecutive events of one cacher.
+    fn apply_run(&self, cacher: &Cacher, run: Vec<(&str, &Event)>, is_definition: bool) {
+        let mut has_unreadable = cacher.with_unreadable(|all| !all.is_empty());
+        let mut changes = Vec::with_capacity(run.len());
+        for (key, event) in run {
+            let revision = event.kv.mod_revision;
+            let entry = match self.decode(event) {
+                Ok(entry) => entry,
+                Err(error) => {
+                    tracing::error!(resource = %cacher.row().gvr, key, %error, "stored object cannot be read");
+                    let found = Unreadable::new(revision, error);
+                    self.suspend_admission(cacher, key, &found);
+                    cacher.apply(changes.drain(..));
+                    cacher.set_unreadable(key, found);
+                    has_unreadable = true;
+                    continue;
+                }
+            };
+            if is_definition {
+                // The type is served before anybody hears of it.
+                self.define(key, entry.as_deref(), revision);
+            }
+            changes.push((key, revision, entry));
+            if has_unreadable && cacher.with_unreadable(|all| all.contains_key(key)) {
+                cacher.apply(changes.drain(..));
+                cacher.set_readable(key, revision);
+                self.is_incomplete.fetch_or(is_definition, Ordering::Relaxed);
+                self.review_policies();
+            }
+        }
+        cacher.apply(changes.into_iter());
     }
 
     /// The cacher of a key, and the key's rest (`namespace/name` or `name`).
@@ -319,18 +382,12 @@ impl WatchCache {
         self.drafts.announce(key, draft)
     }
 
-    fn decode<'k>(&self, key: &'k str, event: &Event) -> Option<(&'k str, u64, Option<Arc<Entry>>)> {
-        let revision = event.kv.mod_revision;
+    /// `None` for a deletion.
+    fn decode(&self, event: &Event) -> Result<Option<Arc<Entry>>, storage::StorageError> {
         if event.kind == EventKind::Delete {
-            return Some((key, revision, None));
+            return Ok(None);
         }
-        let drafted = self.drafts.entry(&event.kv);
-        match drafted.map_or_else(|| Entry::decode(&event.kv.value, revision).map(Arc::new), Ok) {
-            Ok(entry) => Some((key, revision, Some(entry))),
-            Err(error) => {
-                tracing::error!(key, %error, "stored object cannot be read");
-                None
-            }
-        }
+        let decode = || Entry::decode(&event.kv.value, event.kv.mod_revision).map(Arc::new);
+        self.drafts.entry(&event.kv).map_or_else(decode, Ok).map(Some)
     }
 }

@@ -226,6 +226,7 @@ async fn cleanup(core: &Core, cx: &RequestCx, row: &Row, definition: &Value) -> 
             }
         }
         core.cache.wait_current().await.map_err(|e| crate::status::from_store(&e))?;
+        cacher.ensure_readable(&crate::cache::Scope::All)?;
         if cacher.len() > 0 {
             let is_late =
                 waits_since(definition).is_some_and(|since| cx.now.duration_since(since) >= PATIENCE);

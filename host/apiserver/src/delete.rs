@@ -157,7 +157,9 @@ impl Core {
     ) -> Result<Vec<Arc<Object>>, Status> {
         let (filter, late) = self.selection(target, query)?;
         self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
-        let mut entries = self.cacher(target.row)?.list(&filter, "", 0).entries;
+        let cacher = self.cacher(target.row)?;
+        let mut entries = cacher.list(&filter, "", 0).entries;
+        cacher.ensure_readable(&filter.scope)?;
         if let Some(late) = late {
             let views = self.views(target.row, &entries).await?;
             let mut selected = views.iter().map(|object| late.selects(object));

@@ -281,7 +281,7 @@ async fn health(
     let excluded = query.all("exclude");
     let mut checks = vec!["ping", "log", "etcd"];
     if which == "readyz" {
-        checks.extend(["informer-sync", "shutdown"]);
+        checks.extend(["informer-sync", "objects-readable", "shutdown"]);
     }
     if let Some(name) = only {
         checks.retain(|check| *check == name);
@@ -303,7 +303,8 @@ async fn health(
                     Ok(Ok(_))
                 )
             }
-            "informer-sync" => core.cache.revision() > 0 || core.store.revision() == 0,
+            "informer-sync" => core.cache.wait_for(core.store.revision()).await,
+            "objects-readable" => !core.cache.is_degraded(),
             "shutdown" => !core.cancel.is_cancelled(),
             _ => true,
         };

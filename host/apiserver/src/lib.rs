@@ -80,12 +80,14 @@ pub use authn::{
     AuthenticationConfig, AuthenticationError, OidcConfig, TokenFileError, TokenIssuers, TokenWebhookConfig,
 };
 pub use authz::AuthorizationWebhookConfig;
+pub use cache::UnreadableObjects;
 pub use config::{Config, Origin, RequestHeader};
 pub use configuration::ConfigurationError;
 pub use host_paths::HostPaths;
 pub use loopback::LoopbackClient;
 pub use pages::{PageRequest, Pages};
 pub use server::{ApiServer, Parts, StartError};
+pub use storage::{cluster_info_key, stored_object};
 
 #[cfg(test)]
 mod tests;

@@ -52,6 +52,8 @@ struct Known {
 
 struct Mould {
     grounds: Arc<dyn Grounds>,
+    /// What the admission plugins added to the audit log.
+    annotations: Vec<(String, String)>,
     /// The object as it is stored.
     value: Bytes,
     meta: ObjectMeta,
@@ -75,6 +77,7 @@ impl Core {
         query: &WriteQuery,
     ) -> Result<Written, Status> {
         let row = target.row;
+        self.ensure_policies_readable(cx, target)?;
         let hooks = self.webhooks.now();
         let is_cast = row.strategy.is_cast()
             && row.strategy.guard() == Guard::None
@@ -99,6 +102,8 @@ impl Core {
         if let Some(key) = key.filter(|_| !is_own && cx.warnings.lock().is_empty()) {
             let declared = self.cacher(row)?;
             let mould = grounds.and_then(|grounds| Mould::of(&written.object, declared.fields(), grounds));
+            let annotations = std::mem::take(&mut *cx.admission_annotations.lock());
+            let mould = mould.map(|mould| Mould { annotations, ..mould });
             self.moulds.put(key, mould.filter(|mould| mould.grounds.hold()).map(Arc::new));
         }
         Ok(written)
@@ -116,6 +121,7 @@ impl Core {
             let Some((name, draft)) = mould.cast(&now).filter(|_| mould.grounds.hold()) else { break };
             let named = Target { name: &name, ..*target };
             if let Commit::Done(entry) = self.commit_draft(&named, draft, 0, Claims::default()).await? {
+                mould.annotations.iter().for_each(|(key, value)| cx.annotate(key, value));
                 return Ok(Some(Written { object: entry.object().clone(), created: true }));
             }
         }
@@ -184,7 +190,7 @@ impl Mould {
         let fields = field_values(declared, &body);
         let (name, uid) = (*places(&meta.name, 1)?.first()?, *places(&meta.uid, 1)?.first()?);
         let times = places(&meta.creation_timestamp, times)?;
-        Some(Self { grounds, fields, base, name, uid, times, meta, value })
+        Some(Self { grounds, annotations: Vec::new(), fields, base, name, uid, times, meta, value })
     }
 
     /// Another object: its name, and what is to be stored.
@@ -209,6 +215,7 @@ impl Mould {
     /// Bytes that it takes, about.
     fn weight(&self) -> usize {
         2 * self.value.len()
+            + self.annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
     }
 }
 

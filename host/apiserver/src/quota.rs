@@ -235,7 +235,9 @@ impl Core {
             let is_it = |row: &&Row| row.gvr.group == group && row.gvr.resource == resource && row.namespaced;
             let Some(row) = served.iter().find(is_it) else { continue };
             let Some(cacher) = self.cache.cacher(row) else { continue };
-            let found = cacher.list(&of_namespace(target.namespace), "", 0).entries;
+            let filter = of_namespace(target.namespace);
+            let found = cacher.list(&filter, "", 0).entries;
+            cacher.ensure_readable(&filter.scope)?;
             objects.extend(found.into_iter().map(|entry| (&row.gvr, entry)));
         }
         let now = jiff::Timestamp::now();

@@ -4,6 +4,7 @@
 //! has everything that was acknowledged before he asked; one that asked for a state that the cache has
 //! forgotten is served by the store.
 
+use crate::authz::PeerView;
 use crate::cache::{Delivery, Entry, Filter, Scope, Subscription};
 use crate::conversion;
 use crate::core::{Core, Target};
@@ -46,6 +47,8 @@ pub(crate) struct Watching {
     pub(crate) revision: u64,
     /// Whether that bookmark is due.
     pub(crate) bookmark_initial: bool,
+    /// What every object is reduced to before it is sent.
+    pub(crate) peer_view: Option<PeerView>,
 }
 
 /// What a list looks at.
@@ -89,7 +92,11 @@ impl Core {
             _ => {}
         }
         self.wait_for_read(resource_version).await?;
-        let entry = self.cacher(target.row)?.get(&target.key()).ok_or_else(|| target.not_found())?;
+        let (cacher, key) = (self.cacher(target.row)?, target.key());
+        let Some(entry) = cacher.get(&key) else {
+            cacher.ensure_readable(&Scope::Key(key.into()))?;
+            return Err(target.not_found());
+        };
         self.view(target.row, &entry).await
     }
 
@@ -186,6 +193,7 @@ impl Core {
         self.wait_for_read(query.resource_version).await?;
         let revision = self.cache.revision();
         let snapshot = cacher.list(&filter, "", look.limit());
+        cacher.ensure_readable(&filter.scope)?;
         let revision = revision.max(snapshot.changed);
         self.page(&look, snapshot.entries, snapshot.remaining, revision).await
     }
@@ -202,6 +210,7 @@ impl Core {
         if let Some(snapshot) = cacher.list_at(filter, after, limit, revision)
             && (snapshot.changed <= revision || self.store.range(probe).await.is_ok())
         {
+            cacher.ensure_readable(&filter.scope)?;
             return self.page(look, snapshot.entries, snapshot.remaining, revision).await;
         }
         // Of a long list, as much is read as two pages take now. That mostly fills one, and what lies beyond is estimated.
@@ -293,6 +302,12 @@ impl Core {
                 items.truncate(look.query.limit);
             }
         }
+        if let Some(view) = look.query.peer_view {
+            let size = items.iter().map(|object| object.size()).sum();
+            items = crate::decode::in_place(size, || {
+                items.iter().map(|object| view.of(object)).collect::<Result<_, _>>()
+            })?;
+        }
         let continue_token = match (remaining, items.last()) {
             (Some(_), Some(object)) => {
                 let after = crate::core::cache_key(row, object.namespace(), object.name());
@@ -312,6 +327,7 @@ impl Core {
         // Paths are compared in the objects as they are stored.
         filter.fields.changed = query.changed.clone().filter(|_| late.is_none() && !target.row.converts);
         let cacher = self.cacher(target.row)?;
+        let scope = filter.scope.clone();
         let from_state = match query.send_initial_events {
             Some(initial) => initial,
             None => matches!(query.resource_version, None | Some(0)),
@@ -328,6 +344,7 @@ impl Core {
             }
             let (missed, subscription) =
                 cacher.watch_since(filter, since).map_err(|old| status::too_old(since, old.floor))?;
+            cacher.ensure_readable(&scope)?;
             return Ok(Watching {
                 initial: Vec::new(),
                 missed,
@@ -335,11 +352,13 @@ impl Core {
                 late,
                 revision: since,
                 bookmark_initial: false,
+                peer_view: query.peer_view,
             });
         }
         self.wait_for_read(query.resource_version).await?;
         let revision = self.cache.revision();
         let (snapshot, subscription) = cacher.watch_now(filter);
+        cacher.ensure_readable(&scope)?;
         let mut initial = self.views(target.row, &snapshot.entries).await?;
         if let Some(late) = &late {
             initial.retain(|object| late.selects(object));
@@ -351,6 +370,7 @@ impl Core {
             late,
             revision: revision.max(snapshot.changed),
             bookmark_initial: query.send_initial_events == Some(true),
+            peer_view: query.peer_view,
         })
     }
 }

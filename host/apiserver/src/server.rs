@@ -154,7 +154,9 @@ impl ApiServer {
         let seats = config.max_requests_inflight + config.max_mutating_requests_inflight;
         let fairness = Fairness::follow(&cache, seats, config.request_timeout / 4);
         let from = cache.load().await.map_err(StartError::Store)?;
-        if let Some(cacher) = find("", "v1", "services").and_then(|row| cache.cacher(row)) {
+        if let Some(cacher) = find("", "v1", "services").and_then(|row| cache.cacher(row))
+            && cacher.ensure_readable(&crate::cache::Scope::All).is_ok()
+        {
             let stored: Vec<serde_json::Value> = cacher.all().iter().map(|e| e.object().to_value()).collect();
             alloc::repair(&*parts.store, &stored, from).await.map_err(StartError::Store)?;
         }

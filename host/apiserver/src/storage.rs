@@ -10,6 +10,8 @@ use serde_json::Value;
 
 const MAGIC: [u8; 4] = [b'o', b'r', b'l', 1];
 const HEADER: usize = 8;
+/// Begins a value that the store could not decrypt.
+const ENCRYPTED: &[u8] = b"orl:enc:";
 
 /// Prefix of every key that holds an object.
 pub(crate) const ROOT: &str = "/registry/";
@@ -20,6 +22,11 @@ pub(crate) enum StorageError {
     /// Not our format, or that of a newer version. The operator must act.
     #[error("the stored value is not in a format that this version reads")]
     Format,
+    /// The store could not decrypt it. The operator must act.
+    #[error(
+        "the stored value is encrypted with a key that --encryption-provider-config of this master does not have"
+    )]
+    Encrypted,
     /// The JSON is broken. The operator must act.
     #[error("the stored value is not a valid object")]
     Object(#[source] ObjectError),
@@ -94,7 +101,11 @@ pub(crate) fn open(value: &Bytes) -> Result<(Bytes, u32), StorageError> {
         value.get(..HEADER).and_then(|h| h.try_into().ok()).ok_or(StorageError::Format)?;
     let [m0, m1, m2, m3, o0, o1, o2, o3] = header;
     if [m0, m1, m2, m3] != MAGIC {
-        return Err(StorageError::Format);
+        return Err(if value.starts_with(ENCRYPTED) {
+            StorageError::Encrypted
+        } else {
+            StorageError::Format
+        });
     }
     let at = u32::from_le_bytes([o0, o1, o2, o3]);
     let json = value.slice(HEADER..);
@@ -109,6 +120,18 @@ pub(crate) fn decode(value: &Bytes, revision: u64) -> Result<(Object, u32), Stor
     let (json, at) = open(value)?;
     let object = Object::from_json(splice(&json, at, revision)).map_err(StorageError::Object)?;
     Ok((object, at))
+}
+
+/// The store's key of the ConfigMap `kube-public/cluster-info`.
+#[must_use]
+pub fn cluster_info_key() -> Bytes {
+    key("configmaps", "kube-public", "cluster-info")
+}
+
+/// The object in a value of the store, for a master that needs it before its API server starts.
+#[must_use]
+pub fn stored_object(value: &Bytes) -> Option<Value> {
+    serde_json::from_slice(&open(value).ok()?.0).ok()
 }
 
 /// Joins the JSON and its resourceVersion.

@@ -7,7 +7,6 @@ use anyhow::{Context, Result, bail, ensure};
 use bucket::Bucket;
 use jiff::Timestamp;
 use std::fs::{self, File};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 const TIME: &str = "%Y%m%dT%H%M%S%.3fZ";
@@ -138,12 +137,11 @@ impl Shelf {
             Place::Folder(folder) => {
                 let (folder, name, file) = (folder.clone(), name.to_owned(), file.to_owned());
                 let copy = move || {
-                    fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
-                    let mut part = tempfile::NamedTempFile::new_in(&folder)?;
+                    orlop_durable::create_dir_all(&folder, 0o700)?;
+                    let mut part =
+                        orlop_durable::StagedFile::create(folder.join(name), orlop_durable::PRIVATE)?;
                     std::io::copy(&mut File::open(file)?, &mut part)?;
-                    part.as_file().sync_all()?;
-                    part.persist(folder.join(name))?;
-                    Ok(File::open(folder)?.sync_all()?)
+                    Ok(part.commit()?)
                 };
                 tokio::task::spawn_blocking(copy).await?
             }

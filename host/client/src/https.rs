@@ -38,6 +38,7 @@ mod watch;
 
 pub use address::{AddressError, ServerAddress};
 pub use kubeconfig::KubeconfigError;
+pub use masters::former_masters;
 pub use token::TokenSource;
 pub use watch::{MAX_LINE, WatchDecoder};
 

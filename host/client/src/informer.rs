@@ -248,6 +248,12 @@ impl Cache {
         let mut seen = self.revision.clone();
         seen.wait_for(|r| *r >= revision).await.is_ok()
     }
+
+    /// Waits until the cache has another revision, which is a lower one if the store was rolled back.
+    pub(crate) async fn moved_from(&self, revision: u64) -> bool {
+        let mut seen = self.revision.clone();
+        seen.wait_for(|r| *r != revision).await.is_ok()
+    }
 }
 
 #[cfg(test)]

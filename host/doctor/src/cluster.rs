@@ -7,10 +7,11 @@ use bytes::Bytes;
 use http::Method;
 use jiff::Timestamp;
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::https::{HttpsClient, HttpsConfig};
+use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress};
 use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
 use orlop_join::master::{Masters, PATH};
 use serde_json::{Value, json};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,8 +80,33 @@ pub(crate) async fn connect(
     }
 }
 
+/// A client of the master at `address` alone.
+pub(crate) fn direct(kubeconfig: &Path, address: SocketAddr) -> Option<HttpsClient> {
+    let mut config = HttpsConfig::from_kubeconfig(kubeconfig, None, "orlop-doctor").ok()?;
+    config.patience = Duration::from_secs(1);
+    config.servers = vec![ServerAddress::new(address.ip(), address.port())];
+    HttpsClient::new(config).ok()
+}
+
+/// Asks for the health of the store, through the first client that gets an answer.
+pub(crate) async fn store(clients: impl Iterator<Item = &HttpsClient>, report: &mut Report) {
+    for client in clients {
+        let answer =
+            tokio::time::timeout(FIRST_ANSWER, client.raw(Method::GET, crate::store::PATH, Bytes::new()));
+        if let Ok(Ok(answer)) = answer.await
+            && let Ok(health) = serde_json::from_slice(&answer)
+        {
+            return crate::store::judge(&health, Timestamp::now(), report);
+        }
+    }
+    report
+        .not_examined
+        .push("writes to the store, which takes an administrator and a master of 0.2 or later".to_owned());
+}
+
 /// A worker has no way to read the cluster, but knows where its masters are.
-pub(crate) async fn masters_of_worker(urls: &[&str], report: &mut Report) {
+/// The `former` ones among them matter only if none responds.
+pub(crate) async fn masters_of_worker(urls: &[&str], former: &[&str], report: &mut Report) {
     let addresses: Vec<&str> = urls.iter().filter_map(|url| url.strip_prefix("https://")).collect();
     let seen = futures::future::join_all(addresses.iter().map(|address| clock(address))).await;
     let is_cut_off = seen.iter().all(|(knock, _)| *knock != Knock::Open);
@@ -90,6 +116,13 @@ pub(crate) async fn masters_of_worker(urls: &[&str], report: &mut Report) {
                 ahead.inspect(|ahead| masters::judge_clock(address, *ahead, report));
                 continue;
             }
+            _ if !is_cut_off && former.iter().any(|url| url.strip_prefix("https://") == Some(address)) => {
+                continue;
+            }
+            Knock::Unresponsive => (
+                "it accepts connections and does not respond: it is paused, or waits for a majority of the masters",
+                "run `orlop doctor` on that master",
+            ),
             Knock::Refused => {
                 ("nobody listens there, or a firewall rejects the port", "run `orlop doctor` on that master")
             }
@@ -154,7 +187,10 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     nodes::examine(&nodes, Standpoint { is_master, network }, report).await;
     nodes::judge(&nodes, report);
 
-    objects::plugins(&values(ours("plugins"), all(), report).await, report);
+    let plugins = values(ours("plugins"), all(), report).await;
+    objects::plugins(&plugins, report);
+    crate::policies::admission(&plugins, report);
+    crate::policies::authorization(client, report).await;
     objects::policies("schedulerprofile", &values(ours("schedulerprofiles"), all(), report).await, report);
     objects::policies("pluginpolicy", &values(ours("pluginpolicies"), all(), report).await, report);
     admission(client, report).await;

@@ -1,113 +1,179 @@
-//! What the error means with which a node has ended.
+//! Why a node has exited with an error, and what to do about it.
 
+use crate::notes::Run;
 use crate::{HERE, Report};
+use serde::{Deserialize, Serialize};
 
-const JOIN_AGAIN: &str = "with other masters: `orlop master remove NAME` on one of them, then `orlop reset` here, remove the data \
-    folder and join again; alone: `orlop backup restore`, or rescue what can be read by `orlop store snapshot save --offline`";
-const NEW_TOKEN: &str = "make a token on a master of the right cluster (`orlop token create`, for a master with --master), \
-    and start the node with it";
+/// The class of an error with which a node exits. The kebab-case name is the code of the doctor's finding, and is stable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Code {
+    /// Another process listens on one of its ports.
+    PortTaken,
+    /// runc or iptables is not installed.
+    ProgramMissing,
+    /// Another process has locked the data directory.
+    DataInUse,
+    /// An incompatible release wrote the data directory.
+    DataVersion,
+    /// The store directory has files that Orlop did not write.
+    DataForeign,
+    /// No space or quota is left.
+    DiskFull,
+    /// An I/O error, or a read-only file system.
+    DiskFailing,
+    /// The store's files are corrupt.
+    StoreDamaged,
+    /// The store stopped while the master was running.
+    StoreFailed,
+    /// A master has no store.
+    StoreMissing,
+    /// The master is no longer a member of its cluster.
+    MasterRemoved,
+    /// A stored object cannot be decrypted.
+    EncryptionKeyMissing,
+    /// The node is more than one release from the cluster.
+    VersionSkew,
+    /// The clock differs too much from the cluster's.
+    ClockSkew,
+    /// The other masters cannot reach the peer port.
+    PortBlocked,
+    /// Joining was interrupted.
+    JoinUnfinished,
+    /// A Node or a member has the same name.
+    JoinNameTaken,
+    /// The token is missing, invalid, expired, or for another cluster or role.
+    JoinToken,
+    /// The external etcd does not respond.
+    EtcdUnreachable,
+    /// No master responds.
+    ApiUnreachable,
+    /// The CRI runtime does not respond.
+    RuntimeUnreachable,
+    /// A file that cannot be rebuilt is damaged or missing.
+    FileDamaged,
+    /// The flags contradict the data directory or the cluster.
+    FlagsConflict,
+    /// Any other error, and any code of a later release.
+    #[serde(other)]
+    NodeFailed,
+}
 
-/// Code, words of which the error has one, and remedy. The first that fits counts.
-const KNOWN: &[(&str, &[&str], &str)] = &[
-    (
-        "port-taken",
-        &["cannot listen on"],
-        "stop the process that has the port (`ss -ltnp` names it), or choose another port",
-    ),
-    ("program-missing", &["not found on the PATH"], "install it, and start the node"),
-    ("data-in-use", &["is in use by"], "stop that process, or give this node a --data-dir of its own"),
-    (
-        "data-version",
-        &["is of another version", "has format version"],
-        "start the version that wrote the folder, and go one release at a time",
-    ),
-    (
-        "data-foreign",
-        &["was not made by this program"],
-        "move those files away, or choose an empty --data-dir",
-    ),
-    (
-        "disk-full",
-        &["not enough space", "No space left", "Disk quota exceeded"],
-        "free some space on the disk of the data folder, and start the node",
-    ),
-    (
-        "disk-failing",
-        &["Read-only file system", "Input/output error"],
-        "see `dmesg`; mend or replace the disk, and start the node",
-    ),
-    ("store-damaged", &["is corrupt", "the store has stopped"], JOIN_AGAIN),
-    ("store-missing", &["the store of this master is gone"], JOIN_AGAIN),
-    ("master-removed", &["was removed from"], "`orlop reset`, remove the data folder, and join again"),
-    (
-        "encryption-key-missing",
-        &["is encrypted with the key"],
-        "give --encryption-provider-config a file that has this key",
-    ),
-    (
-        "version-skew",
-        &["one release apart"],
-        "install a version that is at most one release from all other nodes'",
-    ),
-    (
-        "clock-skew",
-        &["this machine's clock is"],
-        "set the clock (`timedatectl set-ntp true`), and start the node",
-    ),
-    ("port-blocked", &["the masters cannot reach this machine"], "open that port between all masters"),
-    ("join-unfinished", &["has not finished joining"], "start it again with --join and a token"),
-    (
-        "join-name-taken",
-        &["a node called", "there is a member named"],
-        "choose another --node-name, or delete the old node",
-    ),
-    (
-        "join-token",
-        &[
-            "this is no token",
-            "does not know this token",
-            "another cluster",
-            "this token is for workers",
-            "is in no cluster yet",
-        ],
-        NEW_TOKEN,
-    ),
-    (
-        "etcd-unreachable",
-        &["etcd gives no answer"],
-        "start etcd, or mend --etcd-servers and the firewall on the way",
-    ),
-    (
-        "api-unreachable",
-        &["gives no answer"],
-        "check the master's address and that its port is open, and start the node",
-    ),
-    (
-        "runtime-unreachable",
-        &["cannot use --runtime"],
-        "start the container runtime, or name another by --runtime",
-    ),
-    ("file-damaged", &["is damaged", "without its other half"], "do as the cause says, and start the node"),
-    (
-        "flags-conflict",
-        &["the cluster has", "--etcd-servers", "--etcd-prefix", "start it by `orlop"],
-        "change the flags as the cause says (with a package in /etc/orlop/orlop.env), and start the node",
-    ),
-];
+/// An error message with its [`Code`], for errors that have no type of their own.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    /// Its class.
+    pub code: Code,
+    message: String,
+}
 
-/// Says why the node does not run.
-pub(crate) fn explain(error: Option<&str>, report: &mut Report) {
-    let Some(error) = error else {
+pub(crate) const ADD_KEY: &str =
+    "give this master an --encryption-provider-config with the keys of the other masters";
+
+impl Code {
+    /// An error of this class.
+    pub fn error(self, message: impl Into<String>) -> Failure {
+        Failure { code: self, message: message.into() }
+    }
+
+    /// As in findings, such as `store-missing`.
+    #[must_use]
+    pub fn name(self) -> String {
+        serde_json::json!(self).as_str().unwrap_or_default().to_owned()
+    }
+
+    /// The inverse of [`Self::name`].
+    #[must_use]
+    pub fn from_name(name: &str) -> Self {
+        serde_json::from_value(name.into()).unwrap_or(Self::NodeFailed)
+    }
+
+    const fn remedy(self) -> &'static str {
+        match self {
+            Self::PortTaken => {
+                "stop the process that has the port (`ss -ltnp` shows it), or choose another port"
+            }
+            Self::ProgramMissing => "install it, and start the node",
+            Self::DataInUse => "stop that process, or give this node its own --data-dir",
+            Self::DataVersion => {
+                "start the version that wrote the data directory, and upgrade one release at a time"
+            }
+            Self::DataForeign => "move those files away, or choose another --data-dir",
+            Self::DiskFull => "free some space on the disk of the data directory, and start the node",
+            Self::DiskFailing => "see `dmesg`; repair or replace the disk, and start the node",
+            Self::StoreDamaged => {
+                "with other masters: run `orlop master remove NAME` and `kubectl delete node NAME` on one of them, then \
+                 `orlop rejoin` here, which keeps the volumes; with only this master: `orlop backup restore`, or `orlop \
+                 store recover` to keep what is still readable"
+            }
+            Self::StoreFailed => {
+                "check the disk (`df`, `dmesg`), and start the node; it catches up, or reports that its store is damaged"
+            }
+            Self::StoreMissing => {
+                "mount its disk or move the directory back; if it is lost, run `orlop master remove NAME` and `kubectl \
+                 delete node NAME` on another master, then `orlop rejoin` here, which keeps the volumes; with only this \
+                 master: `orlop backup restore`"
+            }
+            Self::MasterRemoved => {
+                "run `kubectl delete node NAME` on a master, then `orlop rejoin` here, which keeps the volumes"
+            }
+            Self::EncryptionKeyMissing => ADD_KEY,
+            Self::VersionSkew => "install a version that is at most one release from that of all other nodes",
+            Self::ClockSkew => "set the clock (`timedatectl set-ntp true`), and start the node",
+            Self::PortBlocked => "open that port between all masters",
+            Self::JoinUnfinished => "start it again with --join and --token, or run `orlop rejoin`",
+            Self::JoinNameTaken => {
+                "choose another --node-name, or delete the old Node; for a master, run `orlop master remove NAME` first"
+            }
+            Self::JoinToken => {
+                "create a token on a master of the right cluster (`orlop token create`; add --master for a master), and \
+                 start the node with it or give it to `orlop rejoin`"
+            }
+            Self::EtcdUnreachable => "start etcd, or fix --etcd-servers and any firewall in between",
+            Self::ApiUnreachable => {
+                "check the master's address and that its port is open, and start the node"
+            }
+            Self::RuntimeUnreachable => "start the container runtime, or choose another with --runtime",
+            Self::FileDamaged => "follow the advice in the cause, and start the node",
+            Self::FlagsConflict => {
+                "change the flags as the cause says (with a package, in /etc/orlop/orlop.env), and start the node"
+            }
+            Self::NodeFailed => "fix the cause, and start the node",
+        }
+    }
+}
+
+/// Reports why the node is not running.
+pub(crate) fn explain(run: &Run, report: &mut Report) {
+    let Some(error) = &run.error else {
         let cause =
-            "no node runs on the data folder; it was stopped or killed, and has not ended with an error";
-        let remedy = "`systemctl start orlop-server` or `orlop-agent`; if nobody stopped it, look for the kernel's killer in `dmesg`";
+            "no node runs on the data directory; it was stopped or killed, and did not exit with an error";
+        let remedy = "`systemctl start orlop-server` or `orlop-agent`; if nobody stopped it, look for the OOM killer in `dmesg`";
         return report.error("node-stopped", HERE, cause, remedy);
     };
-    let known = KNOWN.iter().find(|(_, words, _)| words.iter().any(|words| error.contains(words)));
-    let (code, remedy) =
-        known.map_or(("node-failed", "mend that, and start the node"), |(code, _, remedy)| (code, remedy));
-    // What is still so was said with more detail.
-    if !report.has(code) {
-        report.error(code, HERE, &format!("the node has ended: {error}"), remedy);
+    // Release 0.1 recorded no code.
+    let code = run.code.unwrap_or(Code::NodeFailed);
+    // If the problem persists, a live check has reported it in more detail.
+    if !report.has(&code.name()) {
+        report.error(&code.name(), HERE, &format!("the node has exited: {error}"), code.remedy());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_code_decides_and_the_message_does_not() {
+        for (code, expected) in [(Some(Code::StoreMissing), "store-missing"), (None, "node-failed")] {
+            let run =
+                Run { error: Some("/srv/is corrupt: cannot listen on".to_owned()), code, ..Run::default() };
+            let mut report = Report::default();
+            explain(&run, &mut report);
+            assert_eq!(report.findings[0].code, expected);
+        }
+        assert_eq!(Code::from_name("port-blocked"), Code::PortBlocked);
+        assert_eq!(Code::from_name("of-a-later-release"), Code::NodeFailed);
     }
 }

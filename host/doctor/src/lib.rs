@@ -12,12 +12,14 @@ mod masters;
 mod nodes;
 pub mod notes;
 mod objects;
+mod policies;
 mod probe;
+pub mod store;
 
+pub use endings::{Code, Failure};
 pub use finding::{Finding, Report, Severity};
 
-use notes::{Members, Note, Run};
-use std::net::SocketAddr;
+use notes::{Members, Note, Revision, Run};
 use std::path::PathBuf;
 
 /// The subject of what is wrong with the machine on which the doctor runs.
@@ -45,15 +47,20 @@ pub async fn examine(patient: &Patient) -> Report {
             .not_examined
             .push("disks, quorum and stopped nodes, which takes a node's machine or --machines".to_owned());
     }
-    let own = run
-        .api
-        .zip(run.address)
-        .map(|(api, own)| if api.ip().is_unspecified() { SocketAddr::new(own, api.port()) } else { api });
+    let own = run.own_api();
     let client = match &patient.kubeconfig {
         Some(file) => Some(cluster::connect(file, own.map(|own| format!("https://{own}"))).await),
         None => None,
     };
+    if let Some(Ok(client)) = &client {
+        // Through a virtual IP, another master would report on itself.
+        let direct = patient.kubeconfig.as_deref().zip(own.filter(|_| patient.runs));
+        let direct = direct.and_then(|(file, own)| cluster::direct(file, own));
+        cluster::store(direct.iter().chain([client]), &mut report).await;
+    }
     if let Some(api) = run.api {
+        let rollback = Revision::read(&patient.data).and_then(|note| note.rollback);
+        store::rolled_back(rollback, jiff::Timestamp::now(), &mut report);
         if let Some(mut members) = Members::read(&patient.data) {
             // Of a master that is stopped the note is old.
             members.voters.iter_mut().for_each(|member| member.lacks_room &= patient.runs);
@@ -61,9 +68,10 @@ pub async fn examine(patient: &Patient) -> Report {
         }
     } else if let Ok(bytes) = std::fs::read(patient.data.join("cluster.json")) {
         let known: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
-        let urls: Vec<&str> =
-            known["masters"].as_array().into_iter().flatten().filter_map(|url| url.as_str()).collect();
-        cluster::masters_of_worker(&urls, &mut report).await;
+        let urls = |key: &str| -> Vec<&str> {
+            known[key].as_array().into_iter().flatten().filter_map(|url| url.as_str()).collect()
+        };
+        cluster::masters_of_worker(&urls("masters"), &urls("formerMasters"), &mut report).await;
     }
     match client {
         Some(Ok(client)) => cluster::examine(&client, run.api.is_some(), patient.runs, &mut report).await,

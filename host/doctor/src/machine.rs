@@ -27,7 +27,7 @@ pub(crate) fn examine(patient: &Patient, run: &Run, report: &mut Report) {
         kernel(report);
     } else {
         ports(run, report);
-        crate::endings::explain(run.error.as_deref(), report);
+        crate::endings::explain(run, report);
     }
     report.looked_at("process, programs, disk and certificates of the machine");
 }
@@ -70,7 +70,7 @@ fn certificates(folder: &Path, now: Timestamp, report: &mut Report) {
         match std::fs::read_to_string(&path).ok().as_deref().and_then(orlop_pki::describe) {
             Some(it) => certificate(&subject, &it, now, report),
             None => {
-                let remedy = "put it back from a backup; unless it is a CA's, you may instead remove it with its key and restart the node";
+                let remedy = "restart the node, which issues it again; restore a CA from a backup, and run `orlop rejoin` on a worker that has lost its client certificate";
                 report.error("certificate-damaged", &subject, "the file holds no certificate", remedy);
             }
         }

@@ -2,7 +2,7 @@
 
 use crate::Report;
 use crate::notes::Member;
-use crate::probe::{Knock, clock, knock};
+use crate::probe::{Knock, clock, is_unready, knock_tls};
 use futures::future::join_all;
 use orlop_join::master::Master;
 
@@ -33,12 +33,10 @@ pub(crate) fn judge_clock(name: &str, ahead: i64, report: &mut Report) {
 
 /// Knocks at the ports of all that vote. Without the API their clocks are read here, at `api_port`.
 pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, report: &mut Report) {
-    for member in voters.iter().filter(|member| member.lacks_room) {
-        let remedy =
-            "delete objects, free its disk, or raise its --store-quota; the alarm then ends by itself";
-        let cause = "its disk is nearly full or its quota is reached, so that all masters refuse writes with status 507";
-        report.error("store-full", &format!("master {}", member.name), cause, remedy);
-    }
+    voters
+        .iter()
+        .filter(|member| member.lacks_room)
+        .for_each(|member| crate::store::full(&member.name, report));
     report.looked_at("room of the store");
     if voters.len() < 2 {
         return;
@@ -46,14 +44,28 @@ pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, r
     let look = async |member: &Member| {
         let host = member.address.rsplit_once(':').map_or("", |(host, _)| host);
         let api = format!("{host}:{api_port}");
-        tokio::join!(knock(&member.address), clock(&api))
+        tokio::join!(knock_tls(&member.address), clock(&api), is_unready(&api))
     };
     let seen = join_all(voters.iter().map(look)).await;
-    let there = seen.iter().filter(|(peer, _)| *peer == Knock::Open).count();
-    for (Member { name, address, .. }, (peer, (api, ahead))) in voters.iter().zip(seen) {
+    let there = seen.iter().filter(|(peer, ..)| *peer == Knock::Open).count();
+    for (Member { name, address, .. }, (peer, (api, ahead), is_unready)) in voters.iter().zip(seen) {
         let subject = format!("master {name}");
-        let replace = format!("if it is lost for good, `orlop master remove {name}` and join another");
+        let replace =
+            format!("if it is lost for good, run `orlop master remove {name}` and join another master");
         match (peer, api) {
+            (Knock::Unresponsive, _) => {
+                let cause = format!(
+                    "{address} accepts connections and does not respond: its process is paused or hangs"
+                );
+                let remedy = format!("resume it (`kill -CONT`), or restart it; {replace}");
+                report.error("master-unresponsive", &subject, &cause, &remedy);
+            }
+            (Knock::Open, Knock::Open) if is_unready => {
+                if !report.findings.iter().any(|it| it.subject == subject) {
+                    let cause = "it cannot read some stored objects, and /readyz fails";
+                    report.error("master-not-ready", &subject, cause, "run `orlop doctor` there");
+                }
+            }
             (Knock::Open, Knock::Silent) => {
                 let cause = format!("its port {api_port} gives no answer, though {address} does");
                 report.error(
@@ -64,7 +76,8 @@ pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, r
                 );
             }
             (Knock::Open, _) => {}
-            (Knock::Silent, Knock::Open | Knock::Refused) | (Knock::Refused, Knock::Open) => {
+            (Knock::Silent, Knock::Open | Knock::Refused | Knock::Unresponsive)
+            | (Knock::Refused, Knock::Open) => {
                 let cause =
                     format!("{address} cannot be reached, though the machine answers at port {api_port}");
                 report.error(

@@ -119,16 +119,28 @@ pub(crate) async fn examine(nodes: &[Value], from: Standpoint, report: &mut Repo
     let mut unread = 0;
     for (name, address, knocked, ahead, inner) in seen {
         let subject = format!("node {name}");
-        let is_known = report
-            .findings
-            .iter()
-            .any(|it| it.code == "master-down" && it.subject == format!("master {name}"));
+        let is_known = report.findings.iter().any(|it| {
+            matches!(&*it.code, "master-down" | "master-unresponsive")
+                && it.subject == format!("master {name}")
+        });
         match ahead {
             Some(ahead) => judge_clock(name, ahead, report),
             None => unread += 1,
         }
         match knocked {
-            _ if !from.is_master || is_known => {}
+            _ if is_known => {}
+            Knock::Unresponsive => {
+                let cause = format!(
+                    "{address} accepts connections and does not respond: its process is paused or hangs"
+                );
+                report.error(
+                    "node-unresponsive",
+                    &subject,
+                    &cause,
+                    "resume it (`kill -CONT`), or restart it",
+                );
+            }
+            _ if !from.is_master => {}
             Knock::Open => {}
             Knock::Refused => {
                 let cause = format!(

@@ -1,32 +1,28 @@
 //! What a node writes down in its data folder for the time when it cannot be asked.
 
-use serde::de::DeserializeOwned;
+use crate::Code;
+use jiff::Timestamp;
+use orlop_record::Record;
 use serde::{Deserialize, Serialize};
-use std::io::Read;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-/// A note is never longer.
-const MOST: u64 = 1 << 20;
-
-/// A file in the data folder. None is needed for a start, so failures to write one are passed over.
-pub trait Note: Serialize + DeserializeOwned {
+/// A file in the data directory that no start depends on. It is not synced, and errors are ignored.
+pub trait Note: Record {
     /// Its name.
     const FILE: &'static str;
 
-    /// `None` where it is missing or damaged.
+    /// `None` if it is missing, damaged or of a newer format.
     #[must_use]
     fn read(data: &Path) -> Option<Self> {
-        let mut bytes = Vec::new();
-        std::fs::File::open(data.join(Self::FILE)).ok()?.take(MOST).read_to_end(&mut bytes).ok()?;
-        serde_json::from_slice(&bytes).ok()
+        Self::read_file(&data.join(Self::FILE)).ok().flatten()
     }
 
     /// Returns whether it was written.
     fn write(&self, data: &Path) -> bool {
-        let (path, fresh) = (data.join(Self::FILE), data.join(Self::FILE).with_extension("new"));
-        let Ok(bytes) = serde_json::to_vec(self) else { return false };
-        std::fs::write(&fresh, bytes).and_then(|()| std::fs::rename(&fresh, path)).is_ok()
+        let write =
+            |bytes| orlop_durable::write_unsynced(data.join(Self::FILE), bytes, orlop_durable::PUBLIC);
+        self.encode().and_then(write).is_ok()
     }
 }
 
@@ -44,6 +40,23 @@ pub struct Run {
     pub programs: Vec<(String, String)>,
     /// With what it ended.
     pub error: Option<String>,
+    /// The class of that error.
+    pub code: Option<Code>,
+    /// The port of the store's etcd API; `None` on a worker.
+    pub store_port: Option<u16>,
+}
+
+impl Run {
+    /// The address at which this master, and no other, can be reached.
+    #[must_use]
+    pub fn own_api(&self) -> Option<SocketAddr> {
+        let api = self.api?;
+        Some(if api.ip().is_unspecified() { SocketAddr::new(self.address?, api.port()) } else { api })
+    }
+}
+
+impl Record for Run {
+    const FORMAT: u32 = 1;
 }
 
 impl Note for Run {
@@ -70,6 +83,56 @@ pub struct Member {
     pub lacks_room: bool,
 }
 
+impl Record for Members {
+    const FORMAT: u32 = 1;
+}
+
 impl Note for Members {
     const FILE: &'static str = "members.json";
+}
+
+/// The highest revision that this master has seen. It is kept outside the store, to detect that an older copy replaced it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Revision {
+    /// Identifies the store. A restore by Orlop's own commands creates a new one.
+    pub store: String,
+    /// May lag by some seconds.
+    pub revision: u64,
+    /// The last rollback that was detected.
+    pub rollback: Option<Rollback>,
+}
+
+/// The store was found at a lower revision than it once had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rollback {
+    /// A revision that it had reached.
+    pub from: u64,
+    /// Its revision at the time of detection.
+    pub to: u64,
+    /// The time of detection.
+    pub at: Timestamp,
+}
+
+impl Record for Revision {
+    const FORMAT: u32 = 1;
+}
+
+impl Note for Revision {
+    const FILE: &'static str = "revision.json";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_of_format_1_are_read() {
+        let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-1");
+        let run = Run::read(&data).unwrap();
+        assert!(run.own_api().is_some_and(|api| !api.ip().is_unspecified()) && run.code.is_none());
+        assert!(!Members::read(&data).unwrap().voters.is_empty());
+        assert_eq!(Revision::read(&data).unwrap().rollback.unwrap().from, 1100);
+    }
 }

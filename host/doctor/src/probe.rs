@@ -6,9 +6,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::client::TlsStream;
 
 /// Enough for a first packet to be lost.
 const PATIENCE: Duration = Duration::from_millis(2500);
+/// Long enough for a process on an overloaded host.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an answer that are read.
 const HEAD: u64 = 4096;
 
@@ -20,6 +23,8 @@ pub(crate) enum Knock {
     Refused,
     /// The machine is off, or a firewall drops the packets.
     Silent,
+    /// The kernel accepts the connection, and the process does not answer the TLS handshake.
+    Unresponsive,
 }
 
 async fn connect(address: &str) -> Result<TcpStream, Knock> {
@@ -34,24 +39,49 @@ pub(crate) async fn knock(address: &str) -> Knock {
     connect(address).await.err().unwrap_or(Knock::Open)
 }
 
-/// Knocks at a server of HTTPS, and tells by how many seconds its clock is ahead of ours at least.
-pub(crate) async fn clock(address: &str) -> (Knock, Option<i64>) {
-    let stream = match connect(address).await {
-        Ok(stream) => stream,
-        Err(knock) => return (knock, None),
-    };
-    let ask = async {
+/// Starts a TLS handshake. Any response proves that the process runs, even a rejection; then there is no stream.
+async fn handshake(address: &str) -> Result<Option<TlsStream<TcpStream>>, Knock> {
+    let stream = connect(address).await?;
+    let handshake = async {
         let mut tls = (*orlop_pki::trust_anyone().ok()?).clone();
         tls.alpn_protocols.clear();
         let name = rustls::pki_types::ServerName::from(stream.peer_addr().ok()?.ip());
-        let mut stream =
-            tokio_rustls::TlsConnector::from(std::sync::Arc::new(tls)).connect(name, stream).await.ok()?;
-        let (before, mut head) = (Timestamp::now(), Vec::new());
-        stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: orlop\r\nConnection: close\r\n\r\n").await.ok()?;
-        let _ = stream.take(HEAD).read_to_end(&mut head).await;
-        ahead(&head, before, Timestamp::now())
+        tokio_rustls::TlsConnector::from(std::sync::Arc::new(tls)).connect(name, stream).await.ok()
     };
-    (Knock::Open, timeout(PATIENCE, ask).await.ok().flatten())
+    timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| Knock::Unresponsive)
+}
+
+/// Probes a TLS server.
+pub(crate) async fn knock_tls(address: &str) -> Knock {
+    handshake(address).await.err().unwrap_or(Knock::Open)
+}
+
+/// Whether an API server answers that it is not ready.
+pub(crate) async fn is_unready(address: &str) -> bool {
+    let Ok(Some(stream)) = handshake(address).await else { return false };
+    get(stream, "/readyz/objects-readable").await.is_some_and(|head| head.starts_with(b"HTTP/1.1 500"))
+}
+
+/// The beginning of the response.
+async fn get(mut stream: TlsStream<TcpStream>, path: &str) -> Option<Vec<u8>> {
+    let ask = async {
+        let (request, mut head) =
+            (format!("GET {path} HTTP/1.1\r\nHost: orlop\r\nConnection: close\r\n\r\n"), Vec::new());
+        stream.write_all(request.as_bytes()).await.ok()?;
+        let _ = stream.take(HEAD).read_to_end(&mut head).await;
+        Some(head)
+    };
+    timeout(PATIENCE, ask).await.ok().flatten()
+}
+
+/// Knocks at a server of HTTPS, and tells by how many seconds its clock is ahead of ours at least.
+pub(crate) async fn clock(address: &str) -> (Knock, Option<i64>) {
+    let stream = match handshake(address).await {
+        Ok(Some(stream)) => stream,
+        other => return (other.err().unwrap_or(Knock::Open), None),
+    };
+    let before = Timestamp::now();
+    (Knock::Open, get(stream, "/healthz").await.and_then(|head| ahead(&head, before, Timestamp::now())))
 }
 
 /// The answer was made between the two times, however long it took.
@@ -77,6 +107,13 @@ mod tests {
             ahead(ANSWER, Timestamp::from_second(from).unwrap(), Timestamp::from_second(to).unwrap())
         };
         assert_eq!([between(90, 130), between(10, 20), between(400, 401)], [Some(0), Some(80), Some(-300)]);
+    }
+
+    #[tokio::test]
+    async fn a_process_that_never_accepts_is_unresponsive() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        assert_eq!((knock(&address).await, knock_tls(&address).await), (Knock::Open, Knock::Unresponsive));
     }
 
     proptest::proptest! {

@@ -86,7 +86,11 @@ impl Keys {
         Ok(())
     }
 
-    pub(crate) fn decrypt(&self, key: &[u8], value: &mut Bytes) -> Result<(), StoreError> {
+    /// Decrypts the value of the store's `key` in place. A plain value is left as it is.
+    ///
+    /// # Errors
+    /// [`StoreError::Undecryptable`]; the value is unchanged.
+    pub fn decrypt(&self, key: &[u8], value: &mut Bytes) -> Result<(), StoreError> {
         let Some((name, sealed)) = envelope(value) else { return Ok(()) };
         let mut named = self.all.iter().filter(|known| known.name == name).peekable();
         let why = if named.peek().is_some() {

@@ -12,6 +12,9 @@ use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
 /// A store whose values are encrypted in another one. Compares of values see what lies below.
+///
+/// A read fails if a value cannot be decrypted. A watch delivers such a value as it is stored, so that one object does not
+/// end the watch of all others.
 pub struct Encrypted {
     pub(crate) below: Arc<dyn Store>,
     pub(crate) keys: Arc<RwLock<Arc<Keys>>>,
@@ -43,18 +46,23 @@ impl Keys {
         })
     }
 
-    fn decrypt_events(&self, batch: WatchBatch) -> Result<WatchBatch, StoreError> {
+    fn decrypt_if_possible(&self, kv: &mut KeyValue) {
+        // The value is unchanged after an error.
+        let _ = self.decrypt(&kv.key, &mut kv.value);
+    }
+
+    fn decrypt_events(&self, batch: WatchBatch) -> WatchBatch {
         let is_plain = |kv: &KeyValue| envelope(&kv.value).is_none();
         if batch.events.iter().all(|event| event.prev.iter().chain([&event.kv]).all(is_plain)) {
-            return Ok(batch);
+            return batch;
         }
         let mut events = batch.events.to_vec();
         for event in &mut events {
-            self.decrypt_all([&mut event.kv])?;
+            self.decrypt_if_possible(&mut event.kv);
             // Its key may have been taken out as soon as it was superseded.
             event.prev.take_if(|before| self.decrypt_all([before]).is_err());
         }
-        Ok(WatchBatch { events: events.into(), ..batch })
+        WatchBatch { events: events.into(), ..batch }
     }
 }
 
@@ -84,6 +92,12 @@ impl Store for Encrypted {
         self.keys().decrypt_all(&mut found.kvs).map(|()| found)
     }
 
+    async fn range_with_unreadable(&self, range: Range) -> Result<RangeResult, StoreError> {
+        let (mut found, keys) = (self.below.range(range).await?, self.keys());
+        found.kvs.iter_mut().for_each(|kv| keys.decrypt_if_possible(kv));
+        Ok(found)
+    }
+
     async fn txn(&self, txn: Txn) -> Result<TxnResult, StoreError> {
         self.run(txn, false).await
     }
@@ -99,7 +113,7 @@ impl Store for Encrypted {
             while let Some(batch) =
                 tokio::select! { batch = below.recv() => batch, () = batches.closed() => None }
             {
-                let batch = batch.and_then(|batch| keys.read().decrypt_events(batch));
+                let batch = batch.map(|batch| keys.read().decrypt_events(batch));
                 let is_last = batch.is_err();
                 if batches.send(batch).await.is_err() || is_last {
                     break;

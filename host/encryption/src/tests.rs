@@ -53,6 +53,22 @@ async fn keys_are_rotated_and_none_is_dropped_that_is_needed() {
     }
 }
 
+#[tokio::test]
+async fn a_watch_continues_past_a_value_that_cannot_be_decrypted() {
+    let below = MemoryStore::new(TaskTracker::new(), CancellationToken::new());
+    let writer = Encrypted::new(below.clone(), keys(&[OLD]), TaskTracker::new());
+    let reader = Encrypted::new(below, keys(&[NEW]), TaskTracker::new());
+    let mut watch = reader.watch(SECRET.into(), Bytes::new(), 0).await.unwrap();
+    let put = || Txn::of([Op::Put { key: SECRET.into(), value: "plain".into() }]);
+    writer.txn(put()).await.unwrap();
+    assert!(watch.recv().await.unwrap().unwrap().events[0].kv.value.starts_with(b"orl:enc:1:old:"));
+    assert!(matches!(read(&reader, SECRET).await, Err(StoreError::Undecryptable { .. })));
+    let found = reader.range_with_unreadable(Span::single(SECRET.into()).into()).await.unwrap();
+    assert!(found.kvs[0].value.starts_with(b"orl:enc:1:old:"));
+    reader.txn(put()).await.unwrap();
+    assert_eq!(watch.recv().await.unwrap().unwrap().events[0].kv.value, "plain");
+}
+
 #[test]
 fn a_value_belongs_to_its_key_and_its_secret() {
     let mut sealed = Bytes::from("plain");

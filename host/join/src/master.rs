@@ -106,8 +106,8 @@ pub enum MasterError {
     #[error("this token is for workers; a master needs one of its own: orlop token create --master")]
     WorkersToken,
     /// The cluster said no, and why.
-    #[error("{0}")]
-    Refused(String),
+    #[error("{}", .0.message)]
+    Refused(Box<Status>),
     /// No answer.
     #[error("the cluster gives no answer")]
     Api(#[source] Box<ApiError>),
@@ -121,7 +121,7 @@ impl From<ApiError> for MasterError {
         match error {
             ApiError::Status(status) if status.is(Reason::Unauthorized) => Self::Token,
             ApiError::Status(status) if status.is(Reason::Forbidden) => Self::WorkersToken,
-            ApiError::Status(Status { message, .. }) => Self::Refused(message),
+            ApiError::Status(status) => Self::Refused(Box::new(status)),
             other => Self::Api(Box::new(other)),
         }
     }

@@ -52,6 +52,8 @@ pub enum CertificateError {
         node: String,
         /// The words of whoever refused.
         why: String,
+        /// The `reason` of the request's condition, such as `NodeExists`.
+        reason: String,
     },
     /// Nobody approved the request, or nobody signed it.
     #[error(
@@ -102,7 +104,8 @@ fn outcome(request: &Value, node: &str) -> Result<Option<String>, CertificateErr
     for condition in conditions {
         if matches!(condition["type"].as_str(), Some("Denied" | "Failed")) {
             let why = condition["message"].as_str().unwrap_or("it gives no reason").to_owned();
-            return Err(CertificateError::Denied { node: node.to_owned(), why });
+            let reason = condition["reason"].as_str().unwrap_or_default().to_owned();
+            return Err(CertificateError::Denied { node: node.to_owned(), why, reason });
         }
     }
     let encoded = request.pointer("/status/certificate").and_then(Value::as_str);
@@ -202,7 +205,8 @@ async fn registered(client: &dyn ApiClient, node: &str, addresses: &[IpAddr]) ->
 }
 
 /// Keeps both certificates of a node good until `cancel`: the serving one as soon as the node is registered, and each anew
-/// before it ends or when the cluster's keys say so. Its Node tells which they are. `renewed` is called after each change of the client certificate.
+/// before it ends, when the cluster's keys say so, or when the node has another address. Its Node tells which they are.
+/// `renewed` is called after each change of the client certificate.
 pub async fn keep(
     client: &dyn ApiClient,
     keys: &NodeKeys,
@@ -218,9 +222,10 @@ pub async fn keep(
         let mut wait = Duration::from_secs(3600);
         let generation = *generations.borrow_and_update();
         for which in BOTH {
+            let has_moved = which == NodeCertificate::Serving && !keys.serves(node, addresses);
             let due = match keys
                 .is_outdated(which)
-                .and_then(|is| if is { Ok(None) } else { keys.due(which, spread) })
+                .and_then(|is| if is || has_moved { Ok(None) } else { keys.due(which, spread) })
             {
                 Ok(due) => due,
                 Err(error) => {

@@ -219,7 +219,7 @@ impl<'a> Work<'a> {
             Action::Prepare => self.prepare(machine, facts).await,
             Action::WipeForMaster | Action::WipeForWorker => {
                 self.take_out(name, Some(machine)).await?;
-                machine.run("wipe").await.map(drop)
+                machine.run("vacate").await.map(drop)
             }
             Action::JoinMaster | Action::JoinWorker => self.join(machine, facts, token).await,
             Action::RestartMaster | Action::RestartWorker => self.change(machine).await,

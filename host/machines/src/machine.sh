@@ -34,7 +34,7 @@ holds() {
     elif [ -e "$data/store" ] || [ -e "$data/store-is-etcd" ]; then echo master
     elif [ -e "$data/pki/apiserver.key" ]; then echo storeless
     elif is_data "$data"; then echo worker
-    elif [ -e "$data/last-run.json" ] || [ -d "$data/manifests" ] || [ -d "$data/containers" ]; then echo nothing
+    elif [ -e "$data/last-run.json" ] || [ -d "$data/manifests" ] || [ -d "$data/containers" ] || [ -d "$data/volumes" ]; then echo nothing
     elif ls -A "$data" 2>/dev/null | grep -qvx lost+found; then echo foreign
     else echo nothing
     fi
@@ -112,7 +112,7 @@ swap() {
         rm -f $own/previous $program.new
         { ln $program $own/previous 2>/dev/null || cp -p $program $own/previous; } || return
         { ln $own/next $program.new 2>/dev/null || cp -p $own/next $program.new; } || return
-        sync $program.new && mv $program.new $program || return
+        sync $program.new && mv $program.new $program && sync ${program%/*} || return
     fi
     unstage
 }
@@ -126,7 +126,7 @@ configure() (
         printf 'ORLOP_DATA_DIR=%s\nORLOP_FLAGS="%s"\n' "$data" "$1"
         [ -z "$2" ] || printf 'ORLOP_TOKEN=%s\n' "$2"
     } >$env.new
-    mv $env.new $env
+    sync $env.new && mv $env.new $env && sync /etc/orlop
 )
 
 # The files that `put` brings next have the digest $1.
@@ -204,6 +204,16 @@ disable() {
     stop
     for unit in orlop-server.service orlop-agent.service; do
         ! has_systemd || systemctl disable --quiet $unit 2>/dev/null || true
+    done
+}
+
+# Ends the node and its pods, and deletes its store, keys and cluster records. Volumes and static pods stay.
+vacate() {
+    disable
+    [ ! -x $program ] || $program reset --data-dir "$data"
+    for one in store store-is-etcd joining.json rejoin.json cluster.json cluster.copy.json members.json revision.json \
+        dns.json version.json runtime admin.kubeconfig pki; do
+        delete_data "$data/$one"
     done
 }
 

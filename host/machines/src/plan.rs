@@ -127,7 +127,13 @@ pub(crate) fn plan(
             add(Action::Prepare, name, "check the machine");
         }
         if let Some(why) = useless {
-            add(wipe, name, &format!("take it out of the cluster and delete its data: {why}"));
+            add(
+                wipe,
+                name,
+                &format!(
+                    "take it out of the cluster and delete its store and keys, but not its volumes: {why}"
+                ),
+            );
         }
         if !std::mem::replace(&mut is_founded, true) {
             add(Action::Found, name, "begin a new cluster");

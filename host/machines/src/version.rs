@@ -70,13 +70,17 @@ struct Stamp {
     data_format: u32,
 }
 
-/// `None` for a new folder, and for one of the first release.
+/// The data directory was last used by a release that this one must not follow.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct IncompatibleData(String);
+
+/// `None` for a new directory, for one of the first release, and for a damaged file: the next start writes it again, and the
+/// other files have format numbers of their own.
 fn stamp(data: &Path) -> Result<Option<Stamp>> {
     let path = data.join(FILE);
     match std::fs::read(&path) {
-        Ok(bytes) => serde_json::from_slice(&bytes).map(Some).with_context(|| {
-            format!("{} is damaged; remove it, and start the version that ran last", path.display())
-        }),
+        Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
     }
@@ -90,16 +94,16 @@ pub fn check_folder(data: &Path, own: Version) -> Result<()> {
     let Some(Stamp { version, data_format }) = stamp(data)? else { return Ok(()) };
     let data = data.display();
     if data_format > DATA_FORMAT {
-        bail!(
+        bail!(IncompatibleData(format!(
             "the data folder {data} is of another version: {version} has written format {data_format}, and {own} reads \
              up to format {DATA_FORMAT}; stay with {version}, or restore a backup from before the upgrade"
-        );
+        )));
     }
     if !own.goes_with(version) {
-        bail!(
+        bail!(IncompatibleData(format!(
             "the data folder {data} is of another version: {version} ran on it last, and this is {own}; go one release \
              at a time"
-        );
+        )));
     }
     Ok(())
 }
@@ -122,13 +126,9 @@ pub fn mark_folder(data: &Path, own: Version) -> Result<()> {
     if stamp(data)?.as_ref() == Some(&now) {
         return Ok(());
     }
-    let (path, fresh) = (data.join(FILE), data.join("version.new"));
-    let write = || {
-        std::fs::write(&fresh, serde_json::to_vec(&now)?)?;
-        std::fs::File::open(&fresh)?.sync_all()?;
-        std::fs::rename(&fresh, &path)
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
+    let path = data.join(FILE);
+    orlop_durable::write(&path, serde_json::to_vec(&now)?, orlop_durable::PUBLIC)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -168,6 +168,22 @@ mod tests {
         assert!(refusal("0.1.0").unwrap().contains("one release at a time"));
         std::fs::write(data.path().join(FILE), r#"{"version": "0.3.0", "dataFormat": 99}"#).unwrap();
         assert!(refusal("0.2.0").unwrap().contains("restore a backup"));
+        std::fs::write(data.path().join(FILE), "").unwrap();
+        assert_eq!(refusal("0.2.0"), None);
+        mark_folder(data.path(), v("0.2.0")).unwrap();
+        assert!(refusal("0.7.0").is_some());
+    }
+
+    #[test]
+    fn this_release_follows_the_previous_one_and_can_be_rolled_back() {
+        let (data, previous) = (tempfile::tempdir().unwrap(), v("0.1.0"));
+        let written_by_previous = r#"{"version":"0.1.0","dataFormat":1}"#;
+        std::fs::write(data.path().join(FILE), written_by_previous).unwrap();
+        assert!(Version::own() > previous);
+        claim_folder(data.path()).unwrap();
+        mark_folder(data.path(), Version::own()).unwrap();
+        assert_eq!(stamp(data.path()).unwrap(), Some(Stamp { version: Version::own(), data_format: 1 }));
+        check_folder(data.path(), previous).unwrap();
     }
 
     proptest::proptest! {

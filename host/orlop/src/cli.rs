@@ -16,6 +16,7 @@ pub(crate) mod login;
 pub(crate) mod master;
 pub(crate) mod plugin;
 mod prompt;
+pub(crate) mod rejoin;
 pub(crate) mod request_header;
 pub(crate) mod reset;
 pub(crate) mod resources;
@@ -89,6 +90,8 @@ pub(crate) enum Command {
         /// The folder
         cache: PathBuf,
     },
+    /// Make a stopped node join its cluster again with a new store and new certificates; volumes are kept
+    Rejoin(rejoin::RejoinArgs),
     /// Remove every container, mount, network device, iptables rule and cgroup that a stopped
     /// server left behind; data stays
     Reset(reset::ResetArgs),
@@ -237,8 +240,8 @@ pub(crate) struct ServerArgs {
     /// [default: DATA_DIR/plugin-cache]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,
-    /// The CA of the agents of other nodes, as PEM [default: any certificate will do, since agents
-    /// sign their own]
+    /// CA file (PEM) for verifying the serving certificates of kubelets. Orlop's own nodes are always
+    /// verified with the cluster CA [default: kubelets are not verified]
     #[arg(long, value_name = "FILE")]
     pub(crate) kubelet_certificate_authority: Option<PathBuf>,
     #[command(flatten)]
@@ -251,9 +254,10 @@ pub(crate) struct ServerArgs {
     pub(crate) audit: audit::AuditArgs,
     #[command(flatten)]
     pub(crate) authentication: authentication::AuthenticationArgs,
-    /// A free IPv4 address on the masters' link, which one living master holds; it is in their certificates and kubeconfigs
+    /// A free IPv4 address on the masters' link, which one living master holds; it is in their certificates and kubeconfigs.
+    /// The master remembers it; `none` removes it
     #[arg(long, value_name = "ADDRESS")]
-    pub(crate) virtual_ip: Option<std::net::Ipv4Addr>,
+    pub(crate) virtual_ip: Option<VirtualIp>,
     /// How many Events are kept, at about 2 kB of memory each; once a minute, the namespaces with the most lose their oldest
     #[arg(long, value_name = "NUMBER", default_value_t = 100_000)]
     pub(crate) max_events: usize,
@@ -266,6 +270,18 @@ pub(crate) struct ServerArgs {
     /// Time between two tries
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = disk::duration)]
     pub(crate) leader_elect_retry_period: Duration,
+}
+
+/// The value of `--virtual-ip`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct VirtualIp(pub(crate) Option<std::net::Ipv4Addr>);
+
+impl std::str::FromStr for VirtualIp {
+    type Err = std::net::AddrParseError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        (text != "none").then(|| text.parse()).transpose().map(Self)
+    }
 }
 
 /// What a machine can do without.

@@ -1,7 +1,7 @@
 //! Which container runtime a node uses. The data folder remembers it: pods of one are not seen by another.
 
 use crate::folders::Layout;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use orlop_container::cri::PodSandboxFilter;
 use orlop_container::{RemoteConfig, RemoteRuntime, Runtime};
 use std::path::{Path, PathBuf};
@@ -39,13 +39,10 @@ impl fmt::Display for Driver {
 
 impl Driver {
     /// The one that this folder was last used with. A folder of 0.1.0 does not say, but has containers.
-    pub(crate) fn remembered(layout: &Layout) -> Result<Option<Self>> {
-        match fs::read_to_string(layout.driver()) {
-            Ok(text) => {
-                text.trim().parse().map(Some).map_err(|e| anyhow!("{}: {e}", layout.driver().display()))
-            }
-            Err(_) => Ok(layout.containers().exists().then_some(Self::Runc)),
-        }
+    pub(crate) fn remembered(layout: &Layout) -> Option<Self> {
+        // A damaged file is written again at the next start.
+        let recorded = fs::read_to_string(layout.driver()).ok().and_then(|text| text.trim().parse().ok());
+        recorded.or_else(|| layout.containers().exists().then_some(Self::Runc))
     }
 
     /// Whether there is one to ask.
@@ -55,7 +52,7 @@ impl Driver {
 
     /// What was said, else what was used, else what the machine has.
     pub(crate) async fn choose(said: Option<&Self>, layout: &Layout) -> Result<Self> {
-        let before = Self::remembered(layout)?;
+        let before = Self::remembered(layout);
         if let Some((said, before)) = said.zip(before.as_ref()).filter(|(said, before)| said != before) {
             ensure!(
                 !before.has_pods(layout).await,
@@ -74,10 +71,10 @@ impl Driver {
     }
 
     pub(crate) fn remember(&self, layout: &Layout) -> Result<()> {
-        if Self::remembered(layout)?.as_ref() == Some(self) {
+        if Self::remembered(layout).as_ref() == Some(self) {
             return Ok(());
         }
-        fs::write(layout.driver(), format!("{self}\n"))
+        orlop_durable::write(layout.driver(), format!("{self}\n"), orlop_durable::PUBLIC)
             .with_context(|| format!("cannot write {}", layout.driver().display()))
     }
 

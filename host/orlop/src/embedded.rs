@@ -2,7 +2,6 @@
 
 use anyhow::{Context, Result, bail};
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
@@ -32,9 +31,6 @@ pub(crate) fn extract_shim(dir: &Path) -> Result<PathBuf> {
         return Ok(path);
     }
     fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    let fresh = path.with_extension("new");
-    fs::write(&fresh, SHIM).with_context(|| format!("cannot write {}", fresh.display()))?;
-    fs::set_permissions(&fresh, fs::Permissions::from_mode(0o755))?;
-    fs::rename(&fresh, &path).with_context(|| format!("cannot write {}", path.display()))?;
+    orlop_durable::write(&path, SHIM, 0o755).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)
 }

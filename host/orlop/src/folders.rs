@@ -19,7 +19,7 @@ impl Layout {
     /// Where it cannot be made.
     pub(crate) fn new(data: &Path) -> Result<Self> {
         let context = || format!("cannot use the data folder {}", data.display());
-        fs::create_dir_all(data).with_context(context)?;
+        orlop_durable::create_dir_all(data, 0o777).with_context(context)?;
         fs::set_permissions(data, fs::Permissions::from_mode(0o700)).with_context(context)?;
         Self::existing(data)
     }
@@ -38,9 +38,39 @@ impl Layout {
         &self.data
     }
 
-    /// What a machine that joined knows of its cluster.
+    /// What the node knows of its cluster.
     pub(crate) fn cluster(&self) -> PathBuf {
         self.data.join("cluster.json")
+    }
+
+    /// A worker's second copy of [`Self::cluster`]: it has no other way to find its masters.
+    pub(crate) fn cluster_copy(&self) -> PathBuf {
+        self.data.join("cluster.copy.json")
+    }
+
+    /// Exists from `orlop rejoin` until the node has joined.
+    pub(crate) fn rejoin(&self) -> PathBuf {
+        self.data.join("rejoin.json")
+    }
+
+    /// Whether this node has a master's keys.
+    pub(crate) fn has_master_keys(&self) -> bool {
+        ["ca.key", "keyring.json"].iter().any(|name| self.pki().join(name).exists())
+    }
+
+    /// Whether this master has a store with data, or has used an external etcd.
+    pub(crate) fn has_store(&self) -> bool {
+        orlop_raft::has_data(&self.store()) || self.external_store().exists()
+    }
+
+    /// Records that the cluster's objects are in an external etcd.
+    pub(crate) fn mark_external_store(&self) -> Result<()> {
+        let path = self.external_store();
+        if path.exists() {
+            return Ok(());
+        }
+        orlop_durable::write(&path, "", orlop_durable::PUBLIC)
+            .with_context(|| format!("cannot write {}", path.display()))
     }
 
     /// There while a master is joining.
@@ -130,6 +160,14 @@ impl Layout {
     /// The pod network of this node.
     pub(crate) fn network(&self, pods: Option<orlop_network::Cidr>) -> orlop_network::Config {
         orlop_network::Config::new(pods, self.network_state())
+    }
+}
+
+/// Removes a file durably, if it exists.
+pub(crate) fn remove_file(path: &Path) -> Result<()> {
+    match fs::remove_file(path).and_then(|()| orlop_durable::sync_parent(path)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot remove {}", path.display())),
     }
 }
 

@@ -5,10 +5,12 @@
 
 mod address;
 mod cli;
+mod codes;
 mod driver;
 mod embedded;
 mod folders;
 mod image_service;
+mod rejoin;
 mod requirements;
 mod roles;
 
@@ -67,6 +69,7 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         // Its exit codes say more than that it failed.
         cli::Command::Plugin(command) => return Ok(cli::plugin::run(command)),
         cli::Command::CompilePlugin { cache } => return Ok(orlop_plugin::compile_from_stdin(&cache)),
+        cli::Command::Rejoin(args) => cli::rejoin::run(&args),
         cli::Command::Reset(args) => cli::reset::run(&args),
     }
     .map(|()| ExitCode::SUCCESS)

@@ -3,6 +3,7 @@
 use crate::cli::NodeArgs;
 use crate::driver::Driver;
 use anyhow::{Result, bail};
+use orlop_doctor::Code;
 use orlop_preflight::{install, is_on_path};
 
 /// The programs without which there are no containers or Services, each with Debian's name of its package.
@@ -22,11 +23,11 @@ pub(crate) fn check(node: &NodeArgs) -> Result<()> {
         programs(node.runtime.runtime.as_ref()).into_iter().filter(|(program, _)| !is_on_path(program));
     let (programs, packages): (Vec<_>, Vec<_>) = missing.unzip();
     if !programs.is_empty() {
-        bail!(
+        bail!(Code::ProgramMissing.error(format!(
             "{} not found on the PATH; install what is missing: {}",
             programs.join(", "),
             install(&packages)
-        );
+        )));
     }
     Ok(())
 }

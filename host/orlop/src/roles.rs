@@ -5,10 +5,11 @@ pub(crate) mod agent;
 mod backups;
 mod certificates;
 mod cloud;
+mod cluster_record;
 mod dashboard;
 mod dns;
 mod encryption;
-mod joining;
+pub(crate) mod joining;
 mod leaving;
 pub(crate) mod log;
 pub(crate) mod master;
@@ -20,12 +21,13 @@ mod pod_network;
 mod runtime;
 mod settings;
 mod store;
+mod store_health;
 mod telemetry;
 mod traffic;
 mod versions;
 
 use anyhow::Result;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -34,19 +36,24 @@ use tokio_util::task::TaskTracker;
 /// How long the parts may take to end after a signal.
 const SHUTDOWN: Duration = Duration::from_secs(15);
 
+/// The host has another address than the node was started with. The process shuts down and executes itself again.
+#[derive(Debug, thiserror::Error)]
+#[error("the address of this host has changed to {0}")]
+struct AddressChanged(std::net::IpAddr);
+
 /// What runs together and ends together.
 #[derive(Clone, Default)]
 struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
-    failure: Arc<OnceLock<String>>,
+    failure: Arc<parking_lot::Mutex<Option<anyhow::Error>>>,
     farewell: Arc<parking_lot::Mutex<Option<futures::future::BoxFuture<'static, ()>>>>,
 }
 
 impl Tasks {
     /// Ends all, and the process with an error.
-    fn fail(&self, why: String) {
-        self.failure.get_or_init(|| why);
+    fn fail(&self, error: impl Into<anyhow::Error>) {
+        self.failure.lock().get_or_insert_with(|| error.into());
         self.cancel.cancel();
     }
 
@@ -84,29 +91,32 @@ async fn signalled() -> Result<&'static str> {
 async fn until_signalled(
     tasks: &Tasks,
     pods: orlop_node::Shutdown,
+    moved: impl Future<Output = AddressChanged>,
     start: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     let signal = signalled();
-    tokio::pin!(signal);
+    tokio::pin!(signal, moved);
     tokio::select! {
         // A start may wait for other machines.
         why = &mut signal => {
             tracing::info!(why = why?, "shutting down before all was started");
             return Ok(());
         }
+        moved = &mut moved => return Err(moved.into()),
         started = start => started?,
     }
     let why = tokio::select! {
         why = &mut signal => why?,
+        moved = &mut moved => return Err(moved.into()),
         () = tasks.cancel.cancelled() => "a part that ended",
     };
-    if pods.is_wanted() && (why == "SIGPWR" || why == "SIGTERM" && machine_stops().await) {
-        tracing::info!(why, "the machine shuts down; ending all pods");
+    if why == "SIGPWR" || why == "SIGTERM" && machine_stops().await {
+        tracing::info!(why, "the host is shutting down; stopping all containers");
         pods.end_pods().await;
     } else {
         tracing::info!(why, "shutting down; containers run on");
     }
-    tasks.failure.get().map_or(Ok(()), |why| Err(anyhow::anyhow!("{why}")))
+    tasks.failure.lock().take().map_or(Ok(()), Err)
 }
 
 /// Whether systemd stops everything, and not just us.

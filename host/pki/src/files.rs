@@ -1,42 +1,33 @@
-//! Certificates and keys on disk: written beside their target and renamed, mode 0600.
+//! Certificates and keys on disk: written durably, mode 0600.
 
 use super::{Pair, PkiError};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use orlop_record::Record;
 use std::path::{Path, PathBuf};
 
 /// Makes a folder for keys, for nobody else to read.
 pub(super) fn create_folder(folder: &Path) -> Result<(), PkiError> {
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|source| PkiError::Io {
+    orlop_durable::create_dir_all(folder, 0o700).map_err(|source| PkiError::Io {
         action: "create",
         path: folder.to_owned(),
         source,
     })
 }
 
+/// Invalid UTF-8 is left to the parser, which treats it like any other damage.
 pub(super) fn read(path: &Path) -> Result<Option<String>, PkiError> {
-    match std::fs::read_to_string(path) {
-        Ok(text) => Ok(Some(text)),
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(PkiError::Io { action: "read", path: path.to_owned(), source }),
     }
 }
 
 pub(super) fn write(path: &Path, text: &str) -> Result<(), PkiError> {
-    let fail = |source| PkiError::Io { action: "write", path: path.to_owned(), source };
-    let mut beside = path.as_os_str().to_owned();
-    beside.push(".new");
-    let beside = PathBuf::from(beside);
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&beside)
-        .map_err(fail)?;
-    file.write_all(text.as_bytes()).map_err(fail)?;
-    file.sync_all().map_err(fail)?;
-    std::fs::rename(&beside, path).map_err(fail)
+    orlop_durable::write(path, text, orlop_durable::PRIVATE).map_err(|source| PkiError::Io {
+        action: "write",
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// Writes a file that does not have this text yet.
@@ -61,6 +52,36 @@ pub(super) fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiEr
 pub(super) fn write_pair(folder: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
     write(&folder.join(format!("{name}.key")), &pair.key)?;
     write(&folder.join(format!("{name}.crt")), &pair.certificate)
+}
+
+/// [`read_pair`] for a certificate that can be issued again: `None` also if its key is missing.
+pub(super) fn read_replaceable_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
+    match read_pair(folder, name) {
+        Err(PkiError::Half { .. }) => Ok(None),
+        other => other,
+    }
+}
+
+impl Record for Pair {
+    const FORMAT: u32 = 1;
+}
+
+fn pending(folder: &Path, name: &str) -> PathBuf {
+    folder.join(format!("{name}.pending.json"))
+}
+
+/// [`write_pair`] for a pair that this host cannot issue itself. After a crash, [`finish_replacement`] completes it.
+pub(super) fn replace_pair(folder: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
+    pair.write_file(&pending(folder, name))?;
+    finish_replacement(folder, name)
+}
+
+pub(super) fn finish_replacement(folder: &Path, name: &str) -> Result<(), PkiError> {
+    let path = pending(folder, name);
+    let Some(pair) = Pair::read_file_if_intact(&path)? else { return Ok(()) };
+    write_pair(folder, name, &pair)?;
+    let removed = std::fs::remove_file(&path).and_then(|()| orlop_durable::sync_parent(&path));
+    removed.map_err(|source| PkiError::Io { action: "remove", path, source })
 }
 
 /// How often the cluster had told all to renew when the certificates called `name` were made.

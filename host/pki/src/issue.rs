@@ -1,6 +1,6 @@
 //! Makes certificates and says which of them still serve.
 
-use super::files::{read, read_pair, write, write_pair};
+use super::files::{read, read_pair, read_replaceable_pair, write, write_pair};
 use super::{Key, Pair, PkiError, describe};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -112,7 +112,7 @@ pub(super) struct Round<'a> {
 /// The certificate in the folder, made anew where it does not serve, or not for long.
 pub(super) fn leaf(round: Round<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair, PkiError> {
     let Round { folder, now, revoked, anew } = round;
-    if let Some(pair) = read_pair(folder, wanted.file)?
+    if let Some(pair) = read_replaceable_pair(folder, wanted.file)?
         && !anew
         && still_good(&pair, &ca.pair(), wanted, now)
         && describe(&pair.certificate).is_some_and(|own| !revoked.contains(&own.id))
@@ -183,12 +183,24 @@ fn still_good(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> boo
     {
         return false;
     }
-    let own_key = KeyPair::from_pem(&pair.key)
-        .is_ok_and(|key| key.subject_public_key_info() == certificate.public_key().raw);
     let common_name = certificate.subject().iter_common_name().next().and_then(|n| n.as_str().ok());
-    if !own_key || common_name != Some(wanted.common_name) {
-        return false;
-    }
+    is_matching(pair)
+        && common_name == Some(wanted.common_name)
+        && covers(&pair.certificate, &wanted.names, &wanted.addresses)
+}
+
+/// Whether certificate and key are intact and belong together.
+pub(super) fn is_matching(pair: &Pair) -> bool {
+    let Ok(der) = CertificateDer::from_pem_slice(pair.certificate.as_bytes()) else { return false };
+    let Ok((_, certificate)) = X509Certificate::from_der(&der) else { return false };
+    KeyPair::from_pem(&pair.key)
+        .is_ok_and(|key| key.subject_public_key_info() == certificate.public_key().raw)
+}
+
+/// Whether a certificate (PEM) has all of these subject alternative names.
+pub(super) fn covers(certificate: &str, wanted_names: &[String], wanted_addresses: &[IpAddr]) -> bool {
+    let Ok(der) = CertificateDer::from_pem_slice(certificate.as_bytes()) else { return false };
+    let Ok((_, certificate)) = X509Certificate::from_der(&der) else { return false };
     let mut names = Vec::new();
     let mut addresses = Vec::new();
     if let Ok(Some(alternatives)) = certificate.subject_alternative_name() {
@@ -203,7 +215,7 @@ fn still_good(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> boo
             }
         }
     }
-    wanted.names.iter().all(|n| names.contains(n)) && wanted.addresses.iter().all(|a| addresses.contains(a))
+    wanted_names.iter().all(|n| names.contains(n)) && wanted_addresses.iter().all(|a| addresses.contains(a))
 }
 
 /// The key that signs service accounts' tokens, made where there is none.

@@ -75,6 +75,9 @@ pub enum PkiError {
         /// From 1.
         line: usize,
     },
+    /// A JSON file cannot be used.
+    #[error(transparent)]
+    Record(#[from] orlop_record::RecordError),
     /// A certificate could not be made.
     #[error("a certificate could not be made")]
     Make(#[source] rcgen::Error),

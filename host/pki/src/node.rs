@@ -3,12 +3,13 @@
 //! The node keeps its keys to itself and asks for certificates; who asks for them and how is not known here.
 
 use super::describe::is_signed_by;
-use super::files::{create_folder, read, read_pair, write, write_changed, write_pair};
-use super::issue::{key_and_request, self_signed};
+use super::files::{create_folder, finish_replacement, read, read_replaceable_pair, replace_pair, write};
+use super::issue::{covers, is_matching, key_and_request, self_signed};
 use super::keyring::write_authorities;
 use super::tls::{Current, certificates, client, server};
 use super::{Clients, Description, Pair, PkiError, Trust, describe};
 use arc_swap::ArcSwap;
+use orlop_record::Record;
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use std::net::IpAddr;
@@ -19,6 +20,15 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// What the masters said last.
 const TRUST: &str = "trust.json";
+
+impl Record for Trust {
+    const FORMAT: u32 = 1;
+}
+
+/// `None` if it is missing or damaged: the node then requests another one.
+fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
+    Ok(read_replaceable_pair(folder, name)?.filter(is_matching))
+}
 
 /// Which of a node's certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +90,7 @@ impl NodeKeys {
 
     fn with(folder: &Path, ca: &str) -> Result<Self, PkiError> {
         let current = |which: NodeCertificate| {
+            finish_replacement(folder, which.file())?;
             let pair = match read_pair(folder, which.file())? {
                 Some(pair) => pair,
                 // Until the cluster has signed: nobody trusts it, but connections fail as they should.
@@ -88,10 +99,14 @@ impl NodeKeys {
             Current::new(&pair)
         };
         // The masters tell it again where it is damaged.
-        let told = read(&folder.join(TRUST))?.and_then(|text| serde_json::from_str::<Trust>(&text).ok());
-        let trust = Trust { authorities: ca.to_owned(), ..told.unwrap_or_default() };
-        let clients = Arc::new(Clients::new(ca)?);
-        clients.set(trust.generation, ca, &trust.revoked)?;
+        let mut trust = Trust::read_file_if_intact(&folder.join(TRUST))?.unwrap_or_default();
+        if describe(ca).is_none() && describe(&trust.authorities).is_some() {
+            write(&folder.join("ca.crt"), &trust.authorities)?;
+        } else {
+            ca.clone_into(&mut trust.authorities);
+        }
+        let clients = Arc::new(Clients::new(&trust.authorities)?);
+        clients.set(trust.generation, &trust.authorities, &trust.revoked)?;
         Ok(Self {
             folder: folder.to_owned(),
             trust: ArcSwap::from_pointee(trust),
@@ -114,7 +129,7 @@ impl NodeKeys {
     pub fn follow(&self, trust: Trust) -> Result<(), PkiError> {
         Clients::new(&trust.authorities)?;
         write_authorities(&self.folder, &trust.authorities)?;
-        write_changed(&self.folder.join(TRUST), &serde_json::json!(trust).to_string())?;
+        trust.write_file(&self.folder.join(TRUST))?;
         let trust = Arc::new(trust);
         self.trust.store(trust.clone());
         self.clients.set(trust.generation, &trust.authorities, &trust.revoked)
@@ -140,6 +155,14 @@ impl NodeKeys {
         Ok(!trust.signing.is_empty() && !is_signed_by(&own.certificate, &trust.signing)
             || describe(&own.certificate).is_some_and(|own| trust.revoked.contains(&own.id))
             || super::files::renewals(&self.folder, which.file())? != trust.renewals)
+    }
+
+    /// Whether the serving certificate is valid for this name and these addresses.
+    #[must_use]
+    pub fn serves(&self, node: &str, addresses: &[IpAddr]) -> bool {
+        read_pair(&self.folder, NodeCertificate::Serving.file()).is_ok_and(|pair| {
+            pair.is_some_and(|pair| covers(&pair.certificate, &[node.to_owned()], addresses))
+        })
     }
 
     /// Knows who shows a certificate of this CA.
@@ -176,7 +199,7 @@ impl NodeKeys {
             NodeCertificate::Client => self.client.set(&pair)?,
             NodeCertificate::Serving => self.serving.set(&pair)?,
         }
-        write_pair(&self.folder, request.which.file(), &pair)?;
+        replace_pair(&self.folder, request.which.file(), &pair)?;
         super::files::note_renewals(&self.folder, request.which.file(), self.trust.load().renewals)
     }
 

@@ -228,3 +228,66 @@ fn damaged_certificates_make_nobody_else() {
         }
     }
 }
+
+#[test]
+fn a_damaged_or_keyless_certificate_of_a_master_is_issued_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let load = || Pki::load_or_create(dir.path(), &names([192, 0, 2, 1])).unwrap();
+    let first = load();
+    std::fs::remove_file(dir.path().join("admin.key")).unwrap();
+    std::fs::write(dir.path().join("apiserver.crt"), b"\xff\0").unwrap();
+    std::fs::write(dir.path().join("master.key"), "").unwrap();
+    let second = load();
+    assert_eq!(first.keyring, second.keyring);
+    assert!(
+        [&second.leaves.admin, &second.leaves.apiserver, &second.leaves.master]
+            .into_iter()
+            .all(issue::is_matching)
+    );
+}
+
+#[test]
+fn a_worker_survives_an_interrupted_renewal_and_damaged_files() {
+    use orlop_record::Record;
+    let (master, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let pki = Pki::load_or_create(master.path(), &names([192, 0, 2, 1])).unwrap();
+    let (ca, address) = (pki.clients().ca(), |last| [IpAddr::from([192, 0, 2, last])]);
+    let keys = NodeKeys::create(dir.path(), &ca).unwrap();
+    keys.follow(Trust { authorities: ca.clone(), ..Trust::default() }).unwrap();
+    files::write_pair(dir.path(), "node-serving", &pki.leaves.node_serving).unwrap();
+    assert!(
+        keys.serves("box", &address(1)) && !keys.serves("box", &address(2)) && !keys.serves("b", &address(1))
+    );
+
+    // The power failed between the new key and the new certificate.
+    let (old, new) = (&pki.leaves.admin, &pki.leaves.node_client);
+    new.write_file(&dir.path().join("node-client.pending.json")).unwrap();
+    let mixed = Pair { certificate: old.certificate.clone(), key: new.key.clone() };
+    files::write_pair(dir.path(), "node-client", &mixed).unwrap();
+    for file in ["ca.crt", "node-serving.key"] {
+        std::fs::write(dir.path().join(file), "").unwrap();
+    }
+    let keys = NodeKeys::open(dir.path()).unwrap().unwrap();
+    assert_eq!(keys.listing(), [("node-client", describe(&new.certificate).unwrap())]);
+    assert_eq!(std::fs::read_to_string(dir.path().join("ca.crt")).unwrap(), ca);
+    assert!(!dir.path().join("node-client.pending.json").exists());
+}
+
+#[test]
+fn records_of_format_1_are_read_and_newer_ones_rejected() {
+    use orlop_record::{Record, RecordError};
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-1");
+    assert!(Keyring::load(&fixtures).unwrap().unwrap().generation > 0);
+    assert!(
+        describe(&Trust::read_file(&fixtures.join("trust.json")).unwrap().unwrap().authorities).is_some()
+    );
+    assert!(
+        Pair::read_file(&fixtures.join("node-client.pending.json"))
+            .unwrap()
+            .is_some_and(|it| issue::is_matching(&it))
+    );
+
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("keyring.json"), r#"{"format": 2}"#).unwrap();
+    assert!(matches!(Keyring::load(dir.path()), Err(PkiError::Record(RecordError::NewerFormat { .. }))));
+}

@@ -14,7 +14,9 @@ use crate::types::{FOUNDER, LogId, Membership, Node, StoredMembership};
 use crate::{identity, log, state};
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, EntryPayload};
-use orlop_store::{Counters, Lease, MemoryTables, Overlay, Table, Tables, apply, decode_batch, raised};
+use orlop_store::{
+    Counters, Lease, MemoryTables, Overlay, Span, Table, Tables, apply, decode_batch, raised, range,
+};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -83,6 +85,31 @@ impl Backup {
 /// # Errors
 /// [`SnapshotError`]
 pub fn save_folder(folder: &Path, out: &mut dyn Write) -> Result<Option<String>, SnapshotError> {
+    with_tables(folder, |tables, loss| {
+        let mut file = File::new();
+        while let Some(part) = file.next_part(tables)? {
+            out.write_all(&part)?;
+        }
+        Ok(loss)
+    })
+}
+
+/// The value of one key of the store in `folder`, which must not be running. Blocks.
+///
+/// # Errors
+/// [`SnapshotError`]
+pub fn read_offline(folder: &Path, key: Bytes) -> Result<Option<Bytes>, SnapshotError> {
+    with_tables(folder, |tables, _| {
+        let found = range(tables, Counters::load(tables)?, &Span::single(key).into());
+        Ok(found.map_err(|e| corrupt(folder, e))?.kvs.pop().map(|kv| kv.value))
+    })
+}
+
+/// Calls `read` with the state after the whole log, and with a description of what the log is known to have lost.
+fn with_tables<T>(
+    folder: &Path,
+    read: impl FnOnce(&dyn Tables, Option<String>) -> Result<T, SnapshotError>,
+) -> Result<T, SnapshotError> {
     std::fs::metadata(folder.join("format"))?;
     let (space, folder) = (Arc::new(Space::new(folder, 0, 0)), Folder::claim(folder)?);
     let (log, bounds) = log::disk::Disk::open(&folder, &space)?;
@@ -106,11 +133,7 @@ pub fn save_folder(folder: &Path, out: &mut dyn Write) -> Result<Option<String>,
         .writes
         .into_iter()
         .for_each(|write| tables.write(write));
-    let mut file = File::new();
-    while let Some(part) = file.next_part(&tables)? {
-        out.write_all(&part)?;
-    }
-    Ok(loss)
+    read(&tables, loss)
 }
 
 /// What a snapshot holds.

@@ -20,9 +20,8 @@ const FORMAT: &str = "orlop store format ";
 const VERSION: &str = "1";
 
 /// What to do about damaged data.
-pub(crate) const REMEDY: &str = "with other masters, remove this one (orlop master remove) and its data folder, and join \
-    again; alone, restore the folder from a backup (orlop store snapshot restore), or from what `orlop store snapshot \
-    save --offline` can still read";
+pub(crate) const REMEDY: &str = "with other masters, remove this one (orlop master remove) and run `orlop rejoin` here; \
+    with only this master, restore a backup (orlop backup restore), or keep what is still readable (orlop store recover)";
 
 /// Why a store could not be opened. None is retryable before somebody has acted.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +96,7 @@ pub enum OpenError {
     /// The member was removed from its cluster.
     #[error(
         "the data folder {} belongs to member {member}, which was removed from the cluster {cluster}; \
-         remove the folder, then join the cluster anew", path.display()
+         run `orlop rejoin` to join it again", path.display()
     )]
     Removed {
         /// The folder.
@@ -109,7 +108,7 @@ pub enum OpenError {
     },
     /// The member is one of several, and was opened without a transport to the others.
     #[error(
-        "the data folder {} belongs to one of several members, and no port for the others was given", path.display()
+        "the data folder {} belongs to one of several members, and has no port for the others; free that port, or choose another with --peer-port", path.display()
     )]
     NoPeers {
         /// The folder.
@@ -181,7 +180,7 @@ pub(crate) struct Folder {
 impl Folder {
     /// Creates or claims the folder.
     pub(crate) fn claim(path: &Path) -> Result<Self, OpenError> {
-        std::fs::create_dir_all(path).map_err(io(path))?;
+        orlop_durable::create_dir_all(path, 0o777).map_err(io(path))?;
         let format = path.join("format");
         // Before the lock file is made, so that nothing is left in a folder that is not ours.
         let known = check_format(path, &format)?;
@@ -229,6 +228,12 @@ impl Folder {
     }
 }
 
+/// Whether `path` holds a member's log or state. An empty directory, such as the mount point of a missing disk, does not.
+#[must_use]
+pub fn has_data(path: &Path) -> bool {
+    ["log", "log.new", "state"].iter().any(|name| path.join(name).exists())
+}
+
 /// Whether the folder is already one of ours; an error where it is somebody else's.
 fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
     let foreign = || OpenError::Foreign { path: path.to_owned() };
@@ -243,7 +248,9 @@ fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
             for file in std::fs::read_dir(path).map_err(io(path))? {
                 // What a process leaves that was killed before it had written the format.
                 let name = file.map_err(io(path))?.file_name();
-                if name != "lock" && name != "format.new" && name != "lost+found" {
+                let name = name.to_string_lossy();
+                let is_staged = name.trim_start_matches('.').starts_with("format.") && name.ends_with(".new");
+                if name != "lock" && name != "lost+found" && !is_staged {
                     return Err(foreign());
                 }
             }
@@ -255,10 +262,5 @@ fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
 
 /// Writes a file such that a crash leaves the old one or the new one.
 pub(crate) fn write_whole(folder: &Path, name: &str, text: &str) -> std::io::Result<()> {
-    let new = folder.join(format!("{name}.new"));
-    let mut file = File::create(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    std::fs::rename(&new, folder.join(name))?;
-    File::open(folder)?.sync_all()
+    orlop_durable::write(folder.join(name), text, orlop_durable::PUBLIC)
 }

@@ -75,8 +75,8 @@ mod types;
 mod versions;
 mod wire;
 
-pub use backup::{Backup, Summary, inspect, restore, save_folder};
-pub use folder::OpenError;
+pub use backup::{Backup, Summary, inspect, read_offline, restore, save_folder};
+pub use folder::{OpenError, has_data};
 pub use identity::{ClusterId, InvalidClusterId, Invitation};
 pub use members::{Health, Member, MembershipError};
 pub use snapshot::SnapshotError;

@@ -335,6 +335,11 @@ pub trait Store: Send + Sync + 'static {
     /// Reads a range; linearizable unless it says `serializable`.
     async fn range(&self, range: Range) -> Result<RangeResult, StoreError>;
 
+    /// [`Store::range`], but a value that cannot be decrypted is returned as it is stored and does not fail the read.
+    async fn range_with_unreadable(&self, range: Range) -> Result<RangeResult, StoreError> {
+        self.range(range).await
+    }
+
     /// Runs a transaction. Not cancel-safe: a cancelled one may have happened.
     async fn txn(&self, txn: Txn) -> Result<TxnResult, StoreError>;
 

@@ -9,6 +9,7 @@ pub use tail::answer;
 use crate::folder;
 use crate::link::Link;
 use anyhow::{Context, Result};
+use orlop_record::Record;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -73,7 +74,8 @@ fn forget(folder: &Path, oldest: &str) {
 async fn fetch(link: &Link, master: &str, folder: &Path) -> Result<()> {
     let (client, _ends) = link.client_of(master)?;
     let file = folder.join("position.json");
-    let mut position: Position = folder::read(&file)?.unwrap_or_default();
+    // Without a position, lines are repeated and none is lost.
+    let mut position = Position::read_file_if_intact(&file)?.unwrap_or_default();
     for _ in 0..MOST_ANSWERS {
         let answer = client.raw(http::Method::POST, PATH, serde_json::to_vec(&position)?.into()).await?;
         let tail: Tail = serde_json::from_slice(&answer).context("the answer cannot be read")?;

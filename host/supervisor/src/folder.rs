@@ -1,15 +1,14 @@
 //! The supervisor's files, for its owner alone.
 
 use anyhow::{Context, Result, anyhow, ensure};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use orlop_record::{Record, RecordError};
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 fn create(folder: &Path) -> std::io::Result<()> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)
+    orlop_durable::create_dir_all(folder, 0o700)
 }
 
 /// Keeps other supervisors out of the folder while the file is open.
@@ -21,28 +20,17 @@ pub(crate) fn claim(folder: &Path) -> Result<File> {
 }
 
 /// `None` where there is no such file.
-pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>> {
-    match fs::read(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        bytes => serde_json::from_slice(&bytes.with_context(|| format!("cannot read {}", path.display()))?)
-            .map_err(|error| {
-                anyhow!("{} is damaged in line {}; restore or remove it", path.display(), error.line())
-            }),
-    }
+pub(crate) fn read<T: Record>(path: &Path) -> Result<Option<T>> {
+    T::read_file(path).map_err(|error| match error {
+        RecordError::Damaged { .. } => anyhow!("{error}; restore or remove it"),
+        other => other.into(),
+    })
 }
 
-/// In one step.
-pub(crate) fn write(path: &Path, value: &impl Serialize) -> Result<()> {
-    let write = || {
-        let folder = path.parent().context("it is no file")?;
-        create(folder)?;
-        let mut fresh = tempfile::NamedTempFile::new_in(folder)?;
-        fresh.write_all(&serde_json::to_vec_pretty(value)?)?;
-        fresh.as_file().sync_all()?;
-        fresh.persist(path)?;
-        anyhow::Ok(File::open(folder)?.sync_all()?)
-    };
-    write().with_context(|| format!("cannot write {}", path.display()))
+/// Replaces the file durably.
+pub(crate) fn write(path: &Path, record: &impl Record) -> Result<()> {
+    create(path.parent().unwrap_or(path)).with_context(|| format!("cannot write {}", path.display()))?;
+    Ok(record.write_file(path)?)
 }
 
 /// Returns when the lines are on the disk; where that fails, none of them stays.
@@ -51,6 +39,9 @@ pub(crate) fn append(path: &Path, lines: &[u8]) -> Result<()> {
         create(path.parent().unwrap_or(path))?;
         let mut file = File::options().create(true).append(true).mode(0o600).open(path)?;
         let before = file.metadata()?.len();
+        if before == 0 {
+            orlop_durable::sync_parent(path)?;
+        }
         file.write_all(lines).and_then(|()| file.sync_data()).inspect_err(|_| drop(file.set_len(before)))
     };
     append().with_context(|| format!("cannot write {}", path.display()))

@@ -5,12 +5,14 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{Gvr, Reason};
+use orlop_client::https::former_masters;
 use orlop_client::{ApiClient, ApiError, HttpsClient, HttpsConfig, ResourceRef, ServerAddress, WriteOptions};
 use orlop_join::follow::TRUST_PATH;
 use orlop_join::master::MasterError;
 use orlop_join::{JoinToken, trust};
 use orlop_keys::wire::{CREDENTIALS_PATH, Wish};
 use orlop_pki::{Pair, Trust, describe, mutual};
+use orlop_record::Record;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -41,11 +43,18 @@ struct Kept {
     server: String,
     /// As the cluster named them last.
     masters: Vec<String>,
+    /// Those that it named earlier, the most recent first.
+    #[serde(default)]
+    former_masters: Vec<String>,
     /// Under which the certificates were given.
     trust: Trust,
     client: Pair,
     serving: Option<Pair>,
     hosts: Vec<String>,
+}
+
+impl Record for Kept {
+    const FORMAT: u32 = 1;
 }
 
 pub(crate) struct Link {
@@ -66,7 +75,9 @@ impl Link {
         hosts: &[String],
     ) -> Result<Self> {
         let file = data.join("cluster.json");
-        if let Some(mut kept) = folder::read::<Kept>(&file)? {
+        // A token can replace a damaged file.
+        let kept = if join.is_some() { Kept::read_file_if_intact(&file)? } else { folder::read(&file)? };
+        if let Some(mut kept) = kept {
             kept.server = join.map_or(kept.server, |(server, _)| server.to_string());
             let link = Self::of(file.clone(), kept)?;
             match link.refresh(hosts).await {
@@ -90,6 +101,7 @@ impl Link {
         let kept = Kept {
             server: server.to_string(),
             masters: Vec::new(),
+            former_masters: Vec::new(),
             trust,
             client,
             serving: None,
@@ -103,13 +115,15 @@ impl Link {
     }
 
     fn of(file: PathBuf, kept: Kept) -> Result<Self> {
-        let servers =
-            [&kept.server].into_iter().chain(&kept.masters).filter_map(|it| it.parse().ok()).collect();
-        let client = HttpsClient::new(HttpsConfig::new(
-            servers,
-            mutual(&kept.trust.authorities, &kept.client)?,
-            AGENT,
-        ))?;
+        let servers = [&kept.server]
+            .into_iter()
+            .chain(&kept.masters)
+            .chain(&kept.former_masters)
+            .filter_map(|it| it.parse().ok())
+            .collect();
+        let client = HttpsClient::new(
+            HttpsConfig::new(servers, mutual(&kept.trust.authorities, &kept.client)?, AGENT).masters_only(),
+        )?;
         Ok(Self { file, kept: Mutex::new(kept), client })
     }
 
@@ -211,7 +225,13 @@ impl Link {
         }
         self.client.set_tls(&*mutual(&trust.authorities, &new.client)?);
         let mut kept = self.kept.lock();
-        let new = Kept { trust, hosts: hosts.to_vec(), masters: kept.masters.clone(), ..new };
+        let new = Kept {
+            trust,
+            hosts: hosts.to_vec(),
+            masters: kept.masters.clone(),
+            former_masters: kept.former_masters.clone(),
+            ..new
+        };
         folder::write(&self.file, &new)?;
         *kept = new;
         Ok(())
@@ -225,7 +245,10 @@ impl Link {
         let keep = async {
             while told.changed().await.is_ok() {
                 let mut kept = self.kept.lock();
-                kept.masters.clone_from(&told.borrow_and_update());
+                let current: Vec<String> = told.borrow_and_update().clone();
+                kept.former_masters =
+                    former_masters(kept.masters.iter().chain(&kept.former_masters), &current);
+                kept.masters = current;
                 if let Err(error) = folder::write(&self.file, &*kept) {
                     tracing::warn!(
                         error = format!("{error:#}"),
@@ -235,5 +258,18 @@ impl Link {
             }
         };
         tokio::join!(self.client.follow_masters(tell, cancel), keep);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_of_format_1_are_read() {
+        let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-1");
+        let kept = Kept::read_file(&data.join("cluster.json")).unwrap().unwrap();
+        assert!(!kept.masters.is_empty() && describe(&kept.client.certificate).is_some());
+        assert!(crate::users::list(&data).unwrap().iter().any(|(name, _)| name == "ada"));
     }
 }

@@ -27,6 +27,10 @@ struct User {
     seed: String,
 }
 
+impl orlop_record::Record for User {
+    const FORMAT: u32 = 1;
+}
+
 fn file(data: &Path, name: &str) -> Result<PathBuf> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
     ensure!(
@@ -147,9 +151,7 @@ pub(crate) fn judge(data: &Path, name: &str, password: &str, said: &str, now: i6
     }
     // Beside the user's file, which commands may replace or remove meanwhile.
     let used = path.with_extension("used");
-    let last = folder::read::<(String, i64)>(&used)?
-        .filter(|(salt, _)| *salt == user.salt)
-        .map_or(0, |(_, step)| step);
+    let last = last_used_step(&used, &user.salt, now)?;
     let seed = BASE32_NOPAD
         .decode(user.seed.as_bytes())
         .with_context(|| format!("{} is damaged", path.display()))?;
@@ -159,8 +161,26 @@ pub(crate) fn judge(data: &Path, name: &str, password: &str, said: &str, now: i6
     else {
         return Ok(Verdict::WrongCode);
     };
-    folder::write(&used, &(user.salt, step))?;
+    mark_used(&used, &user.salt, step)?;
     Ok(Verdict::Right(user.groups))
+}
+
+/// The time step of the last accepted code. The file is the JSON array `[salt, step]`.
+fn last_used_step(path: &Path, salt: &str, now: i64) -> Result<i64> {
+    let bytes = match std::fs::read(path) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
+        bytes => bytes.with_context(|| format!("cannot read {}", path.display()))?,
+    };
+    match serde_json::from_slice::<(String, i64)>(&bytes) {
+        Ok((own, step)) => Ok(if own == salt { step } else { 0 }),
+        // Any code that is valid now may have been used. Later ones work again.
+        Err(_) => mark_used(path, salt, now / STEP + 1).map(|()| now / STEP + 1),
+    }
+}
+
+fn mark_used(path: &Path, salt: &str, step: i64) -> Result<()> {
+    orlop_durable::write(path, serde_json::to_vec(&(salt, step))?, orlop_durable::PRIVATE)
+        .with_context(|| format!("cannot write {}", path.display()))
 }
 
 #[cfg(test)]

@@ -165,6 +165,11 @@ fn the_troubles_of_a_cluster_are_named() -> Result<()> {
         sh(&m, at, "iptables -t raw -F; echo 1 >/proc/sys/net/bridge/bridge-nf-call-iptables").map(drop)
     })?;
 
+    let paused = nix::unistd::Pid::from_raw(m.pid(2).context("it does not run")?.cast_signed());
+    nix::sys::signal::kill(paused, nix::sys::signal::SIGSTOP)?;
+    finds(&m, 0, &["master-unresponsive master master-3"])?;
+    nix::sys::signal::kill(paused, nix::sys::signal::SIGCONT)?;
+
     let past = node_of_the_past(&m, 1)?;
     finds(&m, 0, &["clock-skew node past: its clock is 36", "node-pressure node past"])?;
     drop(past);
@@ -273,6 +278,11 @@ fn the_reason_is_named_for_which_a_node_does_not_start() -> Result<()> {
         fails(&m, 0, "server", code)?;
         sh(&m, 0, &format!("cp ../kept {file}"))?;
     }
+    sh(&m, 0, "mv store ../kept-store; mkdir store")?;
+    fails(&m, 0, "server", "store-missing")?;
+    sh(&m, 0, "rmdir store; mv ../kept-store store; : >cluster.json")?;
+    // Only the record that was rebuilt from the store can know.
+    fails(&m, 0, "server --service-cidr=10.9.0.0/16", "flags-conflict")?;
     let full = r#"mount -t tmpfs -o size=8m full "$1"; mkdir "$1/pki"; "$0" doctor --data-dir "$1" || echo "status $?""#;
     let said = succeed(
         m.lan().command(1, "unshare").args(["--mount", "sh", "-ec", full]).arg(binary()?).arg(m.data(1)),

@@ -148,8 +148,15 @@ fn masters_speak_etcd_keep_secrets_and_come_back_from_a_snapshot() -> Result<()>
     machines.restart(&[0])?;
     ensure!(!machines.try_kubectl(0, &["get", "configmap", "later"])?.success);
     kubectl(&machines, 0, "delete node master-2 master-3")?;
-    fs::remove_dir_all(machines.data(1))?;
-    machines.join_master(1)?;
+    let volume = machines.data(1).join("volumes/kept");
+    fs::write(&volume, "precious")?;
+    let rejoin = |token: &str| format!("rejoin --server={} --token={token}", machines.url(0));
+    refused(&machines, 1, &rejoin(&machines.token(&["--ttl=0s"])?), "does not know this token")?;
+    ensure!(machines.data(1).join("store").is_dir());
+    let out = machines.orlop(1, &rejoin(&machines.token(&["--master"])?).split(' ').collect::<Vec<_>>())?;
+    ensure!(out.success, "{}", out.stderr);
+    machines.restart(&[1])?;
+    ensure!(volume.is_file() && !machines.data(1).join("rejoin.json").exists());
     ensure!(kubectl(&machines, 1, "get secret word -o jsonpath={.data.word}")? == "YWJj");
     Ok(())
 }

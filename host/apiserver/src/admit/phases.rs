@@ -31,6 +31,7 @@ impl Core {
         body: impl FnOnce() -> Value,
         query: &WriteQuery,
     ) -> Result<Option<Value>, Status> {
+        self.ensure_policies_readable(cx, target)?;
         let hooks = self.hooks(cx, target, Operation::Create);
         if hooks.is_empty() {
             return Ok(None);
@@ -136,7 +137,7 @@ impl Core {
 }
 
 fn judge(cx: &RequestCx, verdicts: Vec<Verdict>) -> Result<Verdict, Status> {
-    let Some(verdict) = verdicts.into_iter().next() else {
+    let Some(mut verdict) = verdicts.into_iter().next() else {
         return Err(Status::internal("admission gave no verdict"));
     };
     for warning in &verdict.warnings {
@@ -145,6 +146,7 @@ fn judge(cx: &RequestCx, verdicts: Vec<Verdict>) -> Result<Verdict, Status> {
     for (key, value) in &verdict.audit_annotations {
         cx.annotate(key, value);
     }
+    cx.admission_annotations.lock().append(&mut verdict.audit_annotations);
     match verdict.denied {
         Some(status) => Err(*status),
         None => Ok(verdict),

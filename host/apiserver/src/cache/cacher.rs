@@ -4,10 +4,13 @@ use super::entry::{Change, Entry};
 use super::objects::{Earlier, Objects, rewound};
 use super::packer::Packer;
 use super::recall::Past;
-use super::watcher::{Delivery, Filter, Subscription, Watchers};
+use super::unreadable::{Unreadable, UnreadableByKey};
+use super::watcher::{Delivery, Filter, Scope, Subscription, Watchers};
+use orlop_apimachinery::Status;
 use orlop_registry::{Row, SelectableField};
 use parking_lot::{Mutex, RwLock};
 use std::collections::VecDeque;
+use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -41,6 +44,8 @@ pub(crate) struct Cacher {
 
 struct State {
     objects: Objects,
+    /// Stored objects that are not among `objects`, because they cannot be read.
+    unreadable: UnreadableByKey,
     ring: VecDeque<(Instant, Arc<Change>)>,
     /// Sum of [`Change::weight`] over the ring.
     bytes: usize,
@@ -74,6 +79,7 @@ impl Cacher {
     pub(crate) fn new(row: &Row) -> Self {
         let state = State {
             objects: Objects::new(if row.custom.is_none() { row.strategy.selectable_fields() } else { &[] }),
+            unreadable: UnreadableByKey::new(),
             ring: VecDeque::new(),
             bytes: 0,
             floor: 0,
@@ -108,8 +114,14 @@ impl Cacher {
     }
 
     /// Replaces everything; watchers are closed and must begin again.
-    pub(crate) fn reset(&self, objects: Vec<(Box<str>, Arc<Entry>)>, revision: u64) {
+    pub(super) fn reset(
+        &self,
+        objects: Vec<(Box<str>, Arc<Entry>)>,
+        unreadable: UnreadableByKey,
+        revision: u64,
+    ) {
         let mut state = self.state.write();
+        state.unreadable = unreadable;
         let mut before = state.objects.take();
         for (key, entry) in &objects {
             state.objects.set(key, Some(entry));
@@ -128,6 +140,48 @@ impl Cacher {
         state.changed =
             state.objects.all().values().map(|e| e.object().meta().resource_version).max().unwrap_or(0);
         state.watchers.clear();
+    }
+
+    /// Takes an object out of the cache without a DELETED event: watchers are closed and must list again.
+    pub(super) fn set_unreadable(&self, key: &str, unreadable: Unreadable) {
+        let (mut state, revision) = (self.state.write(), unreadable.revision);
+        if state.unreadable.insert(key.into(), unreadable).is_some() {
+            return;
+        }
+        if let (Some(old), Some(observer)) = (state.objects.set(key, None), self.observer.get()) {
+            observer(key, Some(&old), None);
+        }
+        state.restart_history(revision);
+    }
+
+    /// Notes that an unreadable object was overwritten or deleted at `revision`.
+    pub(super) fn set_readable(&self, key: &str, revision: u64) {
+        let mut state = self.state.write();
+        state.unreadable.remove(key);
+        state.restart_history(revision);
+    }
+
+    pub(super) fn with_unreadable<T>(&self, read: impl FnOnce(&UnreadableByKey) -> T) -> T {
+        read(&self.state.read().unreadable)
+    }
+
+    /// Fails if `scope` has an unreadable object. Call it after reading the scope.
+    pub(crate) fn ensure_readable(&self, scope: &Scope) -> Result<(), Status> {
+        let state = self.state.read();
+        if state.unreadable.is_empty() {
+            return Ok(());
+        }
+        let first = match scope {
+            Scope::All => String::new(),
+            Scope::Namespace(namespace) => format!("{namespace}/"),
+            Scope::Key(key) => key.to_string(),
+        };
+        match state.unreadable.range::<str, _>((Bound::Included(&*first), Bound::Unbounded)).next() {
+            Some((key, found)) if scope.contains(key) => {
+                Err(Status::internal(found.describe(&self.row, key)))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The revision of the load, where the ring begins with it and `since` is earlier. Not for a type with [`MANY`] objects,
@@ -302,6 +356,13 @@ impl Cacher {
 }
 
 impl State {
+    /// Closes all watches, and lets none resume from before `revision`.
+    fn restart_history(&mut self, revision: u64) {
+        self.ring.clear();
+        (self.bytes, self.floor, self.changed) = (0, revision, revision);
+        self.watchers.clear();
+    }
+
     /// Changes that the ring holds at most.
     fn capacity(&self) -> usize {
         (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MOST)

@@ -34,6 +34,7 @@ pub(crate) async fn answer(
 ) -> Result<Response<ResponseBody>, Status> {
     let mut query = ListQuery::from_query(&request.query)?;
     query.watch = true;
+    query.peer_view = cx.peer_view;
     let include = IncludeObject::parse(request.query.get("includeObject"))?;
     let least = core.config.min_request_timeout;
     let timeout = match query.timeout_seconds {
@@ -43,7 +44,13 @@ pub(crate) async fn answer(
     let talks = websocket::is_asked(&request.headers);
     // Events come as text there.
     let accepted = if talks { Accepted { encoding: Encoding::Json, ..accepted } } else { accepted };
-    let pieces = match core.watch(target, &query).await {
+    let watching = async {
+        if cx.user.in_group("system:nodes") {
+            core.cache.check_node_revision(query.resource_version).await?;
+        }
+        core.watch(target, &query).await
+    };
+    let pieces = match watching.await {
         Ok(watching) => {
             let flow = Flow::new(core, target.row, watching, query.bookmarks, Some(timeout));
             let writer = Writer::new(accepted, include, cx.user.clone());

@@ -1,9 +1,11 @@
 //! The masters of the cluster, as it names them itself: the endpoints of the Service `default/kubernetes`.
 
-use super::{HttpsClient, ServerAddress};
+use super::servers::MAX_FORMER_MASTERS;
+use super::{HttpsClient, HttpsConfig, ServerAddress};
 use crate::api::ListOptions;
 use crate::informer::Informer;
 use orlop_apimachinery::{Gvr, Object};
+use rustls::pki_types::ServerName;
 use serde::Deserialize;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -55,6 +57,30 @@ fn masters(slices: &[Arc<Object>]) -> Vec<ServerAddress> {
     found
 }
 
+/// The servers among `known` that are not among the `current` masters, for a client to store until its next start.
+///
+/// A master that shuts down cleanly leaves the endpoints but not the cluster. `known` has the most recent ones first.
+#[must_use]
+pub fn former_masters<'a>(known: impl IntoIterator<Item = &'a String>, current: &[String]) -> Vec<String> {
+    let mut former = Vec::new();
+    for server in known {
+        if !current.contains(server) && !former.contains(server) && former.len() < MAX_FORMER_MASTERS {
+            former.push(server.clone());
+        }
+    }
+    former
+}
+
+impl HttpsConfig {
+    /// Accepts only a certificate for `kubernetes.default.svc`, whatever the server's address.
+    ///
+    /// The cluster's CA also signs for workers' addresses, and a worker may have taken over that of a former master.
+    #[must_use]
+    pub fn masters_only(self) -> Self {
+        Self { server_name: ServerName::try_from("kubernetes.default.svc").ok(), ..self }
+    }
+}
+
 impl HttpsClient {
     /// Learns the masters from the cluster, now and whenever they change, and tells `told` about them: whoever starts again
     /// should know them from the beginning. Runs until `cancel`; spawn it on a tracked task.
@@ -72,7 +98,7 @@ impl HttpsClient {
         let (cache, run) = Informer::new(Arc::new(self.clone()), SLICES.clone(), options).start(cancel);
         let learn = async move {
             let (mut known, mut seen) = (Vec::new(), 0);
-            while cache.reached(seen + 1).await {
+            while cache.moved_from(seen).await {
                 seen = cache.resource_version();
                 let masters = masters(&cache.list());
                 // Without any ready one the old ones are the best guess.
@@ -94,6 +120,19 @@ impl HttpsClient {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn masters_that_stop_one_after_the_other_are_all_remembered() {
+        let (mut current, mut former) = (Vec::new(), Vec::new());
+        for now in ["a b c", "a b", "a"] {
+            let now: Vec<String> = now.split(' ').map(str::to_owned).collect();
+            former = former_masters(current.iter().chain(&former), &now);
+            current = now;
+        }
+        assert_eq!(former, ["b", "c"]);
+        let many: Vec<String> = (0..100).map(|n| n.to_string()).collect();
+        assert_eq!(former_masters(&many, &[]), many[..MAX_FORMER_MASTERS]);
+    }
 
     #[test]
     fn masters_are_ready_endpoints() {

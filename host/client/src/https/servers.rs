@@ -2,7 +2,8 @@
 //!
 //! Masters that the cluster names itself come first, in random order, so that agents spread over them. An address that was
 //! only configured (a load balancer, the master that somebody typed) is the last resort, and a server that failed is left
-//! alone for a while, longer each time. Nothing is ever excluded: where all have failed, all are tried.
+//! alone for a while, longer each time. Nothing is ever excluded: where all have failed, all are tried. A master that the
+//! cluster no longer names is remembered as a last resort, too: after a planned shutdown it may be the first to come back.
 
 use super::ServerAddress;
 use std::time::Duration;
@@ -11,6 +12,8 @@ use tokio::time::Instant;
 /// How long a server that failed once is left alone; doubled with each further failure.
 const FIRST_REST: Duration = Duration::from_secs(1);
 const MOST_DOUBLINGS: u32 = 6;
+/// How many masters are remembered after the cluster has stopped naming them.
+pub(super) const MAX_FORMER_MASTERS: usize = 12;
 
 #[derive(Debug)]
 struct Server {
@@ -57,11 +60,18 @@ impl Servers {
         for address in masters {
             self.entry(address.clone()).learned = true;
         }
-        self.0.retain(|s| s.learned || s.configured);
+        // The sort is stable, so those that were named most recently stay first.
+        self.0.sort_by_key(|s| !s.learned);
+        let mut former = 0;
+        self.0.retain(|s| {
+            former += usize::from(!s.learned && !s.configured);
+            s.learned || s.configured || former <= MAX_FORMER_MASTERS
+        });
     }
 
+    /// Whether the server is configured, or named by the cluster now.
     pub(super) fn knows(&self, address: &ServerAddress) -> bool {
-        self.0.iter().any(|s| s.address == *address)
+        self.0.iter().any(|s| s.address == *address && (s.learned || s.configured))
     }
 
     /// All of them, the most promising first.
@@ -128,5 +138,16 @@ mod tests {
         assert!(servers.knows(&address(1)), "it was configured");
         servers.learn(&[address(3)]);
         assert!(!servers.knows(&address(2)));
+    }
+
+    #[tokio::test]
+    async fn the_most_recent_former_masters_are_still_tried() {
+        let mut servers = Servers::new(vec![address(200)]);
+        (1..=50).for_each(|n| servers.learn(&[address(n)]));
+        let order = servers.order();
+        assert_eq!((&order[0], order.len()), (&address(50), MAX_FORMER_MASTERS + 2));
+        assert!(
+            order.contains(&address(49)) && order.contains(&address(200)) && !order.contains(&address(1))
+        );
     }
 }

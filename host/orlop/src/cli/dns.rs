@@ -7,13 +7,25 @@ use std::str::FromStr;
 /// See the module.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DnsArgs {
-    /// Name servers for pods, separated by commas, in place of the cluster's own; `none` gives pods those of their node
-    /// [default: as the cluster says; else the tenth address of its Services, where every node answers itself]
+    /// Name servers for pods, separated by commas, in place of the cluster's own; `none` gives pods those of their node,
+    /// and `builtin` returns to the cluster's own [default: as the cluster says; else the tenth address of its Services, where every node answers itself]
     #[arg(long, value_name = "ADDRESS")]
-    pub(crate) cluster_dns: Option<NameServers>,
+    pub(crate) cluster_dns: Option<DnsChoice>,
     /// Domain of the names of Services and pods [default: as the cluster says; else cluster.local]
     #[arg(long, value_name = "DOMAIN", value_parser = domain)]
     pub(crate) cluster_domain: Option<String>,
+}
+
+/// The value of `--cluster-dns`; `None` for the cluster's own DNS.
+#[derive(Clone, Debug)]
+pub(crate) struct DnsChoice(pub(crate) Option<NameServers>);
+
+impl FromStr for DnsChoice {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        (text != "builtin").then(|| text.parse()).transpose().map(Self)
+    }
 }
 
 /// Name servers that somebody chose; perhaps none.

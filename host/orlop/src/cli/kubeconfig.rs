@@ -112,14 +112,12 @@ fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
 fn replace(file: &Path, text: &str) -> Result<()> {
     let folder = file.parent().context("it is no file")?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let mut fresh = tempfile::NamedTempFile::new_in(folder)?;
+    let mut fresh = orlop_durable::StagedFile::create(file, orlop_durable::PRIVATE)?;
     fresh.write_all(text.as_bytes())?;
     if let Ok(old) = nix::sys::stat::stat(file) {
-        std::os::unix::fs::fchown(&fresh, Some(old.st_uid), None)?;
+        std::os::unix::fs::fchown(fresh.file(), Some(old.st_uid), None)?;
     }
-    fresh.as_file().sync_all()?;
-    fresh.persist(file)?;
-    Ok(())
+    Ok(fresh.commit()?)
 }
 
 #[cfg(test)]

@@ -29,11 +29,16 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
     }
     let layout = Layout::existing(&args.folders.data_dir)?;
     layout.ensure_stopped()?;
+    clean(&layout, args.keep_images)
+}
+
+/// The same for the layout of a stopped node.
+pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    if let Some(Driver::Remote(socket)) = Driver::remembered(&layout)? {
+    if let Some(Driver::Remote(socket)) = Driver::remembered(layout) {
         // Pods that go on would lose their volumes and their network.
         let removed = runtime.block_on(async {
-            RemoteRuntime::open(driver::remote(&socket, &layout)).await?.cleanup_all().await
+            RemoteRuntime::open(driver::remote(&socket, layout)).await?.cleanup_all().await
         });
         removed.with_context(|| {
             format!(
@@ -42,7 +47,7 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
             )
         })?;
     }
-    let cleanup = if args.keep_images { orlop_container::cleanup_pods } else { orlop_container::cleanup_all };
+    let cleanup = if keep_images { orlop_container::cleanup_pods } else { orlop_container::cleanup_all };
     let containers = cleanup(&layout.containers(), &layout.run()).context("cannot remove every container");
     let rules =
         runtime.block_on(orlop_proxy::Proxy::cleanup()).context("cannot remove the rules of Services");
@@ -50,7 +55,7 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
         runtime.block_on(PolicyController::cleanup()).context("cannot remove the rules of network policies");
     let network =
         runtime.block_on(Network::cleanup_all(layout.network(None))).context("cannot remove the pod network");
-    let cgroups = remove_cgroups(&layout).context("cannot remove the cgroups of pods");
+    let cgroups = remove_cgroups(layout).context("cannot remove the cgroups of pods");
     let volumes = crate::folders::remove_mounts_below(&layout.node());
     containers.and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }

@@ -3,7 +3,7 @@
 mod access;
 mod etcd;
 mod migrate;
-pub(super) mod snapshot;
+pub(crate) mod snapshot;
 
 use super::{ApiAccess, Folders, block_on};
 use anyhow::{Context, Result, ensure};

@@ -202,8 +202,9 @@ fn serve(args: SupervisorArgs) -> Result<()> {
     );
     let mut hosts = args.host;
     if hosts.is_empty() {
-        let ip =
-            Some(args.listen.ip()).filter(|ip| !ip.is_unspecified()).unwrap_or_else(crate::address::detect);
+        let ip = Some(args.listen.ip())
+            .filter(|ip| !ip.is_unspecified())
+            .unwrap_or_else(|| crate::address::Addresses::read(None).best().ip);
         hosts = vec![ip.to_string(), nix::unistd::gethostname()?.to_string_lossy().to_lowercase()];
     }
     crate::roles::supervise(Config {

@@ -5,6 +5,7 @@ use anyhow::{Context, Result};
 use orlop_apimachinery::UserInfo;
 use orlop_backup::{Belongings, Giver, Plan};
 use orlop_raft::Role;
+use orlop_record::Record;
 use std::sync::Arc;
 
 pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<Giver>> {
@@ -12,7 +13,7 @@ pub(super) fn of_master(master: &Master<'_>, plan: Option<Plan>) -> Result<Arc<G
     let belongings = Belongings {
         master: master.node.name.clone(),
         pki: layout.pki(),
-        cluster: serde_json::to_vec_pretty(master.cluster)?,
+        cluster: master.cluster.encode()?,
         encryption: master.args.store.encryption_provider_config.clone(),
         policies: master.args.policies.clone(),
         modules: layout.plugin_modules(),

@@ -30,8 +30,8 @@ fn tenth(services: &str) -> Option<Ipv4Addr> {
 impl ClusterDns {
     /// Flags come first.
     pub(super) fn new(args: &DnsArgs, cluster: &ClusterSettings) -> Self {
-        let chosen = args.cluster_dns.clone();
-        let chosen = chosen.or_else(|| cluster.cluster_dns.as_ref().and_then(|text| text.parse().ok()));
+        let recorded = || cluster.cluster_dns.as_ref().and_then(|text| text.parse::<NameServers>().ok());
+        let chosen = args.cluster_dns.clone().map_or_else(recorded, |choice| choice.0);
         let domain = args.cluster_domain.as_ref().or(cluster.cluster_domain.as_ref());
         let own = match chosen {
             Some(_) => None,
@@ -112,6 +112,7 @@ mod tests {
             cluster_domain: None,
             virtual_ip: None,
             masters: Vec::new(),
+            former_masters: Vec::new(),
         };
         let mut args = DnsArgs { cluster_dns: None, cluster_domain: None };
         let published = |dns: &ClusterDns| {

@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 pub(super) struct File {
     path: PathBuf,
     text: Vec<u8>,
-    keys: Keys,
+    pub(super) keys: Keys,
 }
 
 pub(super) fn read(args: &StoreArgs) -> Result<Option<File>> {

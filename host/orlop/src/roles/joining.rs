@@ -1,16 +1,21 @@
 //! What a machine asks the cluster before it joins, and how a master joins.
 
 use super::settings::{ClusterSettings, NodeSettings};
-use anyhow::{Context, Result, anyhow, bail};
+use crate::cli::store::snapshot::set_aside;
+use crate::folders::remove_file;
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::https::{HttpsClient, ServerAddress};
 use orlop_client::{ApiClient, ResourceRef};
+use orlop_doctor::Code;
 use orlop_join::master::{self, Application, Welcome};
 use orlop_join::{JoinToken, trust};
 use orlop_machines::version::Version;
 use orlop_raft::{Invitation, RaftStore};
+use orlop_record::Record;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -31,17 +36,19 @@ pub(super) fn version_conflict(own: &str, other: &str) -> Option<String> {
 ///
 /// # Errors
 /// With both versions; or where the cluster gives no answer, for instance because it does not know the token.
-pub(super) async fn check_version(client: &HttpsClient, renewal: &str) -> Result<()> {
+pub(crate) async fn check_version(client: &HttpsClient, renewal: &str) -> Result<()> {
     let answer = match client.raw(Method::GET, "/version", Bytes::new()).await {
-        Err(error) if error.is(Reason::Unauthorized) => bail!(
+        Err(error) if error.is(Reason::Unauthorized) => bail!(Code::JoinToken.error(format!(
             "the cluster does not know this token, or its time is over; make a new one on a master: {renewal}"
-        ),
+        ))),
         answer => answer.context("the cluster does not tell its version")?,
     };
     let version: Value = serde_json::from_slice(&answer).context("the cluster does not tell its version")?;
     let theirs = version["gitVersion"].as_str().unwrap_or_default();
     match version_conflict(env!("CARGO_PKG_VERSION"), theirs) {
-        Some(conflict) => bail!("{conflict}; install another version of orlop here"),
+        Some(conflict) => {
+            bail!(Code::VersionSkew.error(format!("{conflict}; install another version of orlop here")))
+        }
         None => Ok(()),
     }
 }
@@ -53,21 +60,18 @@ pub(super) async fn check_version(client: &HttpsClient, renewal: &str) -> Result
 pub(super) async fn cluster_settings(client: &HttpsClient) -> Result<ClusterSettings> {
     let maps = Gvr::new("", "v1", "configmaps");
     let info = client.get(ResourceRef::new(&maps, trust::NAMESPACE, trust::NAME)).await;
-    let info = info.context("the cluster does not tell its settings")?.to_value();
-    let text = |key: &str| -> Result<String> {
-        let value = info["data"][key].as_str();
-        value.map(str::to_owned).ok_or_else(|| anyhow!("the cluster does not tell its {key}"))
-    };
-    Ok(ClusterSettings {
-        service_cidr: text("service-cidr")?,
-        cluster_cidr: text("cluster-cidr")?,
-        network: text("network")?,
-        // Older masters do not say.
-        cluster_dns: text("cluster-dns").ok(),
-        cluster_domain: text("cluster-domain").ok(),
-        virtual_ip: text("virtual-ip").ok().and_then(|ip| ip.parse().ok()),
-        masters: Vec::new(),
-    })
+    ClusterSettings::from_cluster_info(&info.context("the cluster does not tell its settings")?.to_value())
+}
+
+/// `joining.json`: the membership that a joining master was promised. It has the shape of a [`Welcome`] without keys.
+#[derive(Serialize, Deserialize)]
+struct Joining {
+    #[serde(flatten)]
+    welcome: Welcome,
+}
+
+impl Record for Joining {
+    const FORMAT: u32 = 1;
 }
 
 /// A master that has its keys and is not let in yet.
@@ -96,16 +100,14 @@ pub(super) async fn apply(
 ) -> Result<Option<Candidate>> {
     let layout = &settings.layout;
     let token: JoinToken = token.parse()?;
-    if let Some(ca) = orlop_pki::authorities_ever(&layout.pki()) {
-        if !token.trusts(&ca) {
-            bail!(
-                "{} belongs to another cluster than the token; choose an empty folder by --data-dir",
-                layout.data().display()
-            );
-        }
-        if !layout.joining().exists() {
-            return Ok(None);
-        }
+    if orlop_pki::authorities_ever(&layout.pki()).is_some_and(|ca| !token.trusts(&ca)) {
+        bail!(Code::JoinToken.error(format!(
+            "{} belongs to another cluster than the token; `orlop rejoin` changes clusters and keeps the volumes",
+            layout.data().display()
+        )));
+    }
+    if layout.has_store() && !layout.joining().exists() {
+        return Ok(None);
     }
     let ca = trust::authority(server, &token, AGENT).await?;
     let client = trust::client(server, &ca, &token, AGENT)?;
@@ -116,29 +118,27 @@ pub(super) async fn apply(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         time: jiff::Timestamp::now().as_second(),
     };
-    // Written last: all keys are there.
-    let resumed = layout.joining().exists() && layout.cluster().exists();
-    let welcome = match std::fs::read(layout.joining()) {
-        Ok(bytes) if resumed => serde_json::from_slice(&bytes).context("cannot go on with joining")?,
-        _ => master::apply(&client, &application).await?,
+    // `cluster.json` is written last: if it exists, all keys are there.
+    let promised = Joining::read_file_if_intact(&layout.joining())?.filter(|_| layout.cluster().exists());
+    let resumed = promised.is_some();
+    let mut welcome = match promised {
+        Some(Joining { welcome }) => welcome,
+        None => master::apply(&client, &application).await?,
     };
-    let Welcome { cluster: id, member, keys, service_cidr, cluster_cidr, network } = welcome;
+    let keys = std::mem::take(&mut welcome.keys);
+    let Welcome { cluster: id, member, service_cidr, cluster_cidr, network, .. } = welcome.clone();
     let invitation = address.map(|_| id.parse()).transpose()?.map(|cluster| Invitation { cluster, member });
     let cluster = ClusterSettings { service_cidr, cluster_cidr, network, ..cluster_settings(&client).await? };
     if !resumed {
-        let note = Welcome {
-            cluster: id,
-            member,
-            keys: Default::default(),
-            service_cidr: cluster.service_cidr.clone(),
-            cluster_cidr: cluster.cluster_cidr.clone(),
-            network: cluster.network.clone(),
-        };
-        std::fs::write(layout.joining(), serde_json::to_vec(&note)?)
-            .with_context(|| format!("cannot write {}", layout.joining().display()))?;
+        if layout.joining().exists() && orlop_raft::has_data(&layout.store()) {
+            // It belongs to an earlier attempt, whose member the cluster does not have.
+            set_aside(&layout.store())?;
+        }
+        remove_file(&layout.cluster())?;
+        Joining { welcome }.write_file(&layout.joining())?;
         orlop_pki::take_over(&layout.pki(), &keys)?;
-        cluster.store(layout)?;
     }
+    cluster.store(layout)?;
     Ok(Some(Candidate { client, application, invitation, cluster, resumed }))
 }
 
@@ -158,8 +158,7 @@ impl Candidate {
     /// # Errors
     /// Where the data folder cannot be written.
     pub(super) fn joined(&self, settings: &NodeSettings) -> Result<()> {
-        std::fs::remove_file(settings.layout.joining())
-            .context("cannot note that this machine has joined")?;
+        remove_file(&settings.layout.joining()).context("cannot note that this machine has joined")?;
         tracing::info!(
             member = self.invitation.map(|invitation| invitation.member),
             "this machine is a master"
@@ -182,7 +181,8 @@ impl Candidate {
         for folder in [layout.store(), layout.pki()] {
             gone(std::fs::remove_dir_all(&folder), &folder);
         }
-        for file in [layout.joining(), layout.cluster()] {
+        // `joining.json` goes last: until then no start takes this for a master that has lost its store.
+        for file in [layout.cluster(), layout.external_store(), layout.joining()] {
             gone(std::fs::remove_file(&file), &file);
         }
     }
@@ -191,6 +191,13 @@ impl Candidate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn joining_json_of_format_1_is_read_and_stays_readable_for_release_0_1() {
+        let fixture = include_bytes!("../../testdata/format-1/joining.json");
+        let joining = Joining::decode(fixture, Path::new("joining.json")).unwrap();
+        assert_eq!(serde_json::from_slice::<Welcome>(&joining.encode().unwrap()).unwrap().member, 2);
+    }
 
     #[test]
     fn versions_may_be_one_release_apart() {

@@ -4,16 +4,20 @@ use super::dns::ClusterDns;
 use super::masters::MastersApi;
 use super::node::{Access, Machine};
 use super::paths::Paths;
-use super::settings::{ClusterSettings, NodeSettings};
+use super::settings::{self, ClusterSettings, NodeSettings};
 use super::store::{Keeper, Ports};
+use super::store_health::{Reporter, RevisionMark};
 use super::{Tasks, block_on, certificates, log, until_signalled};
-use super::{cloud, dashboard, encryption, joining, telemetry};
+use super::{cloud, cluster_record, dashboard, encryption, joining, telemetry};
 use crate::cli::{Part, ServerArgs};
 use crate::embedded;
+use crate::folders::Layout;
+use crate::rejoin::Rejoin;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apimachinery::{ErrorChain, UserInfo};
 use orlop_apiserver::{ApiServer, Config, Origin, Parts};
 use orlop_client::{ApiClient, LeaderConfig};
+use orlop_doctor::notes::{Members, Note};
 use orlop_network::Cidr;
 use orlop_pki::{Names, NodeTls, Pki};
 use orlop_plugin_manager::access::user_info;
@@ -52,92 +56,57 @@ pub(crate) fn run(args: Box<ServerArgs>) -> Result<()> {
     log::init(&args.node.log)?;
     embedded::plugins()?;
     crate::requirements::check(&args.node)?;
-    let settings = Settings::new(*args)?;
-    block_on(serve(settings))
+    block_on(async { serve(Settings::new(*args).await?).await })
 }
 
-/// What the flags say of the cluster, with the defaults for what they leave out.
-fn founded(args: &ServerArgs, own: IpAddr) -> ClusterSettings {
-    let given = |flag: &Option<String>, default: &str| flag.clone().unwrap_or_else(|| default.to_owned());
-    let mut cluster_cidr = given(&args.cluster_cidr, "10.244.0.0/16");
-    if let Some(pods) = &args.pod_cidr
-        && args.cluster_cidr.is_none()
-        && let (Ok(all), Ok(own)) = (cluster_cidr.parse::<Cidr>(), pods.parse::<Cidr>())
-        && !all.contains(own)
-    {
-        // A cluster of one node whose pods have other addresses.
-        cluster_cidr.clone_from(pods);
-    }
-    ClusterSettings {
-        service_cidr: given(&args.service_cidr, "10.96.0.0/16"),
-        cluster_cidr,
-        // Packets go between nodes of IPv4.
-        network: given(&args.network, if own.is_ipv4() { "vxlan" } else { "none" }),
-        cluster_dns: None,
-        cluster_domain: None,
-        virtual_ip: None,
-        masters: Vec::new(),
-    }
-}
-
-/// Whether the flags say of the cluster what is so.
-fn agree(args: &ServerArgs, cluster: &ClusterSettings) -> Result<()> {
-    for (flag, said, known) in [
-        ("--service-cidr", &args.service_cidr, &cluster.service_cidr),
-        ("--cluster-cidr", &args.cluster_cidr, &cluster.cluster_cidr),
-        ("--network", &args.network, &cluster.network),
-    ] {
-        if let Some(said) = said.as_ref().filter(|said| *said != known) {
-            bail!("{flag} {said}: the cluster has {known}; leave the flag out");
+/// One of several masters must not announce 127.0.0.1 to the others, and cannot serve without them anyway.
+async fn wait_for_address(args: &ServerArgs, layout: &Layout) -> Result<()> {
+    let has_peers = Members::read(layout.data()).is_some_and(|members| members.voters.len() > 1)
+        || args.join.is_some() && !layout.has_store();
+    let is_offline = || settings::detect(layout).ip.is_loopback();
+    if args.node.node_ip.is_none() && has_peers && is_offline() {
+        tracing::warn!("waiting until this host has an address; containers run on");
+        while is_offline() {
+            tokio::time::sleep(crate::address::POLL_INTERVAL).await;
         }
+        bail!(super::AddressChanged(settings::detect(layout).ip));
     }
     Ok(())
 }
 
 impl Settings {
-    fn new(args: ServerArgs) -> Result<Self> {
-        let node = NodeSettings::new(&args.node)?;
+    async fn new(mut args: ServerArgs) -> Result<Self> {
         if let Some(policies) = &args.policies
             && !policies.is_dir()
         {
             bail!("--policies {}: there is no such folder", policies.display());
         }
+        let layout = Layout::new(&args.node.folders.data_dir)?;
+        if let Some((server, token)) = Rejoin::pending(&layout)? {
+            (args.join, args.token) = (Some(server), Some(token));
+        }
         if args.join.is_some() != args.token.is_some() {
             bail!("--join and --token go together: orlop server --join https://MASTER:6443 --token TOKEN");
         }
-        let known = ClusterSettings::load(&node.layout)?;
-        if known.as_ref().is_some_and(|cluster| !cluster.masters.is_empty()) {
-            bail!(
-                "{} belongs to a node without a store; start it by `orlop agent`, or choose another folder by --data-dir",
-                node.layout.data().display()
-            );
+        let mut known = ClusterSettings::load(&layout)?;
+        cluster_record::check(&args, &layout, known.as_ref())?;
+        if known.is_none() {
+            known = cluster_record::rebuild(&args, &layout).await?;
+            known.iter().for_each(|cluster| cluster.store_or_warn(&layout));
         }
-        // Either would begin a cluster of its own, with the keys of another.
-        if args.join.is_none() && node.layout.joining().exists() {
-            bail!(
-                "this machine has not finished joining its cluster; run the same command with --join and --token again"
-            );
-        }
-        args.store.etcd.agree(&node.layout)?;
-        let has_store = node.layout.store().exists() || args.store.etcd.is_given();
-        if known.is_some() && !node.layout.joining().exists() && !has_store {
-            bail!(
-                "the store of this master is gone; restore it (orlop store snapshot restore), or remove the master from its cluster (orlop master remove) and the folder {}, \
-                 then join again",
-                node.layout.data().display()
-            );
-        }
-        let joined = known.is_some() || args.join.is_some();
-        let cluster = known.unwrap_or_else(|| founded(&args, node.ip));
-        agree(&args, &cluster)?;
+        wait_for_address(&args, &layout).await?;
+        let node = NodeSettings::new(&args.node)?;
+        let is_new = known.is_none() && args.join.is_none();
+        let mut cluster = known.unwrap_or_else(|| cluster_record::from_flags(&args, node.ip));
+        cluster_record::apply_flags(&args, &mut cluster)?;
         cluster.services()?;
         let all = cluster.pods()?;
         cluster.mode()?;
         cluster.ipv6()?;
         let pods = match &args.pod_cidr {
             Some(text) => Some(text.parse().map_err(|e| anyhow!("--pod-cidr `{text}`: {e}"))?),
-            // The first node of a cluster waits for nobody.
-            None if !joined => Cidr::of(all.base(), all.prefix().max(24)),
+            // The first node of a cluster waits for nobody. Later its Node has the CIDR.
+            None if is_new => Cidr::of(all.base(), all.prefix().max(24)),
             None => None,
         };
         Ok(Self { args, node, cluster, pods })
@@ -167,6 +136,7 @@ async fn serve(mut settings: Settings) -> Result<()> {
     let ended = until_signalled(
         &tasks,
         settings.node.config.shutdown.clone(),
+        settings.node.address_change(),
         start(&mut settings, listener, &tasks, &store_tasks),
     )
     .await;
@@ -187,7 +157,7 @@ async fn start(
     let reached_at = if listen.ip().is_unspecified() { settings.node.ip } else { listen.ip() };
     let (keys, is_new) = (encryption::read(&settings.args.store)?, !layout.pki().join("ca.key").exists());
     let plan = settings.args.backups.plan(layout.data())?;
-    let ports = Ports::open(&settings.args, &layout, reached_at).await?;
+    let ports = Ports::open(&settings.args, reached_at).await?;
     let candidate = match (&settings.args.join, &settings.args.token) {
         (Some(server), Some(token)) => {
             joining::apply(&settings.node, server, token, ports.peer_address()).await?
@@ -195,13 +165,12 @@ async fn start(
         _ => None,
     };
     if let Some(candidate) = &candidate {
-        if let Err(error) = agree(&settings.args, &candidate.cluster) {
+        settings.cluster = candidate.cluster.clone();
+        if let Err(error) = cluster_record::apply_flags(&settings.args, &mut settings.cluster) {
             candidate.give_up(&settings.node);
             return Err(error);
         }
-        settings.cluster = candidate.cluster.clone();
     }
-    settings.cluster.virtual_ip = settings.args.virtual_ip.or(settings.cluster.virtual_ip);
     let virtual_ip = settings.cluster.virtual_ip.map(IpAddr::V4);
     if let Some(ip) = virtual_ip
         && (ip == settings.node.ip
@@ -256,6 +225,12 @@ async fn start(
             return Err(error);
         }
     };
+    settings.cluster.store_or_warn(&layout);
+    Rejoin::finish(&layout)?;
+    let store_id = keeper
+        .member()
+        .map_or_else(|| settings.args.store.etcd.etcd_prefix.clone(), |it| it.cluster().to_string());
+    let revision = RevisionMark::check(layout.data().to_owned(), keeper.store(), store_id).await;
     let store = encryption::wrap(keeper.store(), keys, tasks);
     // What was revoked while this master was away does not count for a moment.
     if let Err(error) = orlop_keys::catch_up(&mut pki, &*keeper.store()).await {
@@ -323,6 +298,7 @@ async fn start(
     };
     super::versions::of_master(&master).await?;
     super::notes::of_master(&master);
+    let reporter = Reporter::start(&master, revision);
     telemetry::of_master(&master)?;
     dashboard::of_master(&master)?;
     cloud::of_master(&master)?;
@@ -341,7 +317,7 @@ async fn start(
         cluster: settings.cluster.clone(),
     };
     let audit_log = settings.args.audit.audit_log_path.clone();
-    api.set_host_paths(Arc::new(Paths { masters, keys, backups, audit_log }));
+    api.set_host_paths(Arc::new(Paths { masters, keys, backups, store: reporter, audit_log }));
     super::leaving::serve(
         &api,
         &keeper,

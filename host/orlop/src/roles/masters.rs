@@ -2,12 +2,14 @@
 
 use super::joining::version_conflict;
 use super::settings::ClusterSettings;
+use crate::codes::rejection;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_apiserver::HostPaths;
 use orlop_client::{ApiClient, ResourceRef};
+use orlop_doctor::Code;
 use orlop_join::master::{Application, ENCRYPTION_PATH, LEADER_PATH, Master, Masters, PATH, Welcome};
 use orlop_raft::{Invitation, Member, MembershipError, RaftStore};
 use serde_json::{Value, json};
@@ -73,9 +75,10 @@ async fn invite(store: &RaftStore, name: &str, address: &str) -> Result<Invitati
         Ok(Err(error)) => error.to_string(),
         Err(_) => "no answer".to_owned(),
     };
-    Err(Status::bad_request(format!(
-        "the masters cannot reach this machine at {address} ({why}); open that port between masters"
-    )))
+    Err(rejection(
+        Code::PortBlocked,
+        format!("the masters cannot reach this machine at {address} ({why}); open that port between masters"),
+    ))
 }
 
 impl MastersApi {
@@ -99,38 +102,48 @@ impl MastersApi {
 
     /// Gives the keys of the cluster, once it is clear that the machine can be a master.
     async fn apply(&self, application: &Application) -> Result<Value, Status> {
-        let refuse = |why: String| Err(Status::failure(Reason::BadRequest, why));
+        let refuse = |code, why| Err(rejection(code, why));
         if let Some(conflict) = version_conflict(&application.version, env!("CARGO_PKG_VERSION")) {
-            return refuse(conflict);
+            return refuse(Code::VersionSkew, conflict);
         }
         let ahead = application.time - jiff::Timestamp::now().as_second();
         if ahead.abs() > CLOCKS {
             let direction = if ahead > 0 { "ahead of" } else { "behind" };
             let seconds = ahead.abs();
-            return refuse(format!(
-                "this machine's clock is {seconds} s {direction} the cluster's; set it (NTP does), then try again"
-            ));
+            return refuse(
+                Code::ClockSkew,
+                format!(
+                    "this machine's clock is {seconds} s {direction} the cluster's; set it (NTP does), then try again"
+                ),
+            );
         }
         let name = &application.name;
         let nodes = Gvr::new("", "v1", "nodes");
         match self.client.get(ResourceRef::new(&nodes, "", name)).await {
             Ok(_) => {
-                return refuse(format!(
-                    "a node called {name} exists; choose another --node-name, or remove the old one by \
+                return refuse(
+                    Code::JoinNameTaken,
+                    format!(
+                        "a node called {name} exists; choose another --node-name, or remove the old one by \
                      \"kubectl delete node {name}\""
-                ));
+                    ),
+                );
             }
             Err(error) if error.is_not_found() => {}
             Err(_) => return Err(Status::failure(Reason::ServiceUnavailable, "the store has no leader")),
         }
         let invitation = match (&self.store, application.address.as_str()) {
             (Some(_), "") => {
-                return refuse("this cluster keeps its own store; leave out --etcd-servers".to_owned());
+                return refuse(
+                    Code::FlagsConflict,
+                    "this cluster keeps its own store; leave out --etcd-servers".to_owned(),
+                );
             }
             (Some(store), address) => Some(invite(store, name, address).await?),
             (None, "") => None,
             (None, _) => {
                 return refuse(
+                    Code::FlagsConflict,
                     "this cluster uses an etcd; give the --etcd-servers of the other masters".to_owned(),
                 );
             }

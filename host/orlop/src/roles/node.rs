@@ -8,7 +8,7 @@ use super::{Tasks, traffic};
 use crate::cli::Part;
 use crate::image_service;
 use anyhow::{Context, Result};
-use orlop_apimachinery::{ErrorChain, UserInfo};
+use orlop_apimachinery::UserInfo;
 use orlop_client::ApiClient;
 use orlop_container::Runtime;
 use orlop_dns::Dns;
@@ -61,6 +61,7 @@ impl Machine {
         pod_cidr: Option<Cidr>,
         tasks: &Tasks,
     ) -> Result<Self> {
+        orlop_container::oom::protect_host();
         let layout = &settings.layout;
         let chosen = Chosen::new(settings, tasks).await?;
         let foreign_pods = chosen.has_network;
@@ -145,24 +146,23 @@ impl Machine {
 
         let api = node.clone();
         let node = Node::new(config, node, self.runtime);
-        let (ends_all, cancel) = (tasks.cancel.clone(), tasks.cancel.child_token());
+        let (all, cancel) = (tasks.clone(), tasks.cancel.child_token());
         tasks.tracker.spawn(async move {
             if let Err(error) = node.run(cancel).await {
-                tracing::error!(error = %ErrorChain(&error), "the node agent cannot run");
-                ends_all.cancel();
+                all.fail(anyhow::Error::new(error).context("the node agent cannot run"));
             }
         });
 
-        let mut proxy = traffic::proxy(settings, &self.cluster, proxy, ingress, tasks);
+        let mut proxy =
+            traffic::proxy(settings, &self.cluster, proxy, ingress, tasks).with_node_client(api.clone());
         if let Some(dns) = self.names {
             proxy = proxy.with_observer(Arc::new(Told(dns.clone())));
             tasks.tracker.spawn(dns.follow(api, tasks.cancel.clone()));
         }
-        let (ends_all, cancel) = (tasks.cancel.clone(), tasks.cancel.child_token());
+        let (all, cancel) = (tasks.clone(), tasks.cancel.child_token());
         tasks.tracker.spawn(async move {
             if let Err(error) = proxy.run(cancel).await {
-                tracing::error!(error = %ErrorChain(&error), "the proxy cannot run");
-                ends_all.cancel();
+                all.fail(anyhow::Error::new(error).context("the proxy cannot run"));
             }
         });
         Ok(())

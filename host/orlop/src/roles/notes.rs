@@ -1,12 +1,14 @@
 //! What a node writes down for `orlop doctor`.
 
+use super::AddressChanged;
 use super::master::Master;
 use crate::cli::{AgentArgs, NodeArgs, ServerArgs};
 use crate::folders::Layout;
-use anyhow::Result;
+use anyhow::{Context, Result};
 use orlop_doctor::notes::{Member, Members, Note, Run};
 use orlop_machines::version;
-use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::time::Duration;
 
 /// How often the members are looked at.
@@ -16,34 +18,44 @@ const LOOK: Duration = Duration::from_secs(2);
 pub(crate) fn server(args: Box<ServerArgs>) -> Result<()> {
     let mut ports = vec![("--listen".to_owned(), args.listen.port())];
     ports.extend((!args.store.etcd.is_given()).then(|| ("--peer-port".to_owned(), args.peer_port)));
-    noted(&args.node.clone(), Some(args.listen), ports, || super::master::run(args))
+    let run =
+        Run { api: Some(args.listen), store_port: Some(args.store.store_port), ports, ..Run::default() };
+    restart_if_moved(noted(&args.node.clone(), run, || super::master::run(args)))
 }
 
 /// Runs a worker.
 pub(crate) fn agent(args: &AgentArgs) -> Result<()> {
-    noted(&args.node, None, Vec::new(), || super::agent::run(args))
+    restart_if_moved(noted(&args.node, Run::default(), || super::agent::run(args)))
 }
 
-fn noted(
-    node: &NodeArgs,
-    api: Option<SocketAddr>,
-    mut ports: Vec<(String, u16)>,
-    role: impl FnOnce() -> Result<()>,
-) -> Result<()> {
+/// Replaces the process by a new one with the same ID if the host's address has changed, so no service manager is needed.
+fn restart_if_moved(ended: Result<()>) -> Result<()> {
+    let Some(moved) = ended.as_ref().err().and_then(|error| error.downcast_ref::<AddressChanged>()) else {
+        return ended;
+    };
+    tracing::warn!("{moved}; restarting, containers run on");
+    // After an upgrade of the package, only the link still leads to this binary.
+    let binary =
+        std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
+    let mut args = std::env::args_os();
+    let error = Command::new(binary).arg0(args.next().unwrap_or_default()).args(args).exec();
+    Err(error).with_context(|| format!("{moved}, and the node cannot restart itself"))
+}
+
+fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Result<()> {
     // The notes are those of whoever has the folder; the role tells a second process what is wrong.
     let is_root = nix::unistd::geteuid().is_root();
     let layout = is_root.then(|| Layout::new(&node.folders.data_dir).ok()).flatten();
     let Some(layout) = layout.filter(|layout| layout.ensure_stopped().is_ok()) else { return role() };
-    ports.push(("--kubelet-port".to_owned(), node.kubelet_port));
+    run.ports.push(("--kubelet-port".to_owned(), node.kubelet_port));
     let programs = crate::requirements::programs(node.runtime.runtime.as_ref());
-    let programs =
+    run.programs =
         programs.into_iter().map(|(program, package)| (program.to_owned(), package.to_owned())).collect();
-    let address = Some(node.node_ip.unwrap_or_else(crate::address::detect));
-    let mut run = Run { api, address, ports, programs, error: None };
+    run.address = Some(node.node_ip.unwrap_or_else(|| super::settings::detect(&layout).ip));
     run.write(layout.data());
     let ended = version::claim_folder(layout.data()).and_then(|()| role());
     if let Err(error) = &ended {
-        run.error = Some(format!("{error:#}"));
+        (run.error, run.code) = (Some(format!("{error:#}")), Some(crate::codes::of(error)));
         run.write(layout.data());
     }
     ended

@@ -1,6 +1,7 @@
 //! Who answers which path below `/orlop/`.
 
 use super::masters::MastersApi;
+use super::store_health::Reporter;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
@@ -17,6 +18,7 @@ pub(super) struct Paths {
     pub(super) masters: MastersApi,
     pub(super) keys: Arc<Keys>,
     pub(super) backups: Arc<Giver>,
+    pub(super) store: Reporter,
     pub(super) audit_log: Option<PathBuf>,
 }
 
@@ -25,6 +27,7 @@ impl HostPaths for Paths {
     async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status> {
         match (method.as_str(), path) {
             ("POST", orlop_backup::PATH) => self.backups.answer(&body).await,
+            ("GET", orlop_doctor::store::PATH) => Ok(json!(self.store.report().await)),
             ("POST", audit::PATH) => audit::answer(self.audit_log.as_deref(), &body).await,
             ("POST", JOIN_PATH) => self.keys.issue(&wish()).await.map(|pair| json!(pair)),
             _ => match self.keys.answer(method, path, &body).await {

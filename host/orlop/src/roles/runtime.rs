@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use orlop_container::{
     Registries, RemoteConfig, RemoteRuntime, RuncConfig, RuncRuntime, Runtime, RuntimeError,
 };
+use orlop_doctor::Code;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -42,8 +43,7 @@ impl Chosen {
         );
         ensure!(
             UnixStream::connect(layout.image_socket()).await.is_err(),
-            "{} is in use by another process",
-            layout.data().display()
+            Code::DataInUse.error(format!("{} is in use by another process", layout.data().display()))
         );
         let config = RemoteConfig {
             tracker: tasks.tracker.clone(),
@@ -51,12 +51,16 @@ impl Chosen {
             ..driver::remote(socket, layout)
         };
         // One that never answered is more likely misspelt than slow.
-        let was_there = Driver::remembered(layout)?.as_ref() == Some(&driver);
+        let was_there = Driver::remembered(layout).as_ref() == Some(&driver);
         let until = Instant::now() + if was_there { PATIENCE } else { PATIENCE / 10 };
         let remote = loop {
             match RemoteRuntime::open(config.clone()).await {
                 Err(_) if Instant::now() < until => tokio::time::sleep(Duration::from_millis(100)).await,
-                opened => break opened.with_context(|| format!("cannot use --runtime {driver}"))?,
+                opened => {
+                    break opened.with_context(|| {
+                        Code::RuntimeUnreachable.error(format!("cannot use --runtime {driver}"))
+                    })?;
+                }
             }
         };
         driver.remember(layout)?;

@@ -1,21 +1,23 @@
 //! What was said on the command line about a node and its cluster, checked and completed.
 
-use crate::address;
+use super::AddressChanged;
+use crate::address::{self, Addresses, Detected};
 use crate::cli::NodeArgs;
 use crate::folders::Layout;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apiserver::ServiceNetwork;
-use orlop_client::https::ServerAddress;
+use orlop_client::https::{ServerAddress, former_masters};
 use orlop_network::{Cidr, Embedding, Mode};
 use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
+use orlop_record::Record;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-/// What all nodes of a cluster have in common. Machines that join learn it from the masters and keep it in the data folder;
-/// the first master has it from its command line.
+/// What all nodes of a cluster have in common. The first master takes it from its flags, the others from a master, and
+/// each records it in `cluster.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ClusterSettings {
@@ -37,34 +39,80 @@ pub(super) struct ClusterSettings {
     /// Masters that a node may ask, as `https://HOST:PORT`; empty on masters.
     #[serde(default)]
     pub(super) masters: Vec<String>,
+    /// Those of `masters` that the cluster no longer lists. They are in both lists so that release 0.1 tries them, too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) former_masters: Vec<String>,
+}
+
+impl Record for ClusterSettings {
+    const FORMAT: u32 = 1;
 }
 
 impl ClusterSettings {
-    /// What an earlier start has learnt; `None` on a machine that never joined.
+    /// What an earlier start has recorded; `None` if there is no intact record.
     ///
     /// # Errors
-    /// Where the file cannot be used.
+    /// If the file cannot be read, or has a newer format.
     pub(super) fn load(layout: &Layout) -> Result<Option<Self>> {
-        let path = layout.cluster();
-        match fs::read(&path) {
-            Ok(bytes) => serde_json::from_slice(&bytes).map(Some).with_context(|| {
-                format!("{} is damaged; remove it, and join the cluster again", path.display())
-            }),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        match Self::read_file_if_intact(&layout.cluster())? {
+            None => Ok(Self::read_file_if_intact(&layout.cluster_copy())?),
+            found => Ok(found),
         }
     }
 
-    /// Keeps them for the next start.
+    /// Records them for the next start.
     ///
     /// # Errors
-    /// Where the file cannot be written.
+    /// If the file cannot be written.
     pub(super) fn store(&self, layout: &Layout) -> Result<()> {
-        let path = layout.cluster();
-        let fresh = path.with_extension("new");
-        let context = || format!("cannot write {}", path.display());
-        fs::write(&fresh, serde_json::to_vec_pretty(self)?).with_context(context)?;
-        fs::rename(&fresh, &path).with_context(context)
+        self.write_file(&layout.cluster())?;
+        if self.is_of_worker() {
+            self.write_file(&layout.cluster_copy())?;
+        }
+        Ok(())
+    }
+
+    /// The same for a node that must go on if its disk is full.
+    pub(super) fn store_or_warn(&self, layout: &Layout) {
+        if let Err(error) = self.store(layout) {
+            tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot record the cluster's settings for the next start"
+            );
+        }
+    }
+
+    pub(super) const fn is_of_worker(&self) -> bool {
+        !self.masters.is_empty()
+    }
+
+    /// The settings in the ConfigMap `kube-public/cluster-info`.
+    ///
+    /// # Errors
+    /// If it lacks one.
+    pub(super) fn from_cluster_info(info: &serde_json::Value) -> Result<Self> {
+        let text = |key: &str| -> Result<String> {
+            let value = info["data"][key].as_str();
+            value.map(str::to_owned).ok_or_else(|| anyhow!("the cluster does not publish its {key}"))
+        };
+        Ok(Self {
+            service_cidr: text("service-cidr")?,
+            cluster_cidr: text("cluster-cidr")?,
+            network: text("network")?,
+            // Older masters do not publish these.
+            cluster_dns: text("cluster-dns").ok(),
+            cluster_domain: text("cluster-domain").ok(),
+            virtual_ip: text("virtual-ip").ok().and_then(|ip| ip.parse().ok()),
+            masters: Vec::new(),
+            former_masters: Vec::new(),
+        })
+    }
+
+    /// Takes the masters that serve now, and keeps the previous ones as a fallback.
+    pub(super) fn learn_masters(&mut self, current: &[ServerAddress]) {
+        let current: Vec<String> = current.iter().map(ToString::to_string).collect();
+        self.former_masters = former_masters(&self.masters, &current);
+        self.masters = [current, self.former_masters.clone()].concat();
     }
 
     pub(super) fn services(&self) -> Result<ServiceNetwork> {
@@ -106,8 +154,13 @@ impl ClusterSettings {
         self.network.parse().map_err(|e| anyhow!("--network `{}`: {e}", self.network))
     }
 
+    /// All addresses at which a worker may find a master.
     pub(super) fn servers(&self) -> Vec<ServerAddress> {
-        self.masters.iter().filter_map(|master| master.parse().ok()).collect()
+        let mut servers: Vec<ServerAddress> =
+            self.masters.iter().filter_map(|master| master.parse().ok()).collect();
+        let port = servers.first().map(ServerAddress::port);
+        servers.extend(self.virtual_ip.zip(port).map(|(ip, port)| ServerAddress::new(ip.into(), port)));
+        servers
     }
 }
 
@@ -121,6 +174,8 @@ pub(super) struct NodeSettings {
     pub(super) args: NodeArgs,
     pub(super) name: String,
     pub(super) ip: IpAddr,
+    /// How `ip` was found; `None` if `--node-ip` sets it.
+    detected: Option<Detected>,
     pub(super) layout: Layout,
     pub(super) config: NodeConfig,
 }
@@ -136,9 +191,38 @@ impl NodeSettings {
             bail!("`{name}` cannot be a node's name: {fault}; name it by --node-name");
         }
         let layout = Layout::new(&args.folders.data_dir)?;
-        let ip = args.node_ip.unwrap_or_else(address::detect);
-        Ok(Self { args: args.clone(), config: node_config(args, &name, ip, &layout)?, name, ip, layout })
+        let best = detect(&layout);
+        let (ip, detected) = args.node_ip.map_or((best.ip, Some(best)), |ip| (ip, None));
+        Ok(Self {
+            args: args.clone(),
+            config: node_config(args, &name, ip, &layout)?,
+            name,
+            ip,
+            detected,
+            layout,
+        })
     }
+
+    /// Resolves when the node must restart with another address.
+    pub(super) fn address_change(&self) -> impl Future<Output = AddressChanged> + use<> {
+        let (detected, virtual_ip) = (self.detected, recorded_virtual_ip(&self.layout));
+        async move {
+            let Some(detected) = detected else { return std::future::pending().await };
+            if detected.ip.is_loopback() {
+                tracing::warn!("this host has no address yet; the node uses 127.0.0.1 until it has one");
+            }
+            AddressChanged(address::changed(detected, virtual_ip).await)
+        }
+    }
+}
+
+fn recorded_virtual_ip(layout: &Layout) -> Option<Ipv4Addr> {
+    ClusterSettings::read_file(&layout.cluster()).ok().flatten()?.virtual_ip
+}
+
+/// The best address that the host has now.
+pub(super) fn detect(layout: &Layout) -> Detected {
+    Addresses::read(recorded_virtual_ip(layout)).best()
 }
 
 fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Result<NodeConfig> {

@@ -2,10 +2,11 @@
 
 use super::Tasks;
 use super::joining::Candidate;
-use super::settings::{ClusterSettings, NodeSettings};
+use super::settings::NodeSettings;
 use crate::cli::{Part, ServerArgs};
 use crate::folders::Layout;
 use anyhow::{Context, Result, bail};
+use orlop_doctor::Code;
 use orlop_etcd::{Cluster, EtcdStore, Server};
 use orlop_pki::Pki;
 use orlop_raft::{Options, PeerTransport, RaftStore, Role};
@@ -34,7 +35,7 @@ pub(super) struct Ports {
 }
 
 impl Ports {
-    pub(super) async fn open(args: &ServerArgs, layout: &Layout, own: IpAddr) -> Result<Self> {
+    pub(super) async fn open(args: &ServerArgs, own: IpAddr) -> Result<Self> {
         if args.store.etcd.is_given() {
             return Ok(Self::default());
         }
@@ -44,8 +45,9 @@ impl Ports {
         };
         let port = args.peer_port;
         let peers = match bind(port).await {
-            Err(error) if args.join.is_none() && ClusterSettings::load(layout)?.is_none() => {
-                tracing::warn!(%error, port, "other masters cannot join this one; choose a free port by --peer-port");
+            // The store refuses to open without the port if it has other members.
+            Err(error) if args.join.is_none() => {
+                tracing::warn!(%error, port, "other masters cannot reach this one; choose a free port with --peer-port");
                 None
             }
             peers => Some(peers.with_context(|| {
@@ -99,15 +101,15 @@ impl Keeper {
         let is_empty = store.range(Range { detail: Detail::Count, ..Span::all().into() }).await?.count == 0;
         let prefix = &etcd.etcd_prefix;
         match (is_empty, is_new && args.join.is_none()) {
-            (false, true) => bail!(
+            (false, true) => bail!(Code::FlagsConflict.error(format!(
                 "etcd holds a cluster below {prefix} already; become one of its masters by --join, or choose another --etcd-prefix"
-            ),
-            (true, false) if layout.external_store().exists() || args.join.is_some() => {
-                bail!(
+            ))),
+            (true, false) if layout.external_store().exists() || layout.kubeconfig().exists() || args.join.is_some() => {
+                bail!(Code::FlagsConflict.error(format!(
                     "etcd holds nothing below {prefix}; give the --etcd-servers and the --etcd-prefix of this cluster"
-                )
+                )))
             }
-            _ => std::fs::write(layout.external_store(), "").context("cannot write to the data folder")?,
+            _ => layout.mark_external_store()?,
         }
         Ok(Some(Self::Etcd { store, cluster }))
     }
@@ -215,11 +217,11 @@ async fn end_with(store: Arc<RaftStore>, tasks: Tasks) {
         let failure = store.failure();
         if store.progress().status.role == Role::Removed {
             tracing::error!(
-                "this master was removed from its cluster; run `orlop reset` and remove the data folder to use the machine again"
+                "this master was removed from its cluster; `orlop rejoin` makes it a node again and keeps its volumes"
             );
             tasks.cancel.cancel();
         } else if let Some(why) = failure {
-            tasks.fail(format!("the store has stopped: {why}"));
+            tasks.fail(Code::StoreFailed.error(format!("the store has stopped: {why}")));
         }
     }
 }

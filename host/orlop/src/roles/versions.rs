@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use orlop_apimachinery::UserInfo;
 use orlop_client::https::HttpsClient;
+use orlop_doctor::Code;
 use orlop_machines::api::nodes;
 use orlop_machines::version::{Version, mark_folder};
 use std::time::Duration;
@@ -30,11 +31,11 @@ pub(super) async fn of_master(master: &Master<'_>) -> Result<()> {
             && node.is_ready
             && node.name != master.node.name
         {
-            bail!(
+            bail!(Code::VersionSkew.error(format!(
                 "this master has version {own}, the node {} has {other}; they may be one release apart: start the \
                  version that ran here before, and bring all nodes to it first",
                 node.name
-            );
+            )));
         }
     }
     mark(master.node.layout.data());
@@ -54,10 +55,10 @@ pub(super) fn of_worker(client: HttpsClient, settings: &NodeSettings, tasks: &Ta
         let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
         let own = Version::own();
         match answer["gitVersion"].as_str().and_then(Version::parse) {
-            Some(other) if !own.goes_with(other) => ends.fail(format!(
+            Some(other) if !own.goes_with(other) => ends.fail(Code::VersionSkew.error(format!(
                 "this machine has version {own}, the cluster {other}; they may be one release apart: install another \
                  version of orlop here"
-            )),
+            ))),
             _ => mark(&data),
         }
     }));

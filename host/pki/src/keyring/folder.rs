@@ -8,6 +8,7 @@ use crate::PkiError;
 use crate::describe::each;
 use crate::files::{create_folder, read, write, write_changed};
 use crate::issue::{authority, signing_key};
+use orlop_record::{Record, RecordError};
 use rcgen::KeyPair;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,6 +17,10 @@ use std::time::SystemTime;
 pub(crate) const FILE: &str = "keyring.json";
 /// CAs that the cluster has had.
 const PAST: &str = "ca-past.crt";
+
+impl Record for Keyring {
+    const FORMAT: u32 = 1;
+}
 
 impl Keyring {
     /// That of a master's folder; `None` where it has none.
@@ -34,15 +39,15 @@ impl Keyring {
     pub(crate) fn load_or_create(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
         create_folder(folder)?;
         let Some(known) = Self::of_file(folder)? else { return Self::first(folder, now) };
-        known.save(folder)?;
+        known.export(folder)?;
         Ok(known)
     }
 
     fn of_file(folder: &Path) -> Result<Option<Self>, PkiError> {
-        let path = folder.join(FILE);
-        // The words of the parser might quote a key.
-        let parsed = read(&path)?.map(|text| serde_json::from_str(&text)).transpose();
-        parsed.map_err(|error| PkiError::Keyring { path, line: error.line() })
+        Self::read_file(&folder.join(FILE)).map_err(|error| match error {
+            RecordError::Damaged { path, line } => PkiError::Keyring { path, line },
+            other => other.into(),
+        })
     }
 
     fn first(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
@@ -67,13 +72,12 @@ impl Keyring {
     }
 
     pub(crate) fn save(&self, folder: &Path) -> Result<(), PkiError> {
-        let path = folder.join(FILE);
-        let text = serde_json::to_string_pretty(self)
-            .map_err(|_| PkiError::Keyring { path: path.clone(), line: 0 })?;
-        write_changed(&path, &text)?;
-        // The other masters take this one's word that it has these keys.
-        let synced = std::fs::File::open(folder).and_then(|folder| folder.sync_all());
-        synced.map_err(|source| PkiError::Io { action: "write", path, source })?;
+        self.write_file(&folder.join(FILE))?;
+        self.export(folder)
+    }
+
+    /// Writes the PEM files that are derived from the keyring.
+    fn export(&self, folder: &Path) -> Result<(), PkiError> {
         for kind in Kind::ALL {
             let slot = self.slot(kind);
             let file = |name: &str, ending: &str| folder.join(format!("{name}.{ending}"));

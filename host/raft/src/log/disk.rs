@@ -92,7 +92,7 @@ fn sync(folder: &Path) -> std::io::Result<()> {
 fn settle(path: &Path) -> std::io::Result<()> {
     let new = path.with_extension("new");
     if !path.exists() && new.exists() {
-        std::fs::rename(&new, path)?;
+        orlop_durable::rename(&new, path)?;
     }
     remove(&new)?;
     remove(&path.with_extension("old"))
@@ -165,12 +165,11 @@ impl Disk {
         }
         // The engine must have let go of its files before they get another name.
         self.files = None;
-        let moved = remove(&old).and_then(|()| std::fs::rename(&self.path, &old)).and_then(|()| {
-            std::fs::rename(&new, &self.path)?;
-            self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
-        });
+        let moved = remove(&old)
+            .and_then(|()| orlop_durable::rename(&self.path, &old))
+            .and_then(|()| orlop_durable::rename(&new, &self.path));
         if moved.is_err() && !self.path.exists() {
-            std::fs::rename(&old, &self.path)?;
+            orlop_durable::rename(&old, &self.path)?;
         }
         self.files = Some(Files::open(&self.path)?);
         moved?;

@@ -19,6 +19,10 @@ pub(super) struct Position {
     offset: u64,
 }
 
+impl orlop_record::Record for Position {
+    const FORMAT: u32 = 1;
+}
+
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Tail {

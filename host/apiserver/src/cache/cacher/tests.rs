@@ -186,7 +186,7 @@ fn pages_of_earlier_revisions_are_what_lists_were_then() {
         assert_eq!(found, expected, "{filter:?} at {revision}");
     }
     assert!(cacher.list(&filters[3], "e/x", 0).entries.is_empty());
-    cacher.reset(Vec::new(), 90);
+    cacher.reset(Vec::new(), UnreadableByKey::new(), 90);
     assert!(cacher.list_at(&everything(), "", 0, 89).is_none());
 }
 

@@ -49,7 +49,9 @@ impl Core {
             Some(selector) => {
                 let scope = if row.namespaced { Scope::Namespace(namespace.into()) } else { Scope::All };
                 let filter = Filter { scope, labels: selector.clone(), fields: FieldFilter::default() };
-                cacher.list(&filter, "", 0).entries
+                let found = cacher.list(&filter, "", 0).entries;
+                cacher.ensure_readable(&filter.scope).map_err(|status| status.message)?;
+                found
             }
             None => {
                 let named = Target { row: &row, namespace, name: &reference.name, subresource: None };

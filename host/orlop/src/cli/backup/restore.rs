@@ -18,12 +18,15 @@ pub(super) fn ready(data: &Path) -> Result<Layout> {
 }
 
 fn put(from: &Path, to: &Path) -> Result<()> {
-    let moved = fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::rename(from, to));
+    let moved = orlop_durable::create_dir_all(to.parent().unwrap_or(to), 0o700)
+        .and_then(|()| orlop_durable::rename(from, to));
     moved.with_context(|| format!("cannot write {}; run the same command again", to.display()))
 }
 
 /// `backup` is unpacked below the data folder.
 pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
+    // The unpacked files must be on disk before they get their final names.
+    nix::unistd::syncfs(fs::File::open(layout.data())?)?;
     restore(&backup.path(SNAPSHOT), layout, BUMP)?;
     let (own, theirs) = (Keyring::load(&layout.pki()).ok().flatten(), Keyring::load(&backup.path(PKI))?);
     // Nodes have followed the later keys, and what was revoked since stays so.
@@ -37,7 +40,6 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
         put(&backup.path(PKI), &layout.pki())?;
     }
     put(&backup.path(CLUSTER), &layout.cluster())?;
-    let _ = fs::remove_file(layout.joining());
     for module in fs::read_dir(backup.path(MODULES)).into_iter().flatten().flatten() {
         put(&module.path(), &layout.plugin_modules().join(module.file_name()))?;
     }
@@ -49,8 +51,9 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
             flags += &format!(" {flag} {}", folder.join(name).display());
         }
     }
-    nix::unistd::syncfs(fs::File::open(layout.data())?)?;
-    println!("restored. Start this master with the flags that the masters had; other masters join again");
+    println!(
+        "restored. Start this master with the flags that the masters had, and run `orlop rejoin` on the others"
+    );
     if !flags.is_empty() {
         println!("their files are here:{flags}");
     }

@@ -4,14 +4,16 @@ use super::PORT;
 use crate::cli::Folders;
 use crate::folders::Layout;
 use anyhow::{Context, Result, anyhow, ensure};
+use orlop_doctor::notes::{Note, Run};
 use orlop_etcd::Role;
 use orlop_grpc::{Client, Endpoint};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 /// A master on this machine.
 #[derive(clap::Args, Debug)]
 pub(crate) struct Place {
-    /// Where its store listens [default: port 2379 of the address in its kubeconfig]
+    /// Where its store listens [default: the address and the --store-port of its last start]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     #[command(flatten)]
@@ -55,11 +57,10 @@ impl Place {
         if let Some(url) = &self.endpoint {
             return Ok(url.clone());
         }
-        let kubeconfig = std::fs::read_to_string(self.layout()?.kubeconfig()).unwrap_or_default();
-        let host = kubeconfig
-            .lines()
-            .find_map(|line| Some(line.trim().strip_prefix("server: ")?.rsplit_once(':')?.0));
-        Ok(format!("{}:{PORT}", host.unwrap_or("https://127.0.0.1")))
+        // Not the address in the kubeconfig: no master holds a virtual IP without a quorum.
+        let run = Run::read(self.layout()?.data()).unwrap_or_default();
+        let ip = run.own_api().map_or(Ipv4Addr::LOCALHOST.into(), |api| api.ip());
+        Ok(format!("https://{}", SocketAddr::new(ip, run.store_port.unwrap_or(PORT))))
     }
 
     /// As the administrator.

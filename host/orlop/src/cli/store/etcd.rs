@@ -1,7 +1,8 @@
 //! Somebody's etcd: flags with kube-apiserver's names.
 
 use crate::folders::Layout;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
+use orlop_doctor::Code;
 use orlop_etcd::{Cluster, EtcdStore};
 use orlop_pki::Pair;
 use rustls::ClientConfig;
@@ -56,14 +57,14 @@ impl EtcdArgs {
     pub(crate) fn agree(&self, layout: &Layout) -> Result<()> {
         let data = layout.data().display();
         if self.is_given() && layout.store().exists() {
-            bail!(
+            bail!(Code::FlagsConflict.error(format!(
                 "{data} has a store of its own; leave out --etcd-servers, or move it there: orlop store migrate --to etcd"
-            );
+            )));
         }
         if !self.is_given() && layout.external_store().exists() {
-            bail!(
+            bail!(Code::FlagsConflict.error(format!(
                 "the objects of {data} are in an etcd; give --etcd-servers, or move them here: orlop store migrate --to orlop"
-            );
+            )));
         }
         Ok(())
     }
@@ -71,7 +72,8 @@ impl EtcdArgs {
     pub(crate) fn cluster(&self) -> Result<Arc<Cluster>> {
         let own = self.etcd_certfile.as_deref().zip(self.etcd_keyfile.as_deref());
         let tls = self.etcd_cafile.as_deref().map(|ca| tls(ca, own)).transpose()?;
-        Cluster::new(&self.etcd_servers, tls.as_ref()).map_err(|why| anyhow!("--etcd-servers: {why}"))
+        Cluster::new(&self.etcd_servers, tls.as_ref())
+            .map_err(|why| Code::FlagsConflict.error(format!("--etcd-servers: {why}")).into())
     }
 
     pub(crate) async fn open(
@@ -83,9 +85,8 @@ impl EtcdArgs {
         EtcdStore::open(cluster.clone(), &self.etcd_prefix, tracker.clone(), cancel.clone()).await.map_err(
             |error| {
                 let why = cluster.trouble().borrow().clone().unwrap_or_else(|| error.to_string());
-                anyhow!(
-                    "etcd gives no answer ({why}); check --etcd-servers, --etcd-cafile and --etcd-certfile"
-                )
+                let advice = "check --etcd-servers, --etcd-cafile and --etcd-certfile";
+                Code::EtcdUnreachable.error(format!("etcd gives no answer ({why}); {advice}")).into()
             },
         )
     }

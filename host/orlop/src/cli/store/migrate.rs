@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail, ensure};
 use orlop_etcd::EtcdStore;
 use orlop_raft::{Options, RaftStore};
 use orlop_store::{Detail, Op, Range, Span, Store, Txn, copy};
-use std::fs::{self, File};
+use std::fs::File;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -72,15 +72,15 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
     copied?;
     match args.to {
         Destination::Etcd => {
-            fs::write(layout.external_store(), "")?;
+            layout.mark_external_store()?;
             set_aside(&layout.store())?;
             println!("do the same on the other masters, then start all with these --etcd-* flags");
         }
         Destination::Orlop => {
             install(&folder, &layout)?;
-            fs::remove_file(layout.external_store())?;
+            crate::folders::remove_file(&layout.external_store())?;
             println!(
-                "start this master without --etcd-* flags, and have the others join again; etcd keeps its copy"
+                "start this master without --etcd-* flags, and run `orlop rejoin` on the others; etcd keeps its copy"
             );
         }
     }

@@ -2,13 +2,14 @@
 
 use super::access::Place;
 use crate::cli::Folders;
-use crate::folders::Layout;
+use crate::folders::{Layout, remove_file};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Subcommand;
 use futures::TryStreamExt;
+use orlop_durable::StagedFile;
 use orlop_etcd::wire::{Empty, SnapshotResponse, method};
 use orlop_raft::{Summary, inspect};
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
@@ -43,18 +44,15 @@ pub(crate) enum SnapshotCommand {
 pub(super) fn run(command: SnapshotCommand) -> Result<()> {
     match command {
         SnapshotCommand::Save { file, offline, place } => {
-            let folder = std::path::absolute(&file)?.parent().map(Path::to_owned).unwrap_or_default();
-            let mut part = NamedTempFile::new_in(&folder)
-                .with_context(|| format!("cannot write in {}", folder.display()))?;
+            let context = || format!("cannot write {}", file.display());
+            let mut part = StagedFile::create(&file, orlop_durable::PRIVATE).with_context(context)?;
             if offline {
-                read_folder(&Layout::existing(&place.folders.data_dir)?, part.as_file_mut())?;
+                read_folder(&Layout::existing(&place.folders.data_dir)?, &mut part)?;
             } else {
-                super::block_on(download(&place, part.as_file_mut()))?;
+                super::block_on(download(&place, &mut part))?;
             }
             let summary = status(part.path())?;
-            part.as_file().sync_all()?;
-            part.persist(&file).with_context(|| format!("cannot write {}", file.display()))?;
-            File::open(folder)?.sync_all()?;
+            part.commit().with_context(context)?;
             show(&file, summary)
         }
         SnapshotCommand::Status { file } => show(&file, status(&file)?),
@@ -64,8 +62,10 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
             let hint = "restore it to another --data-dir, then `orlop store migrate --to etcd`";
             ensure!(!layout.external_store().exists(), "the objects of this cluster are in an etcd; {hint}");
             restore(&file, &layout, bump_revision)?;
+            // The snapshot may be of another cluster. The next start rebuilds the record from it.
+            remove_file(&layout.cluster())?;
             println!(
-                "restored {} keys of revision {}; start this master, and have the others join again",
+                "restored {} keys of revision {}; start this master, and run `orlop rejoin` on the others",
                 summary.keys, summary.revision
             );
             Ok(())
@@ -87,7 +87,7 @@ pub(super) fn recover(folders: &Folders) -> Result<()> {
     let Summary { keys, revision, .. } = status(file.path())?;
     restore(file.path(), &layout, BUMP)?;
     println!(
-        "recovered {keys} keys of revision {revision}; start this master, and have the others join again"
+        "recovered {keys} keys of revision {revision}; start this master, and run `orlop rejoin` on the others"
     );
     Ok(())
 }
@@ -105,7 +105,7 @@ fn show(file: &Path, Summary { revision, keys, leases }: Summary) -> Result<()> 
     Ok(())
 }
 
-async fn download(place: &Place, out: &mut File) -> Result<()> {
+async fn download(place: &Place, out: &mut dyn Write) -> Result<()> {
     let failed = |status: orlop_grpc::Status| {
         anyhow!("{}; where the master is stopped, say --offline", status.message())
     };
@@ -117,7 +117,7 @@ async fn download(place: &Place, out: &mut File) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn read_folder(layout: &Layout, out: &mut File) -> Result<()> {
+pub(super) fn read_folder(layout: &Layout, out: &mut dyn Write) -> Result<()> {
     let loss = orlop_raft::save_folder(&layout.store(), out)
         .with_context(|| format!("cannot read {}", layout.store().display()))?;
     loss.into_iter().for_each(|loss| eprintln!("warning: {loss}; the snapshot has the writes before them"));
@@ -131,14 +131,16 @@ pub(crate) fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
     let new = work.path().join("store");
     orlop_raft::restore(Some(file), &new, bump)
         .with_context(|| format!("cannot restore {}; nothing was changed", file.display()))?;
-    install(&new, layout)
+    install(&new, layout)?;
+    // This master no longer joins another cluster.
+    [layout.rejoin(), layout.joining(), layout.cluster_copy()].iter().try_for_each(|file| remove_file(file))
 }
 
 /// Puts a folder in place of the store.
 pub(super) fn install(new: &Path, layout: &Layout) -> Result<()> {
     set_aside(&layout.store())?;
-    fs::rename(new, layout.store())?;
-    Ok(File::open(layout.data())?.sync_all()?)
+    orlop_durable::rename(new, layout.store())
+        .with_context(|| format!("cannot write {}", layout.store().display()))
 }
 
 /// Keeps a folder under another name, where it is there.
@@ -146,7 +148,12 @@ pub(crate) fn set_aside(folder: &Path) -> Result<()> {
     if folder.exists() {
         let kept =
             folder.with_extension(format!("until-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")));
-        fs::rename(folder, &kept).with_context(|| format!("cannot move {} aside", folder.display()))?;
+        orlop_durable::rename(folder, &kept).with_context(|| {
+            format!(
+                "cannot move {} aside; if it is a mount point, move its contents elsewhere",
+                folder.display()
+            )
+        })?;
         let name = folder.file_name().unwrap_or_default().display();
         println!("the {name} as it was is in {}; remove it when all is well", kept.display());
     }

@@ -1,0 +1,233 @@
+//! Which cluster a master belongs to, from its data directory and its flags.
+//!
+//! Every master records its cluster in `cluster.json`, the first one as soon as its store serves. If the record is missing,
+//! as on a first master of release 0.1, or damaged, it is rebuilt from `kube-public/cluster-info` in the store.
+
+use super::settings::ClusterSettings;
+use super::{Tasks, encryption};
+use crate::cli::ServerArgs;
+use crate::folders::Layout;
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use orlop_doctor::Code;
+use orlop_doctor::notes::{Members, Note};
+use orlop_network::Cidr;
+use orlop_store::{Span, Store};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// Pause before an external etcd is asked again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Fails if a start would create a second cluster in place of the one that the data directory belongs to.
+pub(super) fn check(args: &ServerArgs, layout: &Layout, recorded: Option<&ClusterSettings>) -> Result<()> {
+    let data = layout.data().display();
+    if recorded.is_some_and(ClusterSettings::is_of_worker) {
+        bail!(Code::FlagsConflict.error(format!(
+            "{data} belongs to a worker; start it with `orlop agent`, or run `orlop rejoin` with a master's token"
+        )));
+    }
+    args.store.etcd.agree(layout)?;
+    if layout.joining().exists() {
+        if args.join.is_none() {
+            bail!(Code::JoinUnfinished.error(
+                "this machine has not finished joining its cluster; run the same command with --join and --token again"
+            ));
+        }
+        return Ok(());
+    }
+    // A first master of release 0.1 has no record, but has written the other two files once it served.
+    let has_served = layout.cluster().exists()
+        || layout.kubeconfig().exists()
+        || layout.data().join(Members::FILE).exists();
+    if has_served && !layout.has_store() && !args.store.etcd.is_given() {
+        bail!(Code::StoreMissing.error(format!(
+            "the store of this master is gone: {data}/store has no data. Mount its disk or move it back. If it is lost, \
+             run `orlop rejoin`, or with only this master `orlop backup restore`; both keep the volumes"
+        )));
+    }
+    if recorded.is_some() && !layout.has_master_keys() {
+        bail!(Code::FileDamaged.error(format!(
+            "the cluster's keys are gone: {data}/pki has no CA. Copy that directory from another master, run `orlop \
+             rejoin`, or restore a backup. To give a single master new keys instead, remove {data}/cluster.json"
+        )));
+    }
+    Ok(())
+}
+
+/// The settings that the store has; `None` if there is no store yet, or it does not have them.
+pub(super) async fn rebuild(args: &ServerArgs, layout: &Layout) -> Result<Option<ClusterSettings>> {
+    if !layout.has_store() || layout.joining().exists() {
+        return Ok(None);
+    }
+    let key = orlop_apiserver::cluster_info_key();
+    let Some(mut value) = stored(args, layout, key.clone()).await? else { return Ok(None) };
+    encryption::read(&args.store)?.map(|file| file.keys).unwrap_or_default().decrypt(&key, &mut value)?;
+    let info = orlop_apiserver::stored_object(&value).unwrap_or_default();
+    let Ok(settings) = ClusterSettings::from_cluster_info(&info) else { return Ok(None) };
+    tracing::info!(file = %layout.cluster().display(), "rebuilt the cluster's settings from the store");
+    Ok(Some(settings))
+}
+
+async fn stored(args: &ServerArgs, layout: &Layout, key: Bytes) -> Result<Option<Bytes>> {
+    let etcd = &args.store.etcd;
+    if !etcd.is_given() {
+        let store = layout.store();
+        // The storage engine panics on some kinds of damage.
+        let read = tokio::task::spawn_blocking(move || orlop_raft::read_offline(&store, key)).await;
+        return Ok(read.with_context(|| Code::StoreDamaged.error("the store is corrupt"))??);
+    }
+    let (cluster, tasks) = (etcd.cluster()?, Tasks::default());
+    let _ends = tasks.cancel.clone().drop_guard();
+    loop {
+        match etcd.open(&cluster, &tasks.tracker, &tasks.cancel).await {
+            Ok(store) => {
+                return Ok(store.range(Span::single(key).into()).await?.kvs.pop().map(|kv| kv.value));
+            }
+            Err(error) => tracing::warn!(error = format!("{error:#}"), "waiting for etcd; containers run on"),
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// The settings of a new cluster: the flags, and the defaults for what they leave out.
+pub(super) fn from_flags(args: &ServerArgs, own: IpAddr) -> ClusterSettings {
+    let given = |flag: &Option<String>, default: &str| flag.clone().unwrap_or_else(|| default.to_owned());
+    let mut cluster_cidr = given(&args.cluster_cidr, "10.244.0.0/16");
+    if let Some(pods) = &args.pod_cidr
+        && args.cluster_cidr.is_none()
+        && let (Ok(all), Ok(own)) = (cluster_cidr.parse::<Cidr>(), pods.parse::<Cidr>())
+        && !all.contains(own)
+    {
+        // A cluster of one node whose pods have other addresses.
+        cluster_cidr.clone_from(pods);
+    }
+    ClusterSettings {
+        service_cidr: given(&args.service_cidr, "10.96.0.0/16"),
+        cluster_cidr,
+        // Packets go between nodes of IPv4.
+        network: given(&args.network, if own.is_ipv4() { "vxlan" } else { "none" }),
+        cluster_dns: None,
+        cluster_domain: None,
+        virtual_ip: None,
+        masters: Vec::new(),
+        former_masters: Vec::new(),
+    }
+}
+
+/// Takes the flags that may change, and fails if one of the others contradicts the cluster.
+pub(super) fn apply_flags(args: &ServerArgs, cluster: &mut ClusterSettings) -> Result<()> {
+    for (flag, given, known) in [
+        ("--service-cidr", &args.service_cidr, &cluster.service_cidr),
+        ("--cluster-cidr", &args.cluster_cidr, &cluster.cluster_cidr),
+        ("--network", &args.network, &cluster.network),
+    ] {
+        if let Some(given) = given.as_ref().filter(|given| *given != known) {
+            bail!(
+                Code::FlagsConflict
+                    .error(format!("{flag} {given}: the cluster has {known}; leave the flag out"))
+            );
+        }
+    }
+    if let Some(choice) = args.virtual_ip {
+        cluster.virtual_ip = choice.0;
+    }
+    if let Some(choice) = &args.node.dns.cluster_dns {
+        cluster.cluster_dns = choice.0.as_ref().map(ToString::to_string);
+    }
+    if let Some(domain) = &args.node.dns.cluster_domain {
+        cluster.cluster_domain = Some(domain.clone());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::{Args, Command};
+    use clap::Parser;
+    use std::fs;
+
+    const MASTER: &str = include_str!("../../testdata/format-1/cluster-of-master.json");
+    const WORKER: &str = include_str!("../../testdata/format-1/cluster-of-worker.json");
+
+    fn args(flags: &str) -> ServerArgs {
+        let Command::Server(args) =
+            Args::parse_from(["orlop", "server"].into_iter().chain(flags.split_whitespace())).command
+        else {
+            panic!("not a server");
+        };
+        *args
+    }
+
+    /// A data directory with these files; a name that ends in `/` is a directory.
+    fn data(files: &[(&str, &str)]) -> (tempfile::TempDir, Layout) {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            fs::create_dir_all(dir.path().join(name.rsplit_once('/').map_or("", |(parent, _)| parent)))
+                .unwrap();
+            if !name.ends_with('/') {
+                fs::write(dir.path().join(name), text).unwrap();
+            }
+        }
+        let layout = Layout::new(dir.path()).unwrap();
+        (dir, layout)
+    }
+
+    fn refusal(files: &[(&str, &str)]) -> Option<Code> {
+        let (_dir, layout) = data(files);
+        let checked =
+            ClusterSettings::load(&layout).and_then(|recorded| check(&args(""), &layout, recorded.as_ref()));
+        checked.err().map(|error| crate::codes::of(&error))
+    }
+
+    #[test]
+    fn a_master_that_has_served_never_creates_a_second_cluster() {
+        let (keys, store, record) = (("pki/ca.key", ""), ("store/log/", ""), ("cluster.json", MASTER));
+        assert_eq!(refusal(&[]), None);
+        assert_eq!(refusal(&[keys]), None, "the administrator's own CA, or an interrupted first start");
+        assert_eq!(refusal(&[keys, store, record]), None);
+        assert_eq!(refusal(&[keys, store, ("cluster.json", "")]), None);
+        for files in [
+            &[keys, record][..],
+            &[keys, ("cluster.json", "")],
+            &[keys, record, ("store/lost+found/", "")],
+            &[keys, ("admin.kubeconfig", "")],
+        ] {
+            assert_eq!(refusal(files), Some(Code::StoreMissing), "{files:?}");
+        }
+        assert_eq!(refusal(&[store, record]), Some(Code::FileDamaged));
+        assert_eq!(refusal(&[("cluster.json", WORKER)]), Some(Code::FlagsConflict));
+        assert_eq!(refusal(&[keys, store, ("cluster.json", r#"{"format": 2}"#)]), Some(Code::DataVersion));
+    }
+
+    #[test]
+    fn flags_are_remembered_and_cidrs_cannot_change() {
+        let (_dir, layout) = data(&[]);
+        let first = args(
+            "--service-cidr 10.50.0.0/16 --virtual-ip 192.0.2.9 --cluster-dns none --cluster-domain a.test",
+        );
+        let mut created = from_flags(&first, [192, 0, 2, 1].into());
+        apply_flags(&first, &mut created).unwrap();
+        created.store(&layout).unwrap();
+
+        let mut cluster = ClusterSettings::load(&layout).unwrap().unwrap();
+        apply_flags(&args(""), &mut cluster).unwrap();
+        assert!(cluster == created && cluster.virtual_ip.is_some() && cluster.cluster_dns.is_some());
+        assert!(apply_flags(&args("--service-cidr 10.96.0.0/16"), &mut cluster).is_err());
+        apply_flags(&args("--virtual-ip none --cluster-dns builtin"), &mut cluster).unwrap();
+        assert_eq!((cluster.virtual_ip, cluster.cluster_dns), (None, None));
+    }
+
+    #[test]
+    fn a_worker_remembers_stopped_masters_and_survives_a_damaged_record() {
+        let (_dir, layout) = data(&[("cluster.json", WORKER)]);
+        let mut cluster = ClusterSettings::load(&layout).unwrap().unwrap();
+        let before = cluster.servers();
+        cluster.learn_masters(&["https://192.0.2.7:6443".parse().unwrap()]);
+        cluster.store(&layout).unwrap();
+        fs::write(layout.cluster(), "").unwrap();
+        let after = ClusterSettings::load(&layout).unwrap().unwrap().servers();
+        assert_eq!((after[0].host(), &after[1..]), ("192.0.2.7", &before[..]));
+    }
+}
