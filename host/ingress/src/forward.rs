@@ -32,6 +32,10 @@ struct Refusal(StatusCode, &'static str);
 
 const MALFORMED: Refusal = Refusal(StatusCode::BAD_REQUEST, "the host or the path is malformed\n");
 const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no route has this host and path\n");
+const CLOSED: Refusal = Refusal(
+    StatusCode::FORBIDDEN,
+    "the route asks for access control that this ingress does not implement\n",
+);
 const NO_BACKEND: Refusal = Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the route leads to no Service\n");
 const NO_ENDPOINT: Refusal = Refusal(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint\n");
 const BROKEN: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the endpoint gave no answer\n");
@@ -70,7 +74,8 @@ fn route(client: &Client, request: &Parts) -> Result<Routed, Refusal> {
     let (table, host) =
         (client.served.table.load(), authority.host().trim_end_matches('.').to_ascii_lowercase());
     let port = table.ports.get(&client.port).filter(|port| port.is_tls == client.is_tls);
-    let Route { when, action } = port.and_then(|port| port.find(&host, &path, request)).ok_or(NO_ROUTE)?;
+    let Route { when, action, .. } =
+        port.and_then(|port| port.find(&host, &path, request)).ok_or(NO_ROUTE)?;
     Ok(Routed {
         target: action.filters.target(&path, &when.path, request.uri.query()),
         action: action.clone(),
@@ -112,6 +117,9 @@ async fn pass(
     begun: Instant,
 ) -> Result<Answer, Refusal> {
     let (action, filters) = (&routed.action, &routed.action.filters);
+    if action.closed.is_some() {
+        return Err(CLOSED);
+    }
     if let Some(redirect) = &filters.redirect {
         let host = filters.host.as_deref().unwrap_or(routed.authority.host());
         let mut answer = Answer::from(Refusal(redirect.status, ""));

@@ -29,7 +29,7 @@ pub(crate) struct Findings {
     statuses: Vec<(&'static Gvr, Arc<Object>, Value)>,
     /// The status of each Ingress that is ours.
     served: HashMap<Key, Value>,
-    warnings: Vec<(Arc<Object>, &'static str, String)>,
+    pub(crate) warnings: Vec<(Arc<Object>, &'static str, String)>,
     objects: HashMap<(&'static Gvr, Key), Value>,
 }
 

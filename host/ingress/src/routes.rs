@@ -1,16 +1,20 @@
 //! From objects to the table, and to what is said of each. Where two want the same, the older one has it.
 
+mod annotations;
 mod gateway;
 mod http_route;
 mod ingress;
+mod shared_hosts;
+#[cfg(test)]
+mod tests;
 
+use crate::Key;
 use crate::backends::{Backend, Backends};
 use crate::certificates::Certificates;
 use crate::metrics::Counts;
 use crate::report::Findings;
 use crate::table::Table;
 use crate::watches::{Watcher, Watches};
-use crate::{Key, text};
 use orlop_apimachinery::Object;
 use orlop_client::Cache;
 use parking_lot::Mutex;
@@ -37,12 +41,14 @@ pub(crate) struct Builder<'a> {
 
 /// The objects of a cache, the oldest first.
 fn by_age(cache: &Cache) -> Vec<(Arc<Object>, Value)> {
-    let mut all: Vec<_> =
-        cache.list().into_iter().map(|object| (object.clone(), object.to_unmanaged_value())).collect();
-    all.sort_by_cached_key(|(_, value)| {
-        ["creationTimestamp", "namespace", "name"].map(|field| text(&value["metadata"][field]).to_owned())
-    });
-    all
+    let mut all = cache.list();
+    all.sort_by(|a, b| age(a).cmp(&age(b)));
+    all.into_iter().map(|object| (object.clone(), object.to_unmanaged_value())).collect()
+}
+
+/// Orders objects, the oldest first.
+fn age(object: &Object) -> (&str, &str, &str) {
+    (&object.meta().creation_timestamp, object.namespace(), object.name())
 }
 
 /// Such as `90s` or `1h30m`, up to a year. Zero, which means no limit, is `Ok(None)`.
@@ -61,6 +67,7 @@ impl Builder<'_> {
         if let Some(api) = watches.gateway_api.as_ref().filter(|api| api.is_known()) {
             self.gateways(api);
         }
+        self.table.ports.values().for_each(|port| shared_hosts::report(port, self.findings));
     }
 
     fn counts(&mut self, kind: &str, object: &Object) -> Arc<Counts> {

@@ -6,6 +6,7 @@ use crate::filters::Filters;
 use crate::metrics::Counts;
 use crate::settings::Settings;
 use http::request::Parts;
+use orlop_apimachinery::Object;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -24,6 +25,8 @@ pub(crate) struct Port {
     pub(crate) is_tls: bool,
     pub(crate) certificates: Hosts<Arc<Certificate>>,
     pub(crate) routes: Hosts<Route>,
+    /// The hostnames of the Gateway listeners on this port.
+    pub(crate) listeners: Hosts<Arc<str>>,
 }
 
 /// Things by a name, by `*.name`, or for all hosts. A wildcard is kept without its star.
@@ -38,6 +41,13 @@ impl<T> Default for Hosts<T> {
 impl<T> Hosts<T> {
     pub(crate) fn at(&mut self, host: &str) -> &mut Vec<T> {
         self.0.entry(host.trim_start_matches('*').to_owned()).or_default()
+    }
+
+    /// Each name, with `*` for a wildcard, and what is there for exactly it.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (String, &[T])> {
+        self.0
+            .iter()
+            .map(|(key, all)| (if key.starts_with('.') { format!("*{key}") } else { key.clone() }, &all[..]))
     }
 
     /// What is there for a host, the most specific first; each with how many labels its star stands for.
@@ -61,6 +71,55 @@ pub(crate) struct Match {
     pub(crate) one_label: bool,
     /// Only where nothing else matches.
     pub(crate) is_default: bool,
+    /// For an HTTPRoute, the hostname of its listener; empty if that has none.
+    pub(crate) listener: Option<Arc<str>>,
+}
+
+/// The paths that a closed route answers with 403. They include the other spellings that a backend, or the controller
+/// that the route was written for, takes for the same path: those must not reach the backend by a broader, open route.
+#[derive(Clone)]
+pub(crate) struct Closed {
+    /// As [`loose`] makes it.
+    prefix: String,
+    /// The path is a regular expression or a glob, and `prefix` is only what all its matches begin with.
+    is_pattern: bool,
+}
+
+/// Where a path stops being literal, if it looks like a regular expression or a glob.
+pub(crate) fn pattern_start(path: &str) -> Option<usize> {
+    path.find(['*', '+', '?', '{', '(', '[', '|', '^', '$', '\\'])
+}
+
+impl Closed {
+    pub(crate) fn new(when: &Match) -> Self {
+        let path = when.path.as_str();
+        let Some(start) = pattern_start(path).filter(|_| !when.is_exact) else {
+            return Self { prefix: loose(path), is_pattern: false };
+        };
+        let (mut literal, rest) = (path[..start].to_owned(), &path[start..]);
+        // A quantifier applies to the character before it.
+        if rest.starts_with(['*', '+', '?', '{']) {
+            literal.pop();
+        }
+        let mut depth = 0;
+        let has_alternative = rest.chars().any(|c| {
+            depth += i32::from(c == '(') - i32::from(c == ')');
+            c == '|' && depth <= 0
+        });
+        Self { prefix: if has_alternative { String::new() } else { loose(&literal) }, is_pattern: true }
+    }
+
+    fn covers(&self, path: &str, is_exact: bool) -> bool {
+        let is_below = |rest: &str| self.is_pattern || !is_exact && rest.starts_with('/');
+        loose(path).strip_prefix(&self.prefix).is_some_and(|rest| rest.is_empty() || is_below(rest))
+    }
+}
+
+/// A path decoded and in lower case, without empty segments and `;parameters`.
+fn loose(path: &str) -> String {
+    let decoded = percent_decode_str(path).decode_utf8_lossy().to_lowercase();
+    let segments = decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next());
+    segments.filter(|segment| !segment.is_empty()).flat_map(|segment| ["/", segment]).collect()
 }
 
 impl Match {
@@ -69,7 +128,13 @@ impl Match {
         Self { path: normal(path).unwrap_or(path.into()).into_owned(), is_exact, ..Self::default() }
     }
 
-    fn takes(&self, path: &str, request: &Parts) -> bool {
+    pub(crate) fn covers(&self, path: &str) -> bool {
+        path.strip_prefix(&self.path)
+            .is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
+    }
+
+    /// Whether a request has the method, headers and query.
+    fn takes(&self, request: &Parts) -> bool {
         let parameter = |name: &str| {
             let pairs =
                 request.uri.query()?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -77,9 +142,7 @@ impl Match {
                 .map(|(name, value)| [name, value].map(|text| percent_decode_str(text).decode_utf8_lossy()));
             pairs.find(|[found, _]| found == name).map(|[_, value]| value)
         };
-        path.strip_prefix(&self.path)
-            .is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
-            && self.method.as_ref().is_none_or(|method| request.method == **method)
+        self.method.as_ref().is_none_or(|method| request.method == **method)
             && self
                 .headers
                 .iter()
@@ -106,6 +169,8 @@ impl Match {
 pub(crate) struct Route {
     pub(crate) when: Match,
     pub(crate) action: Arc<Action>,
+    /// The Ingress or HTTPRoute.
+    pub(crate) source: Arc<Object>,
 }
 
 /// What is done with a request.
@@ -114,6 +179,8 @@ pub(crate) struct Action {
     /// With their weights; `None` for a reference that leads nowhere.
     pub(crate) backends: Vec<(u64, Option<Arc<Backend>>)>,
     pub(crate) filters: Filters,
+    /// The route asks for access control that is not implemented.
+    pub(crate) closed: Option<Closed>,
     /// How long a backend may neither read nor begin its answer.
     pub(crate) silence: Option<Duration>,
     /// How long all of it may take.
@@ -122,25 +189,38 @@ pub(crate) struct Action {
 }
 
 impl Port {
-    /// Adds a route, unless there is one for the same requests; then returns whose that is.
-    pub(crate) fn add(&mut self, host: &str, route: Route) -> Option<Arc<Counts>> {
+    /// Adds a route, unless there is one for the same requests; then returns that.
+    pub(crate) fn add(&mut self, host: &str, route: Route) -> Option<Route> {
         let routes = self.routes.at(host);
         if let Some(earlier) = routes.iter().find(|other| other.when == route.when) {
-            return Some(earlier.action.counts.clone());
+            return Some(earlier.clone());
         }
         routes.insert(routes.partition_point(|other| other.when.rank() <= route.when.rank()), route);
         None
     }
 
+    /// Of HTTPRoutes, only those of the listener with the most specific hostname are considered.
     pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Option<&Route> {
-        let fitting = |is_default| {
-            self.routes.of(host).find(|(labels, Route { when, .. })| {
-                when.is_default == is_default
-                    && (*labels <= 1 || !when.one_label)
-                    && when.takes(path, request)
-            })
-        };
-        fitting(false).or_else(|| fitting(true)).map(|(_, route)| route)
+        let listener = self.listeners.of(host).next().map(|(_, hostname)| hostname);
+        let fitting = self.routes.of(host).filter(|(labels, Route { when, action, .. })| {
+            (when.listener.is_none() || when.listener.as_ref() == listener)
+                && (*labels <= 1 || !when.one_label)
+                && action
+                    .closed
+                    .as_ref()
+                    .map_or_else(|| when.covers(path), |it| it.covers(path, when.is_exact))
+                && when.takes(request)
+        });
+        let mut default: Option<&Route> = None;
+        for (_, route) in fitting {
+            match default {
+                _ if route.when.is_default => default = default.or(Some(route)),
+                // A host's default backend yields only to the broader rules of its own namespace.
+                Some(default) if default.source.namespace() != route.source.namespace() => {}
+                _ => return Some(route),
+            }
+        }
+        default
     }
 }
 
@@ -185,7 +265,10 @@ mod tests {
         ];
         for (weight, (host, path, is_exact)) in (0..).zip(rules) {
             let action = Arc::new(Action { backends: vec![(weight, None)], ..Action::default() });
-            let route = Route { when: Match { one_label: true, ..Match::path(path, is_exact) }, action };
+            let source =
+                Arc::new(Object::from_value(&serde_json::json!({"metadata": {"name": "a"}})).unwrap());
+            let route =
+                Route { when: Match { one_label: true, ..Match::path(path, is_exact) }, action, source };
             assert!(port.add(host, route.clone()).is_none() && port.add(host, route).is_some());
         }
         let request = http::Request::new(()).into_parts().0;

@@ -8,7 +8,9 @@
 mod applied;
 mod chains;
 mod dispatch;
+mod external_ips;
 mod health;
+mod hosts;
 mod iptables;
 mod metrics;
 pub mod model;

@@ -4,7 +4,7 @@ pub use orlop_netfilter::Family;
 
 use orlop_apimachinery::{ErrorChain, Object};
 use serde::Deserialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// Namespace and name of a Service.
@@ -19,7 +19,7 @@ pub(crate) const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
 
 /// Protocol of a port.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Protocol {
     /// TCP, the default.
@@ -71,6 +71,10 @@ pub struct Service {
     pub cluster_ips: Vec<IpAddr>,
     /// Of both families.
     pub external_ips: Vec<IpAddr>,
+    /// Ports of external IPs that get no rules on this node, because they belong to something else.
+    pub withheld: BTreeSet<(IpAddr, Protocol, u16)>,
+    /// Of two Services with the same external IP and port, the older one has it.
+    pub created: Box<str>,
     /// Addresses of load balancers that pass packets on unchanged.
     pub load_balancer_ips: Vec<IpAddr>,
     /// Who may reach the load balancer's addresses; empty for everybody. CIDRs of both families.
@@ -281,6 +285,8 @@ pub fn service(object: &Object) -> Option<Service> {
     Some(Service {
         cluster_ips,
         external_ips: addresses(&spec.external_ips),
+        withheld: BTreeSet::new(),
+        created: object.meta().creation_timestamp.clone(),
         load_balancer_ips: addresses(vips.map(|i| &i.ip)),
         source_ranges: spec.load_balancer_source_ranges.iter().map(|r| r.trim().to_owned()).collect(),
         affinity: (spec.session_affinity == "ClientIP").then(|| {
@@ -292,6 +298,13 @@ pub fn service(object: &Object) -> Option<Service> {
         health_check_port: spec.health_check_node_port,
         is_announced: raw.status.conditions.iter().flatten().any(|c| c.r#type == "orlop.dev/AddressAssigned"),
     })
+}
+
+/// The addresses that the cluster has assigned to a Service, whether this proxy has rules for them or not.
+pub(crate) fn assigned_addresses(object: &Object) -> Vec<IpAddr> {
+    let RawService { spec, status } = object.parse().unwrap_or_default();
+    let balancers = status.load_balancer.ingress.iter().map(|ingress| &ingress.ip);
+    addresses(spec.cluster_ips.iter().chain([&spec.cluster_ip]).chain(balancers))
 }
 
 /// The Service that a slice belongs to; `None` where it has none, or one without rules.

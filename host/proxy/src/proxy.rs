@@ -1,7 +1,9 @@
 //! Watches Services and EndpointSlices and keeps the rules current.
 
 use crate::applied::{Applied, Mode};
+use crate::external_ips::{Conflict, ExternalIps, Port};
 use crate::health::{self, Health};
+use crate::hosts::HostWatch;
 use crate::metrics::METRICS;
 use crate::model::{self, Family, Service, ServiceKey, Slice};
 use crate::outside::{Announced, Outside};
@@ -9,11 +11,14 @@ use crate::render::{Fragment, Settings, render};
 use ipnet::IpNet;
 
 use orlop_apimachinery::{ErrorChain, Gvr};
-use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
+use orlop_client::write::Reference;
+use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, Informer, ListOptions, Occurrence};
 use orlop_netfilter::NetfilterError;
 use parking_lot::Mutex;
 use serde::Deserialize;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +49,8 @@ pub struct Config {
     /// Where Services have their addresses, beside what ServiceCIDRs say. Both fields may have a range of each family,
     /// with a comma between them.
     pub service_cidr: String,
+    /// Addresses that move between nodes, such as the masters' virtual IP. External IPs treat them like nodes' addresses.
+    pub floating_ips: Vec<IpAddr>,
     /// `None` writes no rules, and only watches for its observers.
     pub mode: Option<Mode>,
     /// How long a change waits for others that come with it. Changes that never end are applied at
@@ -51,7 +58,7 @@ pub struct Config {
     pub debounce: Duration,
     /// All rules are written again after this time, whatever is there.
     pub full_sync: Duration,
-    /// How often to look whether somebody else has removed rules.
+    /// How often to look whether somebody else has removed rules, and which ports this node uses.
     pub canary: Duration,
 }
 
@@ -63,6 +70,7 @@ impl Config {
             node: node.into(),
             cluster_cidr,
             service_cidr: String::new(),
+            floating_ips: Vec::new(),
             mode: Some(Mode::Iptables),
             debounce: Duration::from_millis(5),
             full_sync: Duration::from_secs(3600),
@@ -97,6 +105,50 @@ struct State {
     ranges: BTreeMap<Box<str>, String>,
     /// This node answers for no load balancer.
     is_excluded: bool,
+    external_ips: ExternalIps,
+}
+
+/// What the proxy needs to keep external IPs from shadowing something, and to report that.
+struct Guard {
+    watch: Option<HostWatch>,
+    services: Cache,
+    events: EventRecorder,
+    /// The last Event of each Service that has a conflict.
+    reported: HashMap<ServiceKey, String>,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
+}
+
+impl Guard {
+    /// Records an Event for the first conflict of a Service, unless it is the one that was reported last.
+    fn report(&mut self, key: &ServiceKey, conflicts: &[(IpAddr, Port, Conflict)]) {
+        let first = conflicts.iter().find(|(.., conflict)| conflict.is_error());
+        let Some(((ip, (protocol, port), why), service)) = first.zip(self.services.get(&key.0, &key.1))
+        else {
+            self.reported.remove(key);
+            return;
+        };
+        let message =
+            format!("external IP {}/{} is ignored: {why}", SocketAddr::new(*ip, *port), protocol.lower());
+        if self.reported.insert(key.clone(), message.clone()).as_ref() == Some(&message) {
+            return;
+        }
+        self.events.record(Occurrence {
+            about: Reference {
+                api_version: "v1".to_owned(),
+                kind: "Service".to_owned(),
+                namespace: key.0.to_string(),
+                name: key.1.to_string(),
+                uid: service.uid().to_owned(),
+                ..Reference::default()
+            },
+            kind: "Warning".to_owned(),
+            reason: "ExternalIPConflict".to_owned(),
+            message,
+            at: jiff::Timestamp::now(),
+            ..Occurrence::default()
+        });
+    }
 }
 
 struct Shared {
@@ -108,6 +160,8 @@ struct Shared {
 /// The proxy of one node.
 pub struct Proxy {
     client: Arc<dyn ApiClient>,
+    /// Reads this node's pods.
+    node_client: Arc<dyn ApiClient>,
     config: Config,
     shared: Arc<Shared>,
     observers: Vec<Arc<dyn Observer>>,
@@ -140,9 +194,10 @@ impl Shared {
         let Some(object) = delta.latest() else { return };
         let key: ServiceKey = (object.namespace().into(), object.name().into());
         let service = delta.new.as_deref().and_then(model::service);
+        let assigned = delta.new.as_deref().map(model::assigned_addresses).unwrap_or_default();
         let mut state = self.state.lock();
-        let same = state.services.get(&key) == service.as_ref();
-        if same {
+        let claims_differ = state.external_ips.set(&key, assigned, service.as_ref());
+        if !claims_differ && state.services.get(&key) == service.as_ref() {
             return;
         }
         match service {
@@ -235,7 +290,22 @@ impl Proxy {
         let state = State { cluster_cidr: config.cluster_cidr.clone(), ..State::default() };
         let shared =
             Arc::new(Shared { state: Mutex::new(state), changed: Notify::new(), health: Arc::default() });
-        Self { client, config, shared, observers: Vec::new(), announced: watch::Sender::default() }
+        let node_client = client.clone();
+        Self {
+            client,
+            node_client,
+            config,
+            shared,
+            observers: Vec::new(),
+            announced: watch::Sender::default(),
+        }
+    }
+
+    /// Reads the host ports of this node's pods through `client`: `system:kube-proxy` may not read pods.
+    #[must_use]
+    pub fn with_node_client(mut self, client: Arc<dyn ApiClient>) -> Self {
+        self.node_client = client;
+        self
     }
 
     /// Lets somebody see what the proxy watches.
@@ -313,6 +383,17 @@ impl Proxy {
         }
         let outside =
             Outside::new(self.shared.health.clone(), self.announced.clone(), tracker.clone(), cancel.clone());
+        let source = EventSource { component: "kube-proxy".to_owned(), host: self.config.node.clone() };
+        let (events, writing) = EventRecorder::new(self.client.clone(), source);
+        tracker.spawn(cancel.clone().run_until_cancelled_owned(writing));
+        let guard = Guard {
+            watch: None,
+            services: services.clone(),
+            events,
+            reported: HashMap::new(),
+            tracker: tracker.clone(),
+            cancel: cancel.clone(),
+        };
         tracker.close();
         let ready = async {
             // Rules from half of the picture would cut connections to the other half.
@@ -329,7 +410,7 @@ impl Proxy {
         if !ended {
             tokio::select! {
                 () = cancel.cancelled() => {}
-                never = self.work(outside) => match never {},
+                never = self.work(outside, guard) => match never {},
             }
         }
         cancel.cancel();
@@ -337,7 +418,7 @@ impl Proxy {
         Ok(())
     }
 
-    async fn work(&self, mut outside: Outside) -> std::convert::Infallible {
+    async fn work(&self, mut outside: Outside, mut guard: Guard) -> std::convert::Infallible {
         let mut families = Vec::from_iter(
             [Family::V4, Family::V6]
                 .into_iter()
@@ -355,6 +436,7 @@ impl Proxy {
                 }
             }
             let now = Instant::now();
+            self.probe_hosts(&mut guard, now >= canary_at).await;
             if now >= canary_at {
                 canary_at = now + self.config.canary;
                 for applied in &mut families {
@@ -364,7 +446,7 @@ impl Proxy {
             let full = now >= full_at;
             let started = Instant::now();
             self.shared.health.begin();
-            match self.sync(&mut families, &mut outside, full).await {
+            match self.sync(&mut families, &mut outside, &mut guard, full).await {
                 Ok(()) => {
                     self.shared.health.done();
                     METRICS.synced(started.elapsed());
@@ -388,10 +470,34 @@ impl Proxy {
         }
     }
 
+    /// Looks up whose the external IPs are: if there is a new one, or `periodically`.
+    async fn probe_hosts(&self, guard: &mut Guard, periodically: bool) {
+        let addresses = {
+            let external_ips = &self.shared.state.lock().external_ips;
+            if self.config.mode.is_none() || !(periodically || external_ips.needs_hosts()) {
+                return;
+            }
+            external_ips.addresses()
+        };
+        if addresses.is_empty() {
+            guard.watch = None;
+        } else if guard.watch.is_none() {
+            guard.watch = Some(
+                HostWatch::start(&self.node_client, &self.config.node, &guard.tracker, &guard.cancel).await,
+            );
+        }
+        let hosts = match &guard.watch {
+            Some(watch) => watch.probe(addresses, &self.config.floating_ips).await,
+            None => None,
+        };
+        self.shared.state.lock().external_ips.set_hosts(hosts);
+    }
+
     async fn sync(
         &self,
         families: &mut [Applied],
         outside: &mut Outside,
+        guard: &mut Guard,
         full: bool,
     ) -> Result<(), NetfilterError> {
         let mut changes = [Vec::new(), Vec::new()];
@@ -401,16 +507,31 @@ impl Proxy {
             if std::mem::take(&mut state.all_dirty) {
                 state.dirty.extend(state.services.keys().cloned());
             }
+            let ranges =
+                state.ranges.values().chain([&self.config.service_cidr]).flat_map(|text| networks(text));
+            let ranges = IpNet::aggregate(&ranges.collect());
+            let pods = networks(state.cluster_cidr.as_deref().unwrap_or_default());
+            state.external_ips.set_ranges(ranges.iter().copied().chain(pods).collect());
+            state.dirty.extend(state.external_ips.take_dirty());
             let none = BTreeMap::new();
             for key in std::mem::take(&mut state.dirty) {
                 let (service, slices) =
                     (state.services.get(&key), state.slices.get(&key).unwrap_or(&none).values());
                 outside.note(&key, service, slices.clone(), !families.is_empty());
+                let conflicts =
+                    if families.is_empty() { Vec::new() } else { state.external_ips.conflicts(&key) };
+                guard.report(&key, &conflicts);
+                let mut service = service.map(Cow::Borrowed);
+                if let Some(service) = service.as_mut().filter(|_| !conflicts.is_empty()) {
+                    service.to_mut().withheld =
+                        conflicts.iter().map(|(ip, (protocol, port), _)| (*ip, *protocol, *port)).collect();
+                }
                 for (Applied { family, ruleset, .. }, changes) in families.iter().zip(&mut changes) {
                     let cluster_cidr = networks(state.cluster_cidr.as_deref().unwrap_or_default())
                         .find(|range| family.has(range.addr()));
                     let settings = Settings { cluster_cidr, zone: state.zone.clone() };
                     let new = service
+                        .as_deref()
                         .map(|s| render(&key, s, slices.clone(), *family, &settings))
                         .unwrap_or_default();
                     if ruleset.get(&key).unwrap_or(&Fragment::default()) != &new {
@@ -418,9 +539,7 @@ impl Proxy {
                     }
                 }
             }
-            let ranges =
-                state.ranges.values().chain([&self.config.service_cidr]).flat_map(|text| networks(text));
-            (IpNet::aggregate(&ranges.collect()), state.is_excluded)
+            (ranges, state.is_excluded)
         };
         let mut result = Ok(());
         for (applied, changes) in families.iter_mut().zip(changes) {

@@ -137,7 +137,8 @@ struct PortRules<'a> {
 
 impl PortRules<'_> {
     fn external_ips(&self) -> impl Iterator<Item = IpAddr> {
-        self.service.external_ips.iter().copied().filter(|ip| self.family.has(*ip))
+        let is_withheld = |ip| self.service.withheld.contains(&(ip, self.port.protocol, self.port.port));
+        self.service.external_ips.iter().copied().filter(move |ip| self.family.has(*ip) && !is_withheld(*ip))
     }
 
     fn load_balancer_ips(&self) -> impl Iterator<Item = IpAddr> {

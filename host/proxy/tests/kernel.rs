@@ -233,6 +233,52 @@ fn affinity_and_traffic_policies(mode: Mode) {
     assert_eq!(found.len(), 2, "an external IP takes all endpoints: {found:?}");
 }
 
+fn external_ips_shadow_nothing(mode: Mode) {
+    let mut world = World::new(mode);
+    world.host.netns.serve("node", 80);
+    world.outside.serve("other-node", 80);
+    let addresses = json!([{"type": "InternalIP", "address": "192.0.2.9"}]);
+    world.api.put(&NODES, json!({"metadata": {"name": "there"}})).unwrap();
+    world.api.modify(&NODES, "", "there", |node| node["status"] = json!({"addresses": addresses})).unwrap();
+    let ports = json!([{"name": "web", "port": 80, "nodePort": 30080}]);
+    world.service("z", json!({"type": "LoadBalancer", "clusterIP": "10.96.0.20", "ports": ports}));
+    let balancer = json!({"loadBalancer": {"ingress": [{"ip": "198.51.100.7"}]}});
+    world.api.modify(&SERVICES, "default", "z", |service| service["status"] = balancer).unwrap();
+    world.endpoints("z", "TCP", &[("b", "")]);
+    let taken = ["10.96.0.20", "198.51.100.7", "192.0.2.1", "192.0.2.9"];
+    for (n, port) in [80, 30080, 81].into_iter().enumerate() {
+        let (name, ports) = (format!("a{n}"), json!([{"name": "web", "port": port}]));
+        world.service(
+            &name,
+            json!({"clusterIP": format!("10.96.0.3{n}"), "externalIPs": taken, "ports": ports}),
+        );
+        world.endpoints(&name, "TCP", &[("a", "")]);
+    }
+    // Without endpoints, its rule would reject the connections to this pod.
+    let ports = json!([{"name": "web", "port": 8080}]);
+    world.service("empty", json!({"clusterIP": "10.96.0.40", "externalIPs": ["10.88.1.2"], "ports": ports}));
+    world.start();
+    world.wait_for_rule("default/a2:web external IP");
+    for from in [&world.pods["c"], &world.host.netns] {
+        for (ip, port, server) in [
+            ("10.96.0.20", 80, "b"),
+            ("198.51.100.7", 80, "b"),
+            ("192.0.2.1", 80, "node"),
+            ("192.0.2.1", 30080, "b"),
+            ("192.0.2.1", 81, "a"),
+        ] {
+            assert_eq!(from.dial(at(ip, port)).unwrap().server, server, "{ip}:{port}");
+        }
+    }
+    assert_eq!(world.host.netns.dial(at("192.0.2.9", 80)).unwrap().server, "other-node");
+    wait_until("the conflict is reported", || {
+        let events = world.api.peek_all(&Gvr::new("", "v1", "events"));
+        events.iter().any(|event| event.to_value()["reason"] == "ExternalIPConflict")
+    });
+    world.host.netns.serve("later", 81);
+    world.wait_for_no_rule("default/a2:web external IP");
+}
+
 fn udp_clients_follow_the_endpoints(mode: Mode) {
     let mut world = World::new(mode);
     world.start();
@@ -401,6 +447,7 @@ in_both_modes!(
     affinity_and_traffic_policies,
     udp_clients_follow_the_endpoints,
     many_services_and_none,
+    external_ips_shadow_nothing,
     load_balancers
 );
 

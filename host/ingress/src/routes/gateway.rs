@@ -1,12 +1,14 @@
 //! GatewayClasses, Gateways and their listeners. All Gateways share the ports of the nodes.
 
-use super::{Builder, by_age};
+use super::{Builder, age, by_age};
 use crate::settings::CONTROLLER;
 use crate::table::Port;
 use crate::watches::{GATEWAY_API, GATEWAY_CLASSES, GATEWAYS, GatewayApi};
 use crate::{Key, items, port, text};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::selector::Selector;
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Reason and message of a condition that is false.
@@ -75,6 +77,22 @@ pub(super) fn follow(
     Ok((namespace.to_owned(), name.to_owned()))
 }
 
+/// Whether a listener of a Gateway in `home` allows routes of `namespace`.
+pub(super) fn allows(api: &GatewayApi, home: &str, listener: &Value, namespace: &str) -> bool {
+    let allowed = &listener["allowedRoutes"]["namespaces"];
+    match text(&allowed["from"]) {
+        "All" => true,
+        "Selector" => Selector::from_label_selector(&allowed["selector"])
+            .ok()
+            .zip(api.namespaces.get("", namespace))
+            .is_some_and(|(selector, it)| selector.matches(&it.meta().labels)),
+        _ => namespace == home,
+    }
+}
+
+/// The oldest Gateway that has a listener for each port and hostname.
+type Owners = HashMap<(u16, String), Arc<Object>>;
+
 fn parameters(reference: &Value) -> Option<Fault> {
     reference.is_object().then(|| ("InvalidParameters", "parametersRef is not supported".to_owned()))
 }
@@ -99,15 +117,19 @@ impl Builder<'_> {
             fault.is_none()
         });
         let (grants, mut gateways) = (by_age(&api.grants), Vec::new());
+        let mut owners = Owners::new();
         for (object, value) in by_age(&api.gateways) {
             if classes.iter().any(|(class, _)| value["spec"]["gatewayClassName"] == class.name()) {
                 let refusal = refusal(&value["spec"]);
                 let listeners = items(&value["spec"]["listeners"])
                     .filter(|_| refusal.is_none())
-                    .map(|spec| self.listener(&grants, object.namespace(), spec))
+                    .map(|spec| self.listener(&grants, &mut owners, &object, spec))
                     .collect();
                 gateways.push(Gateway { object, value, listeners, refusal });
             }
+        }
+        for gateway in &gateways {
+            gateway.listeners.iter().for_each(|listener| self.isolate(api, &gateway.object, listener));
         }
         for (object, route) in by_age(&api.routes) {
             self.http_route(api, &grants, &mut gateways, &object, &route);
@@ -117,7 +139,42 @@ impl Builder<'_> {
         }
     }
 
-    fn listener(&mut self, grants: &[(Arc<Object>, Value)], namespace: &str, spec: &Value) -> Listener {
+    /// Keeps a listener's hostname from the routes of broader listeners, and from younger Ingresses of namespaces that it
+    /// does not allow. This holds also while it is not served for lack of a certificate.
+    fn isolate(&mut self, api: &GatewayApi, gateway: &Object, listener: &Listener) {
+        let (spec, hostname) = (&listener.spec, text(&listener.spec["hostname"]));
+        let served = port(&spec["port"]).and_then(|number| self.table.ports.get_mut(&number));
+        let is_tls = spec["protocol"] == "HTTPS";
+        let Some(served) = served.filter(|port| listener.refusal.is_none() && port.is_tls == is_tls) else {
+            return;
+        };
+        served.listeners.at(hostname).push(hostname.into());
+        served.routes.at(hostname).retain(|route| {
+            let stays = hostname.is_empty()
+                || age(&route.source) < age(gateway)
+                || route.source.namespace() == gateway.namespace()
+                || allows(api, gateway.namespace(), spec, route.source.namespace());
+            if !stays {
+                let message = format!(
+                    "{hostname} on port {} belongs to a listener of the older Gateway {}/{}; its rules have no effect there",
+                    spec["port"],
+                    gateway.namespace(),
+                    gateway.name()
+                );
+                self.findings.warn(&route.source, "Conflict", message);
+            }
+            stays
+        });
+    }
+
+    fn listener(
+        &mut self,
+        grants: &[(Arc<Object>, Value)],
+        owners: &mut Owners,
+        gateway: &Arc<Object>,
+        spec: &Value,
+    ) -> Listener {
+        let namespace = gateway.namespace();
         let mut this = Listener {
             spec: spec.clone(),
             port: None,
@@ -133,6 +190,13 @@ impl Builder<'_> {
                 ..this
             };
         };
+        let hostname = text(&spec["hostname"]);
+        let owner = owners.entry((number, hostname.to_owned())).or_insert_with(|| gateway.clone());
+        if !hostname.is_empty() && owner.namespace() != namespace {
+            let (namespace, name) = (owner.namespace(), owner.name());
+            let message = format!("the older Gateway {namespace}/{name} has {hostname} on port {number}");
+            return Listener { refusal: Some(("HostnameConflict", message)), ..this };
+        }
         let kinds: Vec<bool> = items(&spec["allowedRoutes"]["kinds"])
             .map(|one| {
                 one["kind"] == "HTTPRoute" && one["group"].as_str().is_none_or(|group| group == GATEWAY_API)

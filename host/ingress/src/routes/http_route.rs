@@ -1,14 +1,13 @@
 //! HTTPRoutes: their rules, and the listeners that take them.
 
-use super::gateway::{Fault, Gateway, condition, follow};
+use super::gateway::{Fault, Gateway, allows, condition, follow};
 use super::{Builder, SILENCE, timeout};
 use crate::filters::Filters;
 use crate::settings::CONTROLLER;
-use crate::table::{Action, Match, Route};
+use crate::table::{Action, Closed, Match, Route};
 use crate::watches::{GATEWAY_API, GatewayApi, HTTP_ROUTES};
 use crate::{items, text};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::selector::Selector;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -65,8 +64,12 @@ impl Builder<'_> {
             };
             let mut unresolved = None;
             let refusal = match self.rules(grants, object, &route["spec"], &mut unresolved) {
-                Ok(routes) => self.attach(api, gateway, parent, route, &routes),
-                Err(what) => Some(("UnsupportedValue", format!("{what} is not supported"))),
+                Ok(routes) => self.attach(api, gateway, parent, route, &routes, true),
+                Err(what) => {
+                    let closed = self.closed_rules(object, &route["spec"]);
+                    self.attach(api, gateway, parent, route, &closed, false);
+                    Some(("UnsupportedValue", format!("{what} is not supported")))
+                }
             };
             let old = old.iter().find(|old| old["parentRef"] == *parent).unwrap_or(&Value::Null);
             let conditions = [("Accepted", refusal), ("ResolvedRefs", unresolved)]
@@ -80,11 +83,37 @@ impl Builder<'_> {
         }
     }
 
+    /// The rules of a refused route that have a filter which may authenticate. Their requests get 403, instead of falling
+    /// through to a broader route.
+    fn closed_rules(&mut self, object: &Arc<Object>, spec: &Value) -> Vec<Route> {
+        let is_guarded = |rule: &&Value| {
+            let lists = items(&rule["backendRefs"]).chain([*rule]).map(|owner| &owner["filters"]);
+            lists
+                .flat_map(items)
+                .any(|filter| matches!(text(&filter["type"]), "ExtensionRef" | "ExternalAuth"))
+        };
+        let mut routes = Vec::new();
+        for rule in items(&spec["rules"]).filter(is_guarded) {
+            for said in items(&rule["matches"]).chain(rule["matches"][0].is_null().then_some(&Value::Null)) {
+                let when =
+                    matching(said).unwrap_or_else(|_| Match::path(text(&said["path"]["value"]), false));
+                let (closed, counts) = (Some(Closed::new(&when)), self.counts("HTTPRoute", object));
+                let action = Arc::new(Action { closed, counts, ..Action::default() });
+                routes.push(Route { when, action, source: object.clone() });
+            }
+        }
+        if !routes.is_empty() {
+            let message = "rules with an ExtensionRef or ExternalAuth filter answer with status 403: these filters are not supported";
+            self.findings.warn(object, "UnsupportedAccessControl", message.to_owned());
+        }
+        routes
+    }
+
     /// The error says what is not supported.
     fn rules(
         &mut self,
         grants: &[(Arc<Object>, Value)],
-        object: &Object,
+        object: &Arc<Object>,
         spec: &Value,
         unresolved: &mut Option<Fault>,
     ) -> Result<Vec<Route>, String> {
@@ -121,7 +150,7 @@ impl Builder<'_> {
             }
             let action = Arc::new(action);
             for said in items(&rule["matches"]).chain(rule["matches"][0].is_null().then_some(&Value::Null)) {
-                routes.push(Route { when: matching(said)?, action: action.clone() });
+                routes.push(Route { when: matching(said)?, action: action.clone(), source: object.clone() });
             }
         }
         Ok(routes)
@@ -135,16 +164,10 @@ impl Builder<'_> {
         parent: &Value,
         route: &Value,
         routes: &[Route],
+        is_accepted: bool,
     ) -> Option<Fault> {
         let (namespace, names) = (text(&route["metadata"]["namespace"]), &route["spec"]["hostnames"]);
-        let allows = |allowed: &Value| match text(&allowed["from"]) {
-            "All" => true,
-            "Selector" => Selector::from_label_selector(&allowed["selector"])
-                .ok()
-                .zip(api.namespaces.get("", namespace))
-                .is_some_and(|(selector, it)| selector.matches(&it.meta().labels)),
-            _ => namespace == gateway.object.namespace(),
-        };
+        let home = gateway.object.namespace();
         let is_named = |spec: &Value| {
             [("sectionName", "name"), ("port", "port")]
                 .iter()
@@ -154,7 +177,7 @@ impl Builder<'_> {
         if listeners.is_empty() {
             return Some(("NoMatchingParent", "the Gateway has no such listener".to_owned()));
         }
-        listeners.retain(|it| it.takes_http_routes && allows(&it.spec["allowedRoutes"]["namespaces"]));
+        listeners.retain(|it| it.takes_http_routes && allows(api, home, &it.spec, namespace));
         if listeners.is_empty() {
             return Some(("NotAllowedByListeners", format!("no listener allows HTTPRoutes of {namespace}")));
         }
@@ -165,12 +188,16 @@ impl Builder<'_> {
             let hosts: Vec<&str> =
                 hosts.filter_map(|host| intersection(host, text(&listener.spec["hostname"]))).collect();
             if !hosts.is_empty() {
-                (listener.attached, fault) = (listener.attached + 1, None);
+                (listener.attached, fault) = (listener.attached + usize::from(is_accepted), None);
             }
             if let Some(port) = listener.port.and_then(|number| self.table.ports.get_mut(&number)) {
-                hosts
-                    .iter()
-                    .for_each(|host| routes.iter().for_each(|route| _ = port.add(host, route.clone())));
+                let hostname: Arc<str> = text(&listener.spec["hostname"]).into();
+                for route in routes {
+                    let when = Match { listener: Some(hostname.clone()), ..route.when.clone() };
+                    hosts
+                        .iter()
+                        .for_each(|host| _ = port.add(host, Route { when: when.clone(), ..route.clone() }));
+                }
             }
         }
         fault

@@ -1,9 +1,10 @@
 //! Ingresses, on the ports 80 and 443.
 
+use super::annotations::{Foreign, classify};
 use super::{Builder, SILENCE, by_age, timeout};
 use crate::filters::Filters;
 use crate::settings::CONTROLLER;
-use crate::table::{Action, Match, Route};
+use crate::table::{Action, Closed, Match, Route, pattern_start};
 use crate::watches::{INGRESSES, Watches};
 use crate::{items, text};
 use orlop_apimachinery::Object;
@@ -43,7 +44,14 @@ impl Builder<'_> {
                 class["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"] == "true"
             });
         let mut all = by_age(&watches.ingresses);
-        all.retain(|(_, ingress)| {
+        all.retain(|(object, ingress)| {
+            let class = ingress["spec"]["ingressClassName"].as_str();
+            if let Some(class) = class.filter(|class| watches.classes.get("", class).is_none()) {
+                let message = format!(
+                    "the IngressClass {class} does not exist; install its controller, or use the class orlop"
+                );
+                self.findings.warn(object, "UnknownClass", message);
+            }
             let named = ingress["spec"]["ingressClassName"]
                 .as_str()
                 .or(ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].as_str());
@@ -93,22 +101,16 @@ impl Builder<'_> {
                 );
                 Some(SILENCE)
             });
-        let foreign = annotations
-            .as_object()
-            .into_iter()
-            .flat_map(|all| all.keys())
-            .filter(|key| key.contains("ingress.kubernetes.io/"));
-        foreign.for_each(|key| {
-            self.findings.warn(
-                object,
-                "InvalidAnnotation",
-                format!("{key} is for another controller, and has no effect"),
-            )
-        });
-        let redirect = (annotations["orlop.dev/redirect-to-https"] == "true").then(|| {
+        let is_closed = self.check_annotations(object, annotations);
+        let redirect = (annotations["orlop.dev/redirect-to-https"] == "true" && !is_closed).then(|| {
             Arc::new(Action { filters: Filters::to_https(), counts: counts.clone(), ..Action::default() })
         });
         for (host, when, to) in rules(&ingress["spec"]) {
+            if !is_closed && pattern_start(&when.path).is_some() {
+                let message =
+                    format!("the path {} is matched literally; patterns are not supported", when.path);
+                self.findings.warn(object, "InvalidPath", message);
+            }
             let (service, port) = (&to["service"]["name"], &to["service"]["port"]);
             let backend = match service.as_str() {
                 Some(name) => self.backend(
@@ -126,6 +128,7 @@ impl Builder<'_> {
             });
             let action = Arc::new(Action {
                 backends: vec![(1, backend.ok())],
+                closed: is_closed.then(|| Closed::new(&when)),
                 silence,
                 counts: counts.clone(),
                 ..Action::default()
@@ -137,21 +140,51 @@ impl Builder<'_> {
             };
             let when = Match { one_label: true, ..when };
             if let Some(port) = self.table.ports.get_mut(&HTTPS) {
-                port.add(host, Route { when: when.clone(), action: action.clone() });
+                port.add(host, Route { when: when.clone(), action: action.clone(), source: object.clone() });
             }
-            let earlier = self
-                .table
-                .ports
-                .entry(HTTP)
-                .or_default()
-                .add(host, Route { when, action: redirect.clone().unwrap_or(action) });
-            if let Some(earlier) = earlier.filter(|earlier| earlier.route != counts.route) {
+            let earlier = self.table.ports.entry(HTTP).or_default().add(
+                host,
+                Route { when, action: redirect.clone().unwrap_or(action), source: object.clone() },
+            );
+            if let Some(earlier) = earlier.filter(|earlier| earlier.action.counts.route != counts.route) {
                 self.findings.warn(
                     object,
                     "Conflict",
-                    format!("{what} is served by the older {}; this rule has no effect", earlier.route),
+                    format!(
+                        "{what} is served by the older {}; this rule has no effect",
+                        earlier.action.counts.route
+                    ),
                 );
+                if !host.is_empty() && earlier.source.namespace() != object.namespace() {
+                    let message =
+                        format!("{} also claims {what}, without effect while this rule exists", counts.route);
+                    self.findings.warn(&earlier.source, "HostShared", message);
+                }
             }
         }
+    }
+
+    /// Reports the annotations of other controllers. Returns whether one of them closes the Ingress.
+    fn check_annotations(&mut self, object: &Arc<Object>, annotations: &Value) -> bool {
+        let mut restricting = Vec::new();
+        for (key, value) in annotations.as_object().into_iter().flatten() {
+            match classify(key, text(value)) {
+                Some(Foreign::RestrictsAccess) => restricting.push(key.as_str()),
+                Some(Foreign::Ignored) => {
+                    let message = format!("{key} is for another controller, and has no effect");
+                    self.findings.warn(object, "InvalidAnnotation", message);
+                }
+                None => {}
+            }
+        }
+        if !restricting.is_empty() {
+            let message = format!(
+                "all requests get status 403, because this controller does not implement the access control of {}. \
+                 Use the controller that does, or remove these annotations to serve everybody",
+                restricting.join(", ")
+            );
+            self.findings.warn(object, "UnsupportedAccessControl", message);
+        }
+        !restricting.is_empty()
     }
 }

@@ -49,6 +49,7 @@ pub(super) fn proxy(
 ) -> Proxy {
     let mut config = orlop_proxy::Config::new(settings.name.clone(), Some(cluster.cluster_cidr.clone()));
     config.service_cidr.clone_from(&cluster.service_cidr);
+    config.floating_ips.extend(cluster.virtual_ip.map(IpAddr::V4));
     config.mode = settings.args.runs(Part::Proxy).then(|| match settings.args.proxy_mode {
         ProxyMode::Nftables => Mode::Nftables,
         ProxyMode::Auto if orlop_preflight::is_on_path("nft") => Mode::Nftables,

@@ -1,0 +1,173 @@
+//! Annotations of other ingress controllers. None is implemented; those that restrict access close the Ingress.
+
+/// Domains of controllers that do not have `ingress` in theirs. Subdomains count too.
+const DOMAINS: [&str; 20] = [
+    "apisix.apache.org",
+    "bunkerweb.io",
+    "citrix.com",
+    "f5.com",
+    "getambassador.io",
+    "haproxy.com",
+    "haproxy.org",
+    "higress.io",
+    "konghq.com",
+    "ngrok.com",
+    "nginx.com",
+    "nginx.org",
+    "projectcontour.io",
+    "router.openshift.io",
+    "traefik.containo.us",
+    "traefik.io",
+    "tyk.io",
+    "voyager.appscode.com",
+    "voyagermesh.com",
+    "zalando.org",
+];
+
+/// Words in the name of an annotation that authenticates clients or filters their addresses. Middlewares, plugins and
+/// filters are defined elsewhere, so they may do either.
+const RESTRICTING_WORDS: &str = "auth authn authz authentication authorization authenticated basicauth oauth oauth2 oidc \
+    openid saml ldap jwt apikey mtls satisfy acl allowed allowlist whitelist denylist blacklist blocklist \
+    middleware middlewares plugin plugins policies";
+
+/// The same for parts of a name that span several words.
+const RESTRICTING_PHRASES: [&str; 16] = [
+    "allow-list",
+    "white-list",
+    "deny-list",
+    "black-list",
+    "source-range",
+    "inbound-cidrs",
+    "security-group",
+    "client-ca",
+    "verify-client",
+    "tls-options",
+    "traffic-policy",
+    "skipper-filter",
+    "skipper-predicate",
+    "skipper-routes",
+    "deny-ip",
+    "allow-ip",
+];
+
+/// Words in a snippet of nginx or HAProxy configuration that turn clients away.
+const RESTRICTING_DIRECTIVES: &str =
+    "allow deny reject silent-drop tarpit auth satisfy internal include ssl_verify_client 401 403 404 444";
+
+/// What an annotation means here.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Foreign {
+    /// It has no effect.
+    Ignored,
+    /// Serving the Ingress without it could admit clients that its owner keeps out.
+    RestrictsAccess,
+}
+
+/// `None` unless the annotation is for another ingress controller.
+pub(super) fn classify(key: &str, value: &str) -> Option<Foreign> {
+    let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
+    // Traefik 1 also took names without a domain.
+    let (domain, name) =
+        key.split_once('/').or_else(|| Some(("traefik.io", key.strip_prefix("traefik.")?)))?;
+    let is_known =
+        |known: &&str| domain.strip_suffix(known).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
+    if !domain.split(['.', '-']).any(|label| label == "ingress") && !DOMAINS.iter().any(is_known) {
+        return None;
+    }
+    Some(if restricts(&name.replace(['.', '_'], "-"), &value) {
+        Foreign::RestrictsAccess
+    } else {
+        Foreign::Ignored
+    })
+}
+
+fn restricts(name: &str, value: &str) -> bool {
+    let is_in = |list: &str, word: &str| list.split_whitespace().any(|listed| listed == word);
+    let has = |word: &str| name.split('-').any(|own| own == word);
+    if matches!(value, "" | "false" | "off" | "none") {
+        return false;
+    }
+    if has("snippet") || has("snippets") || name.starts_with("config-") {
+        let mut words = value.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
+        return words.any(|word| {
+            is_in(RESTRICTING_DIRECTIVES, word)
+                || ["auth_", "http_auth", "access_by_lua", "secure_link"]
+                    .iter()
+                    .any(|start| word.starts_with(start))
+        });
+    }
+    // Exemptions from a rate limit and the origins of CORS keep nobody out, nor does a list of everybody.
+    let is_allow_list = ["allow", "white", "inbound"].iter().any(|word| name.contains(word));
+    if has("limit")
+        || has("cors")
+        || is_allow_list && value.split(',').any(|range| range.trim() == "0.0.0.0/0")
+    {
+        return false;
+    }
+    name == "policy"
+        || name.split('-').any(|word| is_in(RESTRICTING_WORDS, word))
+        || RESTRICTING_PHRASES.iter().any(|phrase| name.contains(phrase))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(expected: Option<&Foreign>, lines: &str) {
+        for line in lines.lines() {
+            let (key, value) = line.trim().split_once('=').unwrap_or((line.trim(), "x"));
+            let key = key.replace("N/", "nginx.ingress.kubernetes.io/");
+            assert_eq!(classify(&key, value).as_ref(), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn access_control_is_recognized() {
+        check(
+            Some(&Foreign::RestrictsAccess),
+            "N/auth-type
+            N/auth-url
+            N/auth-tls-secret
+            N/whitelist-source-range=10.0.0.0/8
+            N/denylist-source-range=0.0.0.0/0
+            N/server-snippet=location /admin { deny all; }
+            N/configuration-snippet=auth_request /check;
+            ingress.kubernetes.io/auth-secret
+            traefik.ingress.kubernetes.io/router.middlewares
+            traefik.ingress.kubernetes.io/router.tls.options
+            traefik.frontend.auth.basic
+            haproxy.org/auth-type
+            haproxy.org/allow-list
+            haproxy.org/backend-config-snippet=http-request deny if !office
+            haproxy-ingress.github.io/oauth
+            haproxy.router.openshift.io/ip_whitelist
+            nginx.org/basic-auth-secret
+            nginx.com/jwt-key
+            konghq.com/plugins
+            alb.ingress.kubernetes.io/inbound-cidrs
+            k8s.apisix.apache.org/blocklist-source-range
+            ingress.pomerium.io/policy
+            ingress.pomerium.io/allowed_users
+            zalando.org/skipper-filter",
+        );
+    }
+
+    #[test]
+    fn other_annotations_close_nothing() {
+        check(
+            Some(&Foreign::Ignored),
+            "N/proxy-body-size
+            N/enable-global-auth=false
+            N/limit-whitelist
+            N/cors-allow-headers=Authorization
+            N/whitelist-source-range=0.0.0.0/0, ::/0
+            N/configuration-snippet=more_set_headers \"Access-Control-Allow-Headers: Authorization\";
+            alb.ingress.kubernetes.io/ssl-policy
+            traefik.ingress.kubernetes.io/router.entrypoints",
+        );
+        check(
+            None,
+            "kubernetes.io/ingress.class\ncert-manager.io/issuer\nexample.com/auth\norlop.dev/timeout\nauthor",
+        );
+    }
+}
