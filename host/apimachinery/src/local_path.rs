@@ -8,3 +8,6 @@ pub const FOLDER: &str = "orlop.dev/local-path-folder";
 pub const REMOVE_ON: &str = "orlop.dev/remove-on";
 /// `status.reason` of a volume whose node has done so.
 pub const REMOVED: &str = "Removed";
+/// Label of a volume: the node that may create its directory. The node empties the value once the directory exists, so
+/// that a lost directory is reported and not created again. Volumes provisioned by 0.1 do not have the label.
+pub const CREATE_ON: &str = "orlop.dev/create-on";

@@ -1,16 +1,16 @@
 //! The objects that names are made of, on disk, so that a node that starts while no master can be reached answers its pods.
 //!
-//! The file holds the objects as the API gave them. It is replaced as a whole and not synced: what a loss of power takes
-//! is fetched again, and a damaged file counts as none.
+//! The file holds the objects as the API gave them. It is replaced durably as a whole. A file that is damaged or of
+//! another format is ignored, and written again once the API answers.
 
 use bytes::Bytes;
 use orlop_apimachinery::Object;
 use orlop_client::{Cache, Delta};
+use orlop_durable::StagedFile;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use std::fs::{self, File, OpenOptions};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -53,9 +53,7 @@ impl Sources {
 
     /// Replaces the file.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
-        let new = path.with_extension("new");
-        let options = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        let mut out = BufWriter::new(options);
+        let mut out = BufWriter::new(StagedFile::create(path, orlop_durable::PRIVATE)?);
         write!(out, "{{\"version\":{VERSION}")?;
         for (key, cache) in
             [("services", &self.services), ("slices", &self.slices), ("settings", &self.settings)]
@@ -70,8 +68,7 @@ impl Sources {
             out.write_all(b"]")?;
         }
         out.write_all(b"}\n")?;
-        out.into_inner().map_err(io::IntoInnerError::into_error)?;
-        fs::rename(&new, path)
+        out.into_inner().map_err(io::IntoInnerError::into_error)?.commit()
     }
 }
 
@@ -148,8 +145,11 @@ mod tests {
         assert!(known.slices.is_empty());
         assert_eq!(names(&known.settings), ["kube-dns"]);
         for bad in ["", "{", r#"{"version":2}"#, r#"{"version":1,"services":{}}"#] {
-            fs::write(&path, bad).unwrap();
+            std::fs::write(&path, bad).unwrap();
             assert!(load(&path).is_none(), "{bad}");
         }
+        let format_1 = r#"{"version":1,"services":[{"metadata":{"name":"web"}}],"slices":[],"settings":[]}"#;
+        std::fs::write(&path, format_1).unwrap();
+        assert_eq!(names(&load(&path).unwrap().services), ["web"]);
     }
 }

@@ -105,7 +105,9 @@ impl Addresses {
                 }
                 None => {
                     tracing::warn!(file = %file.path().display(), "removing a file that is not a lease of this network");
-                    fs::remove_file(file.path())?;
+                    if let Err(error) = fs::remove_file(file.path()) {
+                        tracing::warn!(file = %file.path().display(), %error, "cannot remove it");
+                    }
                 }
             }
         }
@@ -183,10 +185,9 @@ impl Addresses {
     }
 
     fn write(&self, address: Ipv4Addr, lease: &Lease) -> io::Result<()> {
-        // A half-written file must not count as a lease, nor make one vanish.
-        let new = self.folder.join(format!("{address}.new"));
-        fs::write(&new, serde_json::to_vec(lease)?)?;
-        fs::rename(&new, self.folder.join(address.to_string()))
+        // Not synced: no pod's interface survives a power cut, and `load` removes a damaged lease.
+        let path = self.folder.join(address.to_string());
+        orlop_durable::write_unsynced(path, serde_json::to_vec(lease)?, orlop_durable::PUBLIC)
     }
 }
 
@@ -240,5 +241,19 @@ mod tests {
         assert_eq!(remembered::pod_cidr(folder.path()), Some(old), "which is no lease, and stays");
         let a = Addresses::load(folder.path(), new, &[]).unwrap();
         assert_eq!(a.of("a"), None);
+    }
+
+    #[test]
+    fn files_of_format_1_are_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let lease =
+            r#"{"version":1,"pod":"a","hostPorts":[{"protocol":"TCP","hostPort":80,"containerPort":8080}]}"#;
+        fs::write(folder.path().join("10.9.8.3"), lease).unwrap();
+        fs::write(folder.path().join(remembered::FILE), r#"{"version":1,"podCIDR":"10.9.8.0/29"}"#).unwrap();
+        let cidr = remembered::pod_cidr(folder.path()).unwrap();
+        let addresses = Addresses::load(folder.path(), cidr, &[]).unwrap();
+        assert_eq!(addresses.lease("a").unwrap().host_ports[0].container_port, 8080);
+        fs::write(folder.path().join(remembered::FILE), "").unwrap();
+        assert_eq!(remembered::pod_cidr(folder.path()), None);
     }
 }

@@ -28,8 +28,7 @@ pub(crate) fn pod_cidr(folder: &Path) -> Option<Cidr> {
 
 /// Remembers the podCIDR.
 pub(crate) fn remember(folder: &Path, pod_cidr: Cidr) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    let new = folder.join(format!("{FILE}.new"));
-    fs::write(&new, serde_json::to_vec(&Remembered { version: 1, pod_cidr: pod_cidr.to_string() })?)?;
-    fs::rename(&new, folder.join(FILE))
+    orlop_durable::create_dir_all(folder, 0o755)?;
+    let text = serde_json::to_vec(&Remembered { version: 1, pod_cidr: pod_cidr.to_string() })?;
+    orlop_durable::write(folder.join(FILE), text, orlop_durable::PUBLIC)
 }

@@ -197,3 +197,15 @@ impl Allocations {
         self.keep(&mut shares, uid, share).map(|()| first)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_1_is_read() {
+        let text = r#"{"users":1879048192,"containers":{"c":{"before":false,"beside":true,"cpus":[2],"devices":{"a.b/c":["0"]}}}}"#;
+        let share: Share = crate::notes::tests::parse(text).unwrap();
+        assert_eq!((share.users, share.containers["c"].cpus.len()), (Some(1_879_048_192), 1));
+    }
+}

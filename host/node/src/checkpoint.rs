@@ -18,9 +18,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -33,8 +33,6 @@ const MOST_BYTES: u64 = 8 << 20;
 const MOST_PODS: usize = 4096;
 /// The pod's own record.
 const POD: &str = "pod.json";
-/// What is being written.
-const NEW: &str = ".new";
 
 /// The outside of every record.
 #[derive(Serialize, Deserialize)]
@@ -179,11 +177,8 @@ fn absent(result: io::Result<()>) -> io::Result<()> {
 
 fn write(dir: &Path, file: &str, record: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    let new = dir.join(NEW);
     // Environments may say what only the pod should know.
-    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    out.write_all(record)?;
-    fs::rename(&new, dir.join(file))
+    orlop_durable::write_unsynced(dir.join(file), record, orlop_durable::PRIVATE)
 }
 
 /// `None` where there is no record, or none that can be used.
@@ -244,5 +239,10 @@ mod tests {
             fs::write(&record, bad).unwrap();
             assert!(again.pods().is_empty(), "{bad}");
         }
+        fs::write(&record, r#"{"version":1,"object":{"metadata":{"name":"web","uid":"a"}}}"#).unwrap();
+        assert_eq!(again.pods().len(), 1, "format 1");
+        let format_1 = r#"{"version":1,"object":{"services":[["A","1"]],"configMaps":{"gone":null}}}"#;
+        fs::write(record.with_file_name("environment-c.json"), format_1).unwrap();
+        assert_eq!(again.environment("a", "c").await.unwrap().config_maps.len(), 1);
     }
 }

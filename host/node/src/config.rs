@@ -47,6 +47,8 @@ pub struct NodeConfig {
     pub resolv_conf: PathBuf,
     /// Capacity of `pods`.
     pub max_pods: u32,
+    /// Limit of processes and threads in each pod.
+    pub pod_max_pids: Option<i64>,
     /// Milli-CPUs kept back from `allocatable`.
     pub reserved_cpu_millis: i64,
     /// Bytes of memory kept back from `allocatable`.
@@ -135,6 +137,7 @@ impl NodeConfig {
             cluster_domain: "cluster.local".to_owned(),
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
             max_pods: 110,
+            pod_max_pids: None,
             reserved_cpu_millis: 0,
             reserved_memory_bytes: 0,
             reserved_storage_bytes: 0,

@@ -10,6 +10,7 @@
 
 mod allocations;
 mod api;
+mod budget;
 mod checkpoint;
 mod config;
 mod container;
@@ -27,6 +28,7 @@ mod objects;
 mod pod;
 mod pods;
 mod qos;
+mod qos_cgroups;
 mod quantity;
 mod registration;
 mod server;

@@ -137,6 +137,7 @@ impl Node {
             features: self.runtime.status().await.map_err(NodeError::Runtime)?.features,
             runtime_name: self.runtime.version().await.map_or_else(|_| "runc".to_owned(), |v| v.runtime_name),
             registry: registry.clone(),
+            pods_changed: Default::default(),
             objects,
             config: config.clone(),
         });
@@ -220,7 +221,8 @@ impl Node {
         tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
             let (plugins, shutdown) = (registration::follow(node.clone()), shutdown::follow(node.clone()));
             let (volumes, cpus) = (node.volumes.csi.keep_releasing(), node.allocations.keep_apart(&node));
-            tokio::join!(evictor.run(), plugins, shutdown, volumes, cpus, static_pods::url::follow(&node));
+            let (weights, manifests) = (crate::qos_cgroups::run(&node), static_pods::url::follow(&node));
+            tokio::join!(evictor.run(), plugins, shutdown, volumes, cpus, weights, manifests);
         }));
         tasks.spawn(devices::serve(shared.clone(), cancel.clone()));
         tasks.spawn(collector.run(cancel.clone()));

@@ -5,8 +5,10 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, Cache, Informer, ListOptions};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use std::any::Any;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -33,6 +35,9 @@ struct Entry {
     cache: Cache,
     stop: CancellationToken,
     pods: Arc<Mutex<HashSet<Box<str>>>>,
+    /// The parsed form and its resource version, shared for as long as somebody uses it: many containers may refer to one
+    /// large object at the same time.
+    parsed: Option<(u64, Weak<dyn Any + Send + Sync>)>,
 }
 
 /// Told the uid of a pod whose object changed.
@@ -84,7 +89,7 @@ impl Objects {
         }));
         let (cache, run) = informer.start(stop.clone());
         self.tasks.spawn(run);
-        entries.insert(key, Entry { cache: cache.clone(), stop, pods });
+        entries.insert(key, Entry { cache: cache.clone(), stop, pods, parsed: None });
         cache
     }
 
@@ -104,6 +109,26 @@ impl Objects {
                 Err(format!("failed to sync {kind} cache: timed out waiting for the condition"))
             }
         }
+    }
+
+    fn parse<T: DeserializeOwned + Send + Sync + 'static>(
+        &self,
+        kind: Kind,
+        object: &Object,
+    ) -> serde_json::Result<Arc<T>> {
+        let (key, version) =
+            ((kind, object.namespace().into(), object.name().into()), object.meta().resource_version);
+        let known = self.entries.lock().get(&key).and_then(|entry| entry.parsed.clone());
+        if let Some(shared) =
+            known.filter(|(of, _)| *of == version).and_then(|(_, it)| it.upgrade()?.downcast().ok())
+        {
+            return Ok(shared);
+        }
+        let parsed = Arc::new(object.parse::<T>()?);
+        if let Some(entry) = self.entries.lock().get_mut(&key) {
+            entry.parsed = Some((version, Arc::<T>::downgrade(&parsed)));
+        }
+        Ok(parsed)
     }
 
     /// Begins to watch all of `names` for the pod `uid`, so that they are at hand when a container starts again, whether
@@ -136,18 +161,19 @@ impl Objects {
         let mut sources = Sources::default();
         for (name, object) in names.config_maps.iter().zip(maps) {
             let parsed = match object? {
-                Some(o) => {
-                    Some(Arc::new(o.parse::<ConfigMap>().map_err(|e| format!("configmap \"{name}\": {e}"))?))
-                }
+                Some(o) => Some(
+                    self.parse::<ConfigMap>(Kind::ConfigMap, &o)
+                        .map_err(|e| format!("configmap \"{name}\": {e}"))?,
+                ),
                 None => None,
             };
             sources.config_maps.insert(name.clone(), parsed);
         }
         for (name, object) in names.secrets.iter().zip(secrets) {
             let parsed = match object? {
-                Some(o) => {
-                    Some(Arc::new(o.parse::<Secret>().map_err(|e| format!("secret \"{name}\": {e}"))?))
-                }
+                Some(o) => Some(
+                    self.parse::<Secret>(Kind::Secret, &o).map_err(|e| format!("secret \"{name}\": {e}"))?,
+                ),
                 None => None,
             };
             sources.secrets.insert(name.clone(), parsed);

@@ -286,6 +286,7 @@ impl Pods {
             for key in self.by_age(keys) {
                 self.reconcile(&key).await;
             }
+            self.shared.pods_changed.notify_one();
         }
     }
 

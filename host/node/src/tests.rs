@@ -7,6 +7,8 @@ mod pods;
 mod resize;
 mod runtime;
 mod serving;
+mod shutdown;
+mod volumes;
 
 use crate::{Node, NodeConfig};
 use orlop_apimachinery::Gvr;

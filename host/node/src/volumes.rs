@@ -23,6 +23,7 @@ pub(crate) mod space;
 pub(crate) mod subpath;
 pub(crate) mod teardown;
 
+use crate::budget::Budget;
 use crate::config::NodeConfig;
 use crate::container::env::{self, Names, Sources};
 use crate::container::fields::PodFacts;
@@ -111,6 +112,13 @@ fn references_of_starts(pod: &Pod) -> Names {
     names
 }
 
+/// How many different ConfigMaps and Secrets a pod refers to.
+pub(crate) fn count_references(pod: &Pod) -> usize {
+    let (of_volumes, of_starts) = (references(pod), references_of_starts(pod));
+    of_volumes.config_maps.union(&of_starts.config_maps).count()
+        + of_volumes.secrets.union(&of_starts.secrets).count()
+}
+
 /// The kind of a volume whose files come from the API, as its folder is called.
 fn plugin_of_api(volume: &Volume) -> Option<&'static str> {
     if volume.config_map.is_some() {
@@ -178,6 +186,7 @@ impl VolumeSet {
             };
         let mut mounted = Mounted::default();
         let mut steps = Vec::new();
+        let budget = &Budget::of_volumes();
         // Images are mounted by the runtime.
         for volume in spec_of(pod).volumes.iter().flatten().filter(|volume| volume.image.is_none()) {
             let name = volume.name.as_str();
@@ -186,7 +195,7 @@ impl VolumeSet {
                 continue;
             }
             let fail = |why: String| VolumeError::set_up(name, why);
-            let cx = Context { set: self, pod, uid, facts, sources: &sources, name, bound: None };
+            let cx = Context { set: self, pod, uid, facts, sources: &sources, budget, name, bound: None };
             let (place, step) = kind::of(volume).map_err(fail)?.prepare(&cx).await.map_err(fail)?;
             mounted.0.insert(name.to_owned(), place);
             steps.push((name.to_owned(), step));

@@ -313,6 +313,12 @@ impl Cgroups {
         if self.version() == Version::V1 && !resources.unified.is_empty() {
             return Err(RuntimeError::InvalidArgument("unified resources need cgroup v2".to_owned()));
         }
+        if resources.pids_limit > 0 && self.folder("pids", path).is_none() {
+            return Err(RuntimeError::Unavailable(
+                "cannot limit processes: mount the pids cgroup controller, or remove --pod-max-pids"
+                    .to_owned(),
+            ));
+        }
         let mut refused = Vec::new();
         for setting in settings(self.version(), resources) {
             let Some(folder) = self.folder(setting.controller, path) else { continue };

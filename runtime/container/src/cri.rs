@@ -32,6 +32,9 @@ pub use streams::*;
 /// Result of every runtime call.
 pub type Result<T, E = RuntimeError> = std::result::Result<T, E>;
 
+/// Output of a probe or hook that is kept, as by the kubelet.
+pub const MAX_PROBE_OUTPUT: usize = 10 * 1024;
+
 // === the traits ===
 
 /// CRI's RuntimeService, and through its supertrait the image service.
@@ -104,6 +107,17 @@ pub trait Runtime: ImageService {
         cmd: Vec<String>,
         timeout: Duration,
     ) -> Result<ExecSyncResponse>;
+
+    /// As [`Self::exec_sync`], for probes and hooks, of which many run at a time: output beyond [`MAX_PROBE_OUTPUT`] bytes
+    /// of each stream may be discarded.
+    async fn exec_probe(
+        &self,
+        container_id: &str,
+        cmd: Vec<String>,
+        timeout: Duration,
+    ) -> Result<ExecSyncResponse> {
+        self.exec_sync(container_id, cmd, timeout).await
+    }
 
     /// Runs a command with its streams. Dropping the session ends the command.
     async fn exec(&self, request: ExecRequest) -> Result<ExecSession>;

@@ -80,6 +80,18 @@ pub enum RuntimeError {
         #[source]
         source: std::io::Error,
     },
+    /// A later release wrote this file. Not retryable.
+    #[error(
+        "{} has format {found}, but this release reads only format {supported}: run the newer release again", path.display()
+    )]
+    NewerFormat {
+        /// The file.
+        path: std::path::PathBuf,
+        /// Its format number.
+        found: u32,
+        /// The highest that this release reads.
+        supported: u32,
+    },
     /// Anything else; a human must look.
     #[error("{0}")]
     Internal(String),

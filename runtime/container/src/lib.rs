@@ -9,10 +9,13 @@ pub mod image;
 pub mod kernel;
 mod loopback;
 pub mod mount_table;
+pub mod oom;
+mod record;
 pub mod remote;
 pub mod runc;
 mod signals;
 pub mod spec;
+pub mod tree;
 pub mod usage;
 
 pub use cri::{ImageService, NetworkError, PodKey, PodNetwork, Runtime};

@@ -198,7 +198,7 @@ impl RuncRuntime {
     ///
     /// # Errors
     /// `FailedPrecondition` when another process uses `root`; `Unavailable` without cgroups; `Io`;
-    /// `Internal` when records are damaged.
+    /// `NewerFormat` if a later release wrote the records.
     pub async fn open(config: RuncConfig) -> Result<Self, RuntimeError> {
         let folders = Folders { root: config.root.clone(), run: config.run.clone() };
         let (lock, store, cgroups, runc) = blocking({
@@ -221,8 +221,12 @@ impl RuncRuntime {
                         .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
                 }
                 let lock = take_lock(&folders.root)?;
-                std::fs::write(folders.root.join(CGROUP_ROOT), cgroup_root)
-                    .map_err(|e| RuntimeError::io("note the cgroup root", e))?;
+                orlop_durable::write_unsynced(
+                    folders.root.join(CGROUP_ROOT),
+                    cgroup_root,
+                    orlop_durable::PUBLIC,
+                )
+                .map_err(|e| RuntimeError::io("note the cgroup root", e))?;
                 let store = ImageStore::open(&folders.root.join("images"))?;
                 let cgroups = Cgroups::detect()?;
                 let runc = facts::find_runc(wanted.as_deref()).ok();

@@ -7,7 +7,7 @@
 pub mod seccomp;
 pub mod user;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -205,9 +205,11 @@ pub fn arguments(config: &ContainerConfig, image: &RunConfig) -> Result<Vec<Stri
 /// The image's environment with the container's over it.
 fn environment(input: &SpecInput<'_>) -> Vec<String> {
     let mut env: Vec<String> = Vec::new();
+    let mut positions: HashMap<String, usize> = HashMap::new();
     let mut set = |entry: String| {
         let name = entry.split('=').next().unwrap_or_default().to_owned();
-        match env.iter_mut().find(|e| e.split('=').next() == Some(&name)) {
+        let position = *positions.entry(name).or_insert(env.len());
+        match env.get_mut(position) {
             Some(slot) => *slot = entry,
             None => env.push(entry),
         }

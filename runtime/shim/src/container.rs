@@ -181,12 +181,12 @@ impl Container {
 
     /// Notes on disk that it runs.
     pub(crate) fn record_start(&self, pid: i32, at: i64) -> io::Result<()> {
-        replace_file(&self.dir.join(STARTED_FILE), &format!("{pid} {at}\n"))
+        orlop_durable::write(self.dir.join(STARTED_FILE), format!("{pid} {at}\n"), orlop_durable::PUBLIC)
     }
 
     /// Notes on disk how it ended.
     pub(crate) fn record_exit(&self, exit: &Exit) -> io::Result<()> {
-        replace_file(&self.dir.join(EXIT_FILE), &exit.encode())
+        orlop_durable::write(self.dir.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
     }
 
     /// Whether the kernel killed something of it for lack of memory.
@@ -194,11 +194,4 @@ impl Container {
         let Ok(text) = fs::read_to_string(&self.oom) else { return false };
         text.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count.trim() != "0")
     }
-}
-
-/// Old content or new, never half: survives our own death; not meant to survive the machine's.
-fn replace_file(path: &Path, content: &str) -> io::Result<()> {
-    let partial = path.with_extension("tmp");
-    fs::write(&partial, content)?;
-    fs::rename(&partial, path)
 }

@@ -5,7 +5,8 @@
 //! and its replies; closing the connection of an exec kills the command.
 //!
 //! A shim outlives its host and may be older than it: [`VERSION`] goes up with every change that an
-//! older peer would misread.
+//! older peer would misread. The files are lines of decimal fields in the format of that version; readers ignore
+//! fields that a later version appends.
 
 /// Version of this protocol, told in the answer to [`Request::State`].
 pub const VERSION: u32 = 1;
@@ -338,5 +339,7 @@ mod tests {
         }
         assert_eq!(Exit::decode(&exit.encode()), Some(exit));
         assert_eq!(Exit::decode("1 "), None);
+        assert_eq!(Exit::decode("137 12 1\n"), Some(exit), "as 0.1 wrote it");
+        assert_eq!(Exit::decode("137 12 1 appended\n"), Some(exit));
     }
 }

@@ -33,6 +33,9 @@ pub(crate) struct Server {
     reaped: u64,
     consoles: u64,
     closing: bool,
+    /// SIGTERM arrived: exit once no container runs. At a reboot the containers get the same signal and need their
+    /// grace period, so they are not killed. The host may still start containers while others run.
+    exit_when_idle: bool,
     buffer: Vec<u8>,
 }
 
@@ -73,6 +76,7 @@ impl Server {
             reaped: 0,
             consoles: 0,
             closing: false,
+            exit_when_idle: false,
             buffer: vec![0; MAX_MESSAGE],
         }
     }
@@ -81,7 +85,7 @@ impl Server {
     pub(crate) fn serve(mut self) {
         loop {
             let busy = self.containers.iter().any(|c| !matches!(c.phase, Phase::Exited));
-            if self.closing && !busy {
+            if (self.closing || self.exit_when_idle) && !busy {
                 return;
             }
             self.forget_clients();
@@ -138,9 +142,7 @@ impl Server {
     fn dispatch(&mut self, token: &Token, events: i16) {
         match *token {
             Token::Signals => {
-                if sys::drain_signals(&self.signals) {
-                    self.shut_down();
-                }
+                self.exit_when_idle |= sys::drain_signals(&self.signals);
                 while let Some((pid, code)) = sys::reap() {
                     self.ended(pid, code);
                 }

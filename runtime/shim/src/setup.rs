@@ -91,9 +91,7 @@ fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepa
     }
     let socket = sys::listen(SOCKET, libc::SOCK_SEQPACKET).map_err(|e| format!("serve {SOCKET}: {e}"))?;
     let record = format!("{} {} {pause}\n", std::process::id(), start_time().unwrap_or(0));
-    let partial = format!("{PID_FILE}.tmp");
-    fs::write(&partial, record)
-        .and_then(|()| fs::rename(&partial, PID_FILE))
+    orlop_durable::write_unsynced(PID_FILE, record, orlop_durable::PUBLIC)
         .map_err(|e| format!("write {PID_FILE}: {e}"))?;
     Ok((signals, socket, pause))
 }

@@ -37,14 +37,23 @@ fn cgroups_of(uid: &str) -> Vec<PathBuf> {
 orlop_tests::on_both_drivers!(pods_are_kept_apart);
 
 fn pods_are_kept_apart(driver: orlop_tests::Driver) -> Result<()> {
-    let args = vec!["--allowed-unsafe-sysctls=net.core.*,kernel.msgmax".to_owned()];
+    let args =
+        vec!["--allowed-unsafe-sysctls=net.core.*,kernel.msgmax".to_owned(), "--pod-max-pids=300".to_owned()];
     let mut c = Cluster::start_with(Options { driver, args, ..Options::default() })?;
     what_cannot_be_given_is_refused(&c)?;
     kernel_settings(&c)?;
     files_have_owners(&c)?;
     memory_is_bounded(&c)?;
+    processes_are_bounded(&c)?;
     what_runs_is_changed(&c)?;
     nothing_stays(&mut c)
+}
+
+fn processes_are_bounded(c: &Cluster) -> Result<()> {
+    says("oom_score_adj", &output(c, "pids", "", "", "cat /proc/self/oom_score_adj")?, "1000")?;
+    let cgroups = cgroups_of(&c.jsonpath(&["pod", "pids"], "{.metadata.uid}")?);
+    let limit = cgroups.iter().find_map(|cgroup| std::fs::read_to_string(cgroup.join("pids.max")).ok());
+    says("pids.max", &limit.unwrap_or_default(), "300")
 }
 
 fn what_cannot_be_given_is_refused(c: &Cluster) -> Result<()> {

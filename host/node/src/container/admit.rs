@@ -11,6 +11,11 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use orlop_container::cri::{RuntimeFeatures, SecurityProfile};
 use orlop_container::kernel::has_apparmor;
 
+/// The node watches each ConfigMap and Secret that a pod refers to.
+const MAX_REFERENCES: usize = 1000;
+/// Mounts of one container are compared with each other.
+const MAX_MOUNTS: usize = 1000;
+
 /// `status.reason` of a pod that fails here for good, and why.
 pub(crate) type Refusal = (&'static str, String);
 
@@ -32,13 +37,29 @@ fn check(pod: &Pod, node: &NodeConfig, runtime: &RuntimeFeatures) -> Result<(), 
         let why = "Pod requires node features that are not available: hostUsers false, which takes a network of the pod's own, Linux 6.3, and the embedded runtime or containerd 2";
         return Err(("PodFeatureUnsupported", why.to_owned()));
     }
+    size(pod)?;
     confinement(pod)
+}
+
+fn size(pod: &Pod) -> Result<(), Refusal> {
+    let too_many =
+        |limit: usize, what: &str| Err(("PodTooLarge", format!("a node supports at most {limit} {what}")));
+    if crate::volumes::count_references(pod) > MAX_REFERENCES {
+        return too_many(MAX_REFERENCES, "ConfigMaps and Secrets per pod");
+    }
+    if all_containers(spec_of(pod))
+        .any(|c| c.volume_mounts.as_ref().is_some_and(|all| all.len() > MAX_MOUNTS))
+    {
+        return too_many(MAX_MOUNTS, "volumeMounts per container");
+    }
+    Ok(())
 }
 
 /// Why this node will not run a container that is added to a pod which it runs.
 pub(crate) fn refusal_of(container: &Container) -> Option<Refusal> {
     let spec = PodSpec { containers: vec![container.clone()], ..PodSpec::default() };
-    confinement(&Pod { spec: Some(spec), ..Pod::default() }).err()
+    let pod = Pod { spec: Some(spec), ..Pod::default() };
+    size(&pod).and_then(|()| confinement(&pod)).err()
 }
 
 /// Where the kernel has no SELinux its options say nothing, as with the kubelet.
@@ -117,5 +138,19 @@ mod tests {
             with(sysctls("kernel.core_pattern"), json!({})),
             Some(("SysctlForbidden", "forbidden sysctl: \"kernel.core_pattern\" not allowlisted".to_owned()))
         );
+    }
+
+    #[test]
+    fn too_many_references_or_mounts_are_refused() {
+        for (count, refused) in [(1000, None), (1001, Some("PodTooLarge"))] {
+            let sources: Value = (0..count).map(|n| json!({"secretRef": {"name": n.to_string()}})).collect();
+            let mounts: Value =
+                (0..count).map(|n| json!({"name": "v", "mountPath": n.to_string()})).collect();
+            for container in
+                [json!({"name": "a", "envFrom": sources}), json!({"name": "a", "volumeMounts": mounts})]
+            {
+                assert_eq!(reason(json!({"spec": {"containers": [container]}})).map(|it| it.0), refused);
+            }
+        }
     }
 }

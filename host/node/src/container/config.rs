@@ -1,7 +1,7 @@
 //! What the runtime is told about one container.
 
 use super::confinement;
-use super::env::expand;
+use super::env::Environment;
 use super::sandbox::{POD_NAME, POD_NAMESPACE, POD_UID, namespaces};
 use crate::config::NodeConfig;
 use crate::pod::model::{spec_hash, spec_of};
@@ -9,7 +9,7 @@ use crate::qos::{self, cpu_quota, cpu_shares};
 use crate::quantity::cpu_millis;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, SeccompProfile};
 use orlop_container::cri::{
-    Capability, ContainerConfig, ContainerMetadata, ContainerSecurityContext, Image, ImageSpec, KeyValue,
+    Capability, ContainerConfig, ContainerMetadata, ContainerSecurityContext, Image, ImageSpec,
     LinuxContainerResources, Mount, SecurityProfile, SupplementalGroupsPolicy,
 };
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ pub(crate) const POD_GRACE: &str = "io.kubernetes.pod.terminationGracePeriod";
 pub(crate) struct Inputs<'a> {
     pub(crate) attempt: u32,
     pub(crate) image_ref: &'a str,
-    pub(crate) env: Vec<KeyValue>,
+    pub(crate) env: Environment,
     pub(crate) mounts: Vec<Mount>,
     pub(crate) memory_capacity: i64,
 }
@@ -52,15 +52,17 @@ pub(crate) fn message_path(spec: &Container) -> &str {
 }
 
 /// The configuration of one container.
+///
+/// # Errors
+/// The message of `CreateContainerConfigError`.
 pub(crate) fn container_config(
     pod: &Pod,
     uid: &str,
     spec: &Container,
     inputs: Inputs<'_>,
-) -> ContainerConfig {
-    let lookup = |name: &str| inputs.env.iter().find(|kv| kv.key == name).map(|kv| kv.value.clone());
-    let expand_all = |list: &Option<Vec<String>>| {
-        list.iter().flatten().map(|text| expand(text, lookup)).collect::<Vec<_>>()
+) -> Result<ContainerConfig, String> {
+    let expand_all = |field: &str, list: &Option<Vec<String>>| {
+        list.iter().flatten().map(|text| inputs.env.expand(field, text)).collect::<Result<Vec<_>, _>>()
     };
     let image = spec.image.clone().unwrap_or_default();
     let labels = [
@@ -76,15 +78,15 @@ pub(crate) fn container_config(
         (MESSAGE_POLICY, spec.termination_message_policy.clone().unwrap_or_else(|| "File".into())),
         (POD_GRACE, spec_of(pod).termination_grace_period_seconds.unwrap_or(30).to_string()),
     ];
-    ContainerConfig {
+    Ok(ContainerConfig {
         metadata: ContainerMetadata { name: spec.name.clone(), attempt: inputs.attempt },
         image: ImageSpec {
             image: if inputs.image_ref.is_empty() { image.clone() } else { inputs.image_ref.to_owned() },
             user_specified_image: image,
             annotations: std::collections::BTreeMap::new(),
         },
-        command: expand_all(&spec.command),
-        args: expand_all(&spec.args),
+        command: expand_all("command", &spec.command)?,
+        args: expand_all("args", &spec.args)?,
         working_dir: spec.working_dir.clone().unwrap_or_default(),
         mounts: inputs.mounts,
         devices: Vec::new(),
@@ -98,8 +100,8 @@ pub(crate) fn container_config(
         resources: resources(spec_of(pod), spec, inputs.memory_capacity),
         security_context: security(pod, spec),
         stop_signal: spec.lifecycle.as_ref().and_then(|l| l.stop_signal.clone()).unwrap_or_default(),
-        envs: inputs.env,
-    }
+        envs: inputs.env.into_list(),
+    })
 }
 
 /// The limits of one container.
@@ -188,7 +190,10 @@ pub(crate) fn verify_non_root(pod: &Pod, uid: &str, spec: &Container, image: &Im
         (Some(0), _) | (None, "") => {
             Err(format!("container has runAsNonRoot and image will run as root {whom}"))
         }
-        (Some(_), _) => Ok(()),
+        (Some(uid), _) if orlop_container::spec::user::is_valid_id(uid) => Ok(()),
+        (Some(uid), _) => {
+            Err(format!("container has runAsNonRoot and image has an invalid user ID ({uid}) {whom}"))
+        }
         (None, user) => Err(format!(
             "container has runAsNonRoot and image has non-numeric user ({user}), cannot verify user is non-root {whom}"
         )),
@@ -212,14 +217,11 @@ mod tests {
         }))
         .unwrap();
         let spec = &pod.spec.as_ref().unwrap().containers[0];
-        let inputs = Inputs {
-            attempt: 3,
-            image_ref: "sha256:1",
-            env: vec![KeyValue { key: "A".into(), value: "1".into() }],
-            mounts: Vec::new(),
-            memory_capacity: 1 << 30,
-        };
-        let c = container_config(&pod, "u1", spec, inputs);
+        let mut env = Environment::new(&pod);
+        env.set("A".into(), "1".into()).unwrap();
+        let inputs =
+            Inputs { attempt: 3, image_ref: "sha256:1", env, mounts: Vec::new(), memory_capacity: 1 << 30 };
+        let c = container_config(&pod, "u1", spec, inputs).unwrap();
         assert_eq!(c.args, ["echo 1 $(B)"]);
         assert_eq!(c.log_path, "a/3.log");
         assert_eq!((c.resources.cpu_quota, c.resources.cpu_shares), (50_000, 512));
@@ -240,5 +242,11 @@ mod tests {
             used_at: 0,
         };
         assert_eq!(verify_non_root(&pod, "u1", spec, &image), Ok(()));
+        let by_image = json!({"spec": {"securityContext": {"runAsNonRoot": true}, "containers": []}});
+        let by_image: Pod = serde_json::from_value(by_image).unwrap();
+        for (uid, is_allowed) in [(1000, true), (0, false), (-1, false), (1 << 32, false)] {
+            let image = Image { uid: Some(uid), ..image.clone() };
+            assert_eq!(verify_non_root(&by_image, "u1", spec, &image).is_ok(), is_allowed, "{uid}");
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! variable wins, and `env` may refer to what came before it.
 
 use super::fields::{PodFacts, field, resource};
+use crate::budget::{Budget, MAX_STRING_BYTES};
 use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, Pod, Secret};
 use orlop_container::cri::KeyValue;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +16,9 @@ pub(crate) struct Sources {
     pub(crate) config_maps: BTreeMap<String, Option<Arc<ConfigMap>>>,
     pub(crate) secrets: BTreeMap<String, Option<Arc<Secret>>>,
 }
+
+/// What the kernel needs for a string beside its bytes: a NUL and a pointer.
+const STRING_OVERHEAD: usize = 1 + size_of::<usize>();
 
 /// Names of ConfigMaps and Secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,38 +41,62 @@ pub(crate) fn references(container: &Container) -> Names {
     names
 }
 
-/// Replaces `$(NAME)` by what `lookup` knows; unknown references stay, `$$` is a dollar.
-pub(crate) fn expand(text: &str, lookup: impl Fn(&str) -> Option<String>) -> String {
-    let mut out = String::with_capacity(text.len());
+/// The parts of `maps` that the environment of `container` is made of.
+pub(crate) fn used_config_maps(
+    container: &Container,
+    maps: &BTreeMap<String, Option<Arc<ConfigMap>>>,
+) -> BTreeMap<String, Option<Arc<ConfigMap>>> {
+    let whole: BTreeSet<&String> = container
+        .env_from
+        .iter()
+        .flatten()
+        .filter_map(|from| Some(&from.config_map_ref.as_ref()?.name))
+        .collect();
+    let keys: BTreeSet<(&String, &String)> = container
+        .env
+        .iter()
+        .flatten()
+        .filter_map(|e| e.value_from.as_ref()?.config_map_key_ref.as_ref())
+        .map(|r| (&r.name, &r.key))
+        .collect();
+    let used = |name: &String, map: &ConfigMap| {
+        let data =
+            map.data.iter().flatten().filter(|(key, _)| whole.contains(name) || keys.contains(&(name, key)));
+        let data = Some(data.map(|(key, value)| (key.clone(), value.clone())).collect());
+        Arc::new(ConfigMap { data, ..ConfigMap::default() })
+    };
+    maps.iter().map(|(name, map)| (name.clone(), map.as_ref().map(|map| used(name, map)))).collect()
+}
+
+fn too_long(what: impl std::fmt::Display) -> String {
+    format!("{what} exceeds {MAX_STRING_BYTES} bytes, the most that Linux passes to a process in one string")
+}
+
+/// Replaces `$(NAME)` by what `lookup` knows; unknown references stay, `$$` is a dollar. `None` if the result would be
+/// too long for a process.
+fn expand<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+    let mut out = String::new();
+    let mut push = |part: &str| (out.len() + part.len() < MAX_STRING_BYTES).then(|| out.push_str(part));
     let mut rest = text;
-    while let Some(at) = rest.find('$') {
-        out.push_str(&rest[..at]);
-        let after = &rest[at + 1..];
-        if let Some(tail) = after.strip_prefix('$') {
-            out.push('$');
-            rest = tail;
-        } else if let Some(tail) = after.strip_prefix('(') {
-            if let Some((name, tail)) = tail.split_once(')') {
-                match lookup(name) {
-                    Some(value) => out.push_str(&value),
-                    None => {
-                        out.push_str("$(");
-                        out.push_str(name);
-                        out.push(')');
-                    }
-                }
-                rest = tail;
-            } else {
-                out.push_str("$(");
-                rest = tail;
+    // Searching again after each `$(` that is never closed would take quadratic time.
+    let mut may_close = true;
+    while let Some((before, after)) = rest.split_once('$') {
+        push(before)?;
+        let opened = after.strip_prefix('(').filter(|_| may_close);
+        if let Some((name, tail)) = opened.and_then(|inner| inner.split_once(')')) {
+            match lookup(name) {
+                Some(value) => push(value)?,
+                None => ["$(", name, ")"].into_iter().try_for_each(&mut push)?,
             }
+            rest = tail;
         } else {
-            out.push('$');
-            rest = after;
+            may_close &= opened.is_none();
+            push("$")?;
+            rest = after.strip_prefix('$').unwrap_or(after);
         }
     }
-    out.push_str(rest);
-    out
+    push(rest)?;
+    Some(out)
 }
 
 /// The environment, in the order of definition.
@@ -81,10 +109,10 @@ pub(crate) fn environment(
     services: Vec<(String, String)>,
     sources: &Sources,
     facts: &PodFacts,
-) -> Result<Vec<KeyValue>, String> {
-    let mut vars = Vars::default();
+) -> Result<Environment, String> {
+    let mut vars = Environment::new(pod);
     for (key, value) in services {
-        vars.set(key, value);
+        vars.set(key, value).map_err(|why| format!("{why}; set enableServiceLinks to false"))?;
     }
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     for from in container.env_from.iter().flatten() {
@@ -93,7 +121,7 @@ pub(crate) fn environment(
             match sources.config_maps.get(&r.name).and_then(Option::as_ref) {
                 Some(map) => {
                     for (key, value) in map.data.iter().flatten() {
-                        vars.set(format!("{prefix}{key}"), value.clone());
+                        vars.set(format!("{prefix}{key}"), value.clone())?;
                     }
                 }
                 None if r.optional == Some(true) => {}
@@ -104,7 +132,7 @@ pub(crate) fn environment(
             match sources.secrets.get(&r.name).and_then(Option::as_ref) {
                 Some(secret) => {
                     for (key, value) in secret.data.iter().flatten() {
-                        vars.set(format!("{prefix}{key}"), String::from_utf8_lossy(&value.0).into_owned());
+                        vars.set(format!("{prefix}{key}"), String::from_utf8_lossy(&value.0).into_owned())?;
                     }
                 }
                 None if r.optional == Some(true) => {}
@@ -114,20 +142,32 @@ pub(crate) fn environment(
     }
     for e in container.env.iter().flatten() {
         if let Some(value) = value_of(pod, container, namespace, e, &vars, sources, facts)? {
-            vars.set(e.name.clone(), value);
+            vars.set(e.name.clone(), value)?;
         }
     }
-    Ok(vars.list)
+    // Not in `set`: a later variable may replace a long one.
+    match vars.list.iter().find(|kv| kv.key.len() + 1 + kv.value.len() >= MAX_STRING_BYTES) {
+        Some(kv) => Err(too_long(format_args!("environment variable {:.256}", kv.key))),
+        None => Ok(vars),
+    }
 }
 
-#[derive(Default)]
-struct Vars {
+/// The variables of a container. They and everything that is expanded from them share one [`Budget`].
+pub(crate) struct Environment {
     list: Vec<KeyValue>,
     at: BTreeMap<String, usize>,
+    budget: Budget,
 }
 
-impl Vars {
-    fn set(&mut self, key: String, value: String) {
+impl Environment {
+    /// An empty one for a container of `pod`.
+    pub(crate) fn new(pod: &Pod) -> Self {
+        let budget = Budget::of_container(crate::pod::model::spec_of(pod));
+        Self { list: Vec::new(), at: BTreeMap::new(), budget }
+    }
+
+    pub(crate) fn set(&mut self, key: String, value: String) -> Result<(), String> {
+        self.budget.charge(key.len() + 1 + value.len() + STRING_OVERHEAD)?;
         match self.at.get(&key).and_then(|at| self.list.get_mut(*at)) {
             Some(old) => old.value = value,
             None => {
@@ -135,10 +175,27 @@ impl Vars {
                 self.list.push(KeyValue { key, value });
             }
         }
+        Ok(())
     }
 
-    fn get(&self, key: &str) -> Option<String> {
-        self.at.get(key).and_then(|at| self.list.get(*at)).map(|kv| kv.value.clone())
+    fn get(&self, key: &str) -> Option<&str> {
+        self.at.get(key).and_then(|at| self.list.get(*at)).map(|kv| kv.value.as_str())
+    }
+
+    /// Expands `text`, an element of the container's `field`.
+    ///
+    /// # Errors
+    /// The message of `CreateContainerConfigError`.
+    pub(crate) fn expand(&self, field: &str, text: &str) -> Result<String, String> {
+        let expanded = expand(text, |name| self.get(name))
+            .ok_or_else(|| too_long(format_args!("a value of {field}")))?;
+        self.budget.charge(expanded.len() + STRING_OVERHEAD)?;
+        Ok(expanded)
+    }
+
+    /// In the order of definition.
+    pub(crate) fn into_list(self) -> Vec<KeyValue> {
+        self.list
     }
 }
 
@@ -147,12 +204,13 @@ fn value_of(
     container: &Container,
     namespace: &str,
     e: &EnvVar,
-    vars: &Vars,
+    vars: &Environment,
     sources: &Sources,
     facts: &PodFacts,
 ) -> Result<Option<String>, String> {
     let Some(from) = &e.value_from else {
-        return Ok(Some(expand(e.value.as_deref().unwrap_or_default(), |name| vars.get(name))));
+        let value = expand(e.value.as_deref().unwrap_or_default(), |name| vars.get(name));
+        return value.map(Some).ok_or_else(|| too_long(format_args!("environment variable {:.256}", e.name)));
     };
     if let Some(r) = &from.field_ref {
         return field(pod, facts, &r.field_path).map(Some);
@@ -198,9 +256,9 @@ mod tests {
     #[test]
     fn expansion_follows_upstream() {
         let lookup = |name: &str| match name {
-            "A" => Some("1".to_owned()),
-            "EMPTY" => Some(String::new()),
-            "REF" => Some("$(A)".to_owned()),
+            "A" => Some("1"),
+            "EMPTY" => Some(""),
+            "REF" => Some("$(A)"),
             _ => None,
         };
         for (text, want) in [
@@ -214,11 +272,12 @@ mod tests {
             ("$(REF)", "$(A)"),
             ("$A", "$A"),
             ("$(A", "$(A"),
+            ("$(A $$ $(B", "$(A $ $(B"),
             ("end$", "end$"),
             ("\u{e9}$(A)\u{e9}", "\u{e9}1\u{e9}"),
             ("$()", "$()"),
         ] {
-            assert_eq!(expand(text, lookup), want, "{text}");
+            assert_eq!(expand(text, lookup).unwrap(), want, "{text}");
         }
     }
 
@@ -253,12 +312,60 @@ mod tests {
         let mut sources = Sources::default();
         sources.config_maps.insert("m".into(), Some(Arc::new(map)));
         let services = vec![("SVC".to_owned(), "10.0.0.1".to_owned())];
-        let env = environment(&pod, &container, services.clone(), &sources, &facts()).unwrap();
+        let env = environment(&pod, &container, services.clone(), &sources, &facts()).unwrap().into_list();
         let flat: Vec<String> = env.iter().map(|kv| format!("{}={}", kv.key, kv.value)).collect();
         assert_eq!(flat, ["SVC=10.0.0.1", "P_x=over", "A=1-$(B)", "B=1", "C=1-$(B)10.0.0.1", "IP=10.0.0.7"]);
 
         sources.config_maps.insert("m".into(), None);
-        let error = environment(&pod, &container, services, &sources, &facts()).unwrap_err();
+        let error = environment(&pod, &container, services, &sources, &facts()).err().unwrap();
         assert_eq!(error, "configmap \"m\" not found");
+    }
+
+    fn build(containers: usize, container: serde_json::Value) -> Result<Environment, String> {
+        let pod = json!({"spec": {"containers": vec![json!({"name": "c"}); containers]}});
+        let map = json!({"data": {"big": "x".repeat(100_000), "small": "x"}});
+        let mut sources = Sources::default();
+        sources.config_maps.insert("m".into(), Some(Arc::new(serde_json::from_value(map).unwrap())));
+        let (pod, container) =
+            (serde_json::from_value(pod).unwrap(), serde_json::from_value(container).unwrap());
+        environment(&pod, &container, Vec::new(), &sources, &facts())
+    }
+
+    #[test]
+    fn expansion_is_bounded_per_value_and_in_total() {
+        let doubling = |count: usize| {
+            let more = (1..=count)
+                .map(|n| json!({"name": format!("V{n}"), "value": format!("$(V{0})$(V{0})", n - 1)}));
+            let env: Vec<_> = std::iter::once(json!({"name": "V0", "value": "x"})).chain(more).collect();
+            json!({"name": "c", "env": env})
+        };
+        assert!(build(1, doubling(64)).err().unwrap().starts_with("environment variable V17 exceeds"));
+        let env = build(1, doubling(16)).unwrap();
+        assert!(env.expand("args", "$(V16)$(V16)").unwrap_err().starts_with("a value of args exceeds"));
+        assert_eq!((0..100).take_while(|_| env.expand("args", "$(V16)").is_ok()).count(), 29);
+        assert!(
+            build(1000, doubling(16)).err().unwrap().contains("exceed the limit"),
+            "containers share a limit"
+        );
+
+        let copies: Vec<_> =
+            (0..30).map(|n| json!({"prefix": format!("P{n}"), "configMapRef": {"name": "m"}})).collect();
+        assert!(build(1, json!({"name": "c", "envFrom": copies[..20]})).is_ok());
+        assert!(build(1, json!({"name": "c", "envFrom": copies})).err().unwrap().contains("2097152 bytes"));
+    }
+
+    #[test]
+    fn only_used_keys_are_kept_for_a_restart() {
+        let map = json!({"data": {"a": "1", "b": "2"}, "binaryData": {"c": "AA=="}});
+        let map = Some(Arc::new(serde_json::from_value::<ConfigMap>(map).unwrap()));
+        let maps = BTreeMap::from([("one".to_owned(), map.clone()), ("all".to_owned(), map)]);
+        let container = json!({"name": "c", "envFrom": [{"configMapRef": {"name": "all"}}],
+            "env": [{"name": "A", "valueFrom": {"configMapKeyRef": {"name": "one", "key": "a"}}}]});
+        let used = json!(used_config_maps(&serde_json::from_value(container).unwrap(), &maps));
+        assert_eq!(
+            (&used["one"]["data"], &used["all"]["data"]),
+            (&json!({"a": "1"}), &json!({"a": "1", "b": "2"}))
+        );
+        assert!(used["all"]["binaryData"].is_null());
     }
 }

@@ -108,7 +108,10 @@ pub(crate) fn config(
         annotations: pod.metadata.annotations.clone().unwrap_or_default(),
         labels,
         cgroup_parent: qos::cgroup_parent(&node.cgroup_root, pod, uid),
-        resources: pod_resources(spec),
+        resources: LinuxContainerResources {
+            pids_limit: node.pod_max_pids.unwrap_or(0),
+            ..pod_resources(spec)
+        },
         sysctls: context
             .and_then(|c| c.sysctls.as_ref())
             .map(|list| list.iter().map(|s| (s.name.clone(), s.value.clone())).collect())

@@ -130,7 +130,7 @@ fn compress(file: &Rotated) -> io::Result<()> {
     io::copy(&mut plain, &mut encoder)?;
     // Readers know the file by the time of its last change.
     encoder.finish()?.set_modified(meta.modified()?)?;
-    fs::rename(&partial, &whole)?;
+    orlop_durable::rename(&partial, &whole)?;
     fs::remove_file(&file.path)
 }
 

@@ -71,6 +71,8 @@ pub(crate) struct Shared {
     pub(crate) runtime_name: String,
     /// The pods of this node, for who asks how much room they leave.
     pub(crate) registry: Arc<Registry>,
+    /// A pod was added, changed or removed.
+    pub(crate) pods_changed: tokio::sync::Notify,
 }
 
 /// How an operation ended.

@@ -25,7 +25,7 @@ pub(crate) async fn run(
     if let Some(exec) = &hook.exec {
         let command = exec.command.clone().unwrap_or_default();
         let shown = command.join(" ");
-        return match runtime.exec_sync(container_id, command, limit).await {
+        return match runtime.exec_probe(container_id, command, limit).await {
             Ok(r) if r.exit_code == 0 => Ok(()),
             Ok(r) => {
                 let mut output = r.stdout;

@@ -199,11 +199,11 @@ pub(crate) async fn ask(
     if let Some(exec) = &probe.exec {
         let command = exec.command.clone().unwrap_or_default();
         let shown = command.join(" ");
-        return match runtime.exec_sync(container_id, command, timeout).await {
+        return match runtime.exec_probe(container_id, command, timeout).await {
             Ok(r) => {
                 let mut output = r.stdout;
                 output.extend_from_slice(&r.stderr);
-                output.truncate(10 * 1024);
+                output.truncate(orlop_container::cri::MAX_PROBE_OUTPUT);
                 let output = String::from_utf8_lossy(&output).into_owned();
                 if r.exit_code == 0 { Answer::Success } else { Answer::Failure(output) }
             }

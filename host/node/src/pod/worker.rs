@@ -21,6 +21,7 @@ use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 mod begin;
@@ -30,6 +31,7 @@ mod outcome;
 mod pace;
 mod resize;
 mod seed;
+mod suspend;
 
 pub(crate) use handle::{ApiSide, Failure, Handle, Published, PublishedContainer, Update};
 use measures::Starting;
@@ -38,6 +40,8 @@ pub(crate) use seed::Seed;
 
 /// Between tries of what failed for no reason of the pod's own.
 const RETRY: SignedDuration = SignedDuration::from_secs(10);
+/// Containers of one pod that are prepared at a time; each holds copies of parts of the pod.
+const MAX_PARALLEL_STARTS: usize = 4;
 
 /// See the module.
 pub(crate) struct Worker {
@@ -59,6 +63,7 @@ pub(crate) struct Worker {
     deletion_grace: Option<i64>,
     volume_tries: u32,
     starting: Starting,
+    start_turns: Arc<Semaphore>,
 }
 
 impl Worker {
@@ -83,6 +88,7 @@ impl Worker {
             deletion_grace: None,
             volume_tries: 0,
             starting,
+            start_turns: Arc::new(Semaphore::new(MAX_PARALLEL_STARTS)),
         };
         worker.adopt(seed);
         if ran {
@@ -94,7 +100,11 @@ impl Worker {
 
     /// Runs until the pod is gone for good, or until `cancel`.
     pub(crate) async fn run(mut self, cancel: CancellationToken) {
+        let _suspended = self.handle.suspended.clone().drop_guard();
         loop {
+            if self.handle.suspend_within.get().is_some() {
+                return self.suspend(cancel).await;
+            }
             let now = Timestamp::now();
             self.take_inbox(now);
             let wake = self.step(now);

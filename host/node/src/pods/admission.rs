@@ -90,7 +90,7 @@ impl Pods {
         }
         let config = &self.shared.config;
         if config.shutdown.begun.is_cancelled() {
-            return Err(if is_static {
+            return Err(if is_static || !config.shutdown.fails_pods() {
                 Refusal::Waits
             } else {
                 Refusal::new("NodeShutdown", "the node is shutting down")

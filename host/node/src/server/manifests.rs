@@ -45,8 +45,10 @@ pub(super) async fn push(State(server): State<Server>, body: Body) -> Answer {
         .to_value()
         .map_err(bad)?;
     let (namespace, name) = manifest.key;
-    let kept =
-        notes::write(&file(&server, &namespace, pod["metadata"]["name"].as_str().unwrap_or_default()), &pod);
+    let kept = notes::write_manifest(
+        &file(&server, &namespace, pod["metadata"]["name"].as_str().unwrap_or_default()),
+        &pod,
+    );
     kept.map_err(|e| (StatusCode::INSUFFICIENT_STORAGE, format!("cannot keep the manifest: {e}\n")))?;
     Ok((StatusCode::ACCEPTED, format!("{namespace}/{name}\n")).into_response())
 }

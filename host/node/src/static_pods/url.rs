@@ -115,6 +115,8 @@ fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
         .flat_map(|entry| entry.file_name().into_string());
     let mut past = names.filter(|name| name.starts_with(PREFIX) && !files.contains_key(name));
     past.try_for_each(|name| std::fs::remove_file(folder.join(name)))
-        .and_then(|()| files.iter().try_for_each(|(name, pod)| notes::write(&folder.join(name), pod)))
+        .and_then(|()| {
+            files.iter().try_for_each(|(name, pod)| notes::write_manifest(&folder.join(name), pod))
+        })
         .map_err(|e| format!("cannot write to {}: {e}", folder.display()))
 }

@@ -70,3 +70,21 @@ async fn a_critical_pod_takes_the_room_of_others() {
     assert!(ready(&c.pod("vital").unwrap()));
     c.stop().await;
 }
+
+#[tokio::test]
+async fn qos_cgroups_weigh_what_their_pods_request() {
+    let mut c = Cluster::new();
+    c.start();
+    let with = |resources: Value| json!({"containers": [{"name": "c", "image": "busybox:1", "resources": resources}]});
+    c.create("idle", one());
+    c.create("guaranteed", with(json!({"limits": {"cpu": "100m", "memory": "10Mi"}})));
+    c.create("small", with(json!({"requests": {"cpu": "125m"}})));
+    c.create("large", with(json!({"requests": {"cpu": "375m"}})));
+    let weighs = |cgroup, shares| c.runtime.cpu_shares(cgroup) == Some(shares);
+    eventually("both Burstable pods count", || weighs("/kubepods/burstable", 512)).await.unwrap();
+    c.delete("large").await;
+    eventually("one counts", || weighs("/kubepods/burstable", 128) && weighs("/kubepods/besteffort", 2))
+        .await
+        .unwrap();
+    c.stop().await;
+}

@@ -36,6 +36,7 @@ struct State {
     calls: Vec<String>,
     exec: BTreeMap<String, i32>,
     no_network: bool,
+    cpu_shares: BTreeMap<String, u64>,
     most_live: BTreeMap<(String, String), usize>,
 }
 
@@ -66,6 +67,10 @@ fn missing<T>(kind: &'static str, id: &str) -> Result<T> {
 impl FakeRuntime {
     pub(crate) fn calls(&self) -> Vec<String> {
         self.state.lock().calls.clone()
+    }
+
+    pub(crate) fn cpu_shares(&self, cgroup: &str) -> Option<u64> {
+        self.state.lock().cpu_shares.get(cgroup).copied()
     }
 
     pub(crate) fn hold_stops(&self, held: bool) {
@@ -299,6 +304,11 @@ impl Runtime for FakeRuntime {
                 annotations: s.config.annotations.clone(),
             })
             .collect())
+    }
+
+    async fn limit_cgroup(&self, path: &str, resources: LinuxContainerResources) -> Result<()> {
+        self.state.lock().cpu_shares.insert(path.to_owned(), resources.cpu_shares);
+        Ok(())
     }
 
     async fn update_pod_sandbox_resources(&self, _: &str, _: LinuxContainerResources) -> Result<()> {

@@ -192,6 +192,7 @@ fn shared_for_tests(c: &Cluster, cancel: &CancellationToken) -> Arc<Shared> {
         orlop_client::ListOptions::default(),
     );
     Arc::new(Shared {
+        pods_changed: Default::default(),
         volumes: crate::volumes::VolumeSet::new(
             config.clone(),
             objects.clone(),

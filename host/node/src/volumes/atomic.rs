@@ -69,10 +69,13 @@ pub(crate) fn write(dir: &Path, payload: &Payload, gid: Option<u32>) -> io::Resu
             _ => {}
         }
         symlink(name, &tmp)?;
-        fs::rename(&tmp, dir.join(DATA))
+        orlop_durable::rename(&tmp, dir.join(DATA))
     });
     if let Err(error) = written {
-        let _ = fs::remove_dir_all(&fresh);
+        // The rename may have happened, and only its sync failed.
+        if fs::read_link(dir.join(DATA)).ok() == old {
+            let _ = fs::remove_dir_all(&fresh);
+        }
         return Err(error);
     }
     link_names(dir, payload)?;
@@ -123,11 +126,15 @@ fn fill(fresh: &Path, payload: &Payload, gid: Option<u32>) -> io::Result<()> {
             chown(&at, file.uid, gid)?;
         }
         fs::set_permissions(&at, fs::Permissions::from_mode(effective_mode(file, gid)))?;
+        // After a power cut the files are used as they are until the API answers.
+        new.sync_all()?;
     }
-    match gid {
-        Some(gid) => share_all(fresh, gid),
-        None => Ok(()),
+    if let Some(gid) = gid {
+        share_all(fresh, gid)?;
     }
+    let directories: BTreeSet<&Path> =
+        payload.keys().flat_map(|path| Path::new(path).ancestors().skip(1)).collect();
+    directories.into_iter().try_for_each(|directory| fs::File::open(fresh.join(directory))?.sync_all())
 }
 
 /// Gives a folder and those below it to a group, which may read them, and to which new files in them belong.

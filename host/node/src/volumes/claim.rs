@@ -12,8 +12,9 @@ use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
     EphemeralVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
 };
-use orlop_apimachinery::NodeSelector;
+use orlop_apimachinery::{NodeSelector, Object};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// The PersistentVolume of a claim.
 #[derive(Serialize, Deserialize)]
@@ -21,6 +22,9 @@ pub(super) struct Bound {
     pub(super) claim: String,
     pub(super) name: String,
     pub(super) spec: PersistentVolumeSpec,
+    /// The whole object, if it was just read from the API.
+    #[serde(skip)]
+    pub(super) object: Option<Arc<Object>>,
 }
 
 #[async_trait]
@@ -55,7 +59,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     let note = cx.path("claim");
     if let Ok(path) = tokio::fs::read_link(&note).await {
         if let Err(error) = tokio::fs::metadata(&path).await {
-            return Err(format!("path {path:?} cannot be used any more: {error}"));
+            return Err(format!("path {path:?} of the volume cannot be used any more: {error}"));
         }
         return Ok((Place { path, access }, Box::new(|| Ok(()))));
     }
@@ -111,7 +115,8 @@ async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> R
     let claim = claim.to_value();
     let name = claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
     let name = name.ok_or("PVC is not bound; `kubectl describe pvc` says what it waits for")?;
-    let spec = cx.get(&VOLUMES, "", name).await?.to_value()["spec"].take();
+    let volume = cx.get(&VOLUMES, "", name).await?;
+    let spec = volume.to_value()["spec"].take();
     if spec["claimRef"]["uid"] != claim["metadata"]["uid"] {
         return Err(format!("volume {name} belongs to another claim"));
     }
@@ -124,5 +129,14 @@ async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> R
         }
     }
     let spec = PersistentVolumeSpec::deserialize(spec).map_err(|error| error.to_string())?;
-    Ok(Bound { claim: claim_name, name: name.to_owned(), spec })
+    Ok(Bound { claim: claim_name, name: name.to_owned(), spec, object: Some(volume) })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn format_1_is_read() {
+        let text = r#"{"claim":"data","name":"pv","spec":{"nfs":{"path":"/srv","server":"192.0.2.1"}}}"#;
+        assert!(crate::notes::tests::parse::<super::Bound>(text).unwrap().spec.nfs.is_some());
+    }
 }

@@ -44,14 +44,14 @@ impl VolumeSet {
         container: &Container,
         mounted: &Mounted,
         images: &ImageVolumes,
-        expand: impl Fn(&str) -> String,
+        expand: impl Fn(&str) -> Result<String, String>,
     ) -> Result<Vec<Mount>, String> {
         let mut mounts = Vec::new();
         let mut pins = Vec::new();
         for (i, vm) in container.volume_mounts.iter().flatten().enumerate() {
             let sub = match (vm.sub_path.as_deref(), vm.sub_path_expr.as_deref()) {
                 (Some(sub), _) if !sub.is_empty() => Some(sub.to_owned()),
-                (_, Some(expr)) if !expr.is_empty() => Some(expand(expr)),
+                (_, Some(expr)) if !expr.is_empty() => Some(expand(expr)?),
                 _ => None,
             };
             let container_path = if vm.mount_path.starts_with('/') {
@@ -72,8 +72,18 @@ impl VolumeSet {
             }
             let Place { path: host, access } = mounted.place(&vm.name, container)?;
             // A start that hangs in it could not be ended.
-            if *access != Access::Managed && super::space::space(host).await.is_none() {
-                return Err(format!("volume {:?} does not answer: check its server or disk", vm.name));
+            if *access != Access::Managed {
+                let space = super::space::space(host).await.ok_or_else(|| {
+                    format!("volume {:?} does not answer: check its server or disk", vm.name)
+                })?;
+                // containerd would create an empty directory in its place.
+                if space.err() == Some(nix::Error::ENOENT) {
+                    return Err(format!(
+                        "volume {:?} is missing: {} does not exist",
+                        vm.name,
+                        host.display()
+                    ));
+                }
             }
             if vm.mount_propagation.as_deref().is_some_and(|mode| mode != "None")
                 && host.starts_with(&self.config.kubelet_dir)

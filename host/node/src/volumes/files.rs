@@ -12,21 +12,21 @@ use std::path::Path;
 #[async_trait]
 impl Kind for ConfigMapVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
-        managed(cx, "configmap", payload::config_map(self, cx.sources)?, None)
+        managed(cx, "configmap", payload::config_map(self, cx.sources, cx.budget)?, None)
     }
 }
 
 #[async_trait]
 impl Kind for SecretVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
-        managed(cx, "secret", payload::secret(self, cx.sources)?, Some(cx.memory(None)))
+        managed(cx, "secret", payload::secret(self, cx.sources, cx.budget)?, Some(cx.memory(None)))
     }
 }
 
 #[async_trait]
 impl Kind for DownwardAPIVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
-        let files = payload::downward_api(self.items.as_deref(), self.default_mode, cx.pod, cx.facts)?;
+        let files = payload::downward_api(self.items.as_deref(), self.default_mode, cx)?;
         managed(cx, "downward-api", files, Some(cx.memory(None)))
     }
 }
@@ -35,8 +35,7 @@ impl Kind for DownwardAPIVolumeSource {
 impl Kind for ProjectedVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
         let at = cx.path("projected");
-        let files =
-            payload::projected(&at, self, cx.sources, cx.pod, cx.uid, cx.facts, &cx.set.tokens).await?;
+        let files = payload::projected(&at, self, cx).await?;
         managed(cx, "projected", files, Some(cx.memory(None)))
     }
 }

@@ -2,6 +2,7 @@
 
 use super::claim::Bound;
 use super::{VolumeSet, memory};
+use crate::budget::Budget;
 use crate::container::env::Sources;
 use crate::container::fields::PodFacts;
 use crate::pod::model::spec_of;
@@ -52,6 +53,8 @@ pub(super) struct Context<'a> {
     pub(super) uid: &'a str,
     pub(super) facts: &'a PodFacts,
     pub(super) sources: &'a Sources,
+    /// Shared by the pod's volumes.
+    pub(super) budget: &'a Budget,
     /// Of the volume.
     pub(super) name: &'a str,
     /// Where it comes from a claim.

@@ -13,13 +13,12 @@ use std::{fs, io};
 impl Kind for LocalVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
         let (path, as_device) = (PathBuf::from(&self.path), is_device(cx));
-        let is_ours = path.parent() == Some(&cx.set.config.local_path_dir);
+        if path.parent() == Some(&cx.set.config.local_path_dir) && !as_device {
+            super::local_path::provide(cx, &path).await?;
+        }
         let group = Group::of(cx);
         let place = Place { path: path.clone(), access: Access::Writable };
         let step = move || {
-            if is_ours && !as_device {
-                super::local_path::make(&path)?;
-            }
             let fault = |why: &str| io::Error::other(format!("path {path:?} {why}"));
             let meta = fs::metadata(&path).map_err(|e| fault(&format!("cannot be used: {e}")))?;
             if as_device && !meta.file_type().is_block_device() {

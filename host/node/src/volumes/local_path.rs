@@ -1,53 +1,119 @@
-//! The folders of the class `local-path`: made for their first pod, removed when the provisioner says so.
+//! The directories of the class `local-path`: created once, and removed when the provisioner says so.
+//!
+//! Whether a directory has ever existed is recorded on the PersistentVolume, in the label [`CREATE_ON`], because a record
+//! on the node could be lost together with the data.
 
+use super::kind::Context;
 use super::teardown;
-use crate::api::VOLUMES;
+use crate::api::{self, PODS, VOLUMES};
 use crate::config::NodeConfig;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::local_path::{REMOVE_ON, REMOVED};
+use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON, REMOVED};
 use orlop_client::{ApiClient, Informer, ListOptions, PatchType, ResourceRef, WorkQueue, WriteOptions};
-use serde_json::json;
-use std::fs::{self, DirBuilder, Permissions};
+use serde_json::{Value, json};
+use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// Makes the folder of a volume unless it is there: open to any user of a pod, in one that users of the machine cannot enter.
-pub(super) fn make(path: &Path) -> io::Result<()> {
-    if path.try_exists()? {
+/// Creates the directory of a new volume.
+///
+/// # Errors
+/// If the directory of a volume that has been used is missing.
+pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), String> {
+    let Some(volume) = cx.bound.and_then(|bound| bound.object.as_deref()) else { return Ok(()) };
+    let node = &cx.set.config.node_name;
+    if volume.label(CREATE_ON) == Some(node) {
+        create(path).await?;
+        // API servers of 0.1 deny this, which must not keep the pod from starting; `run` tries again.
+        if let Err(error) = mark_created(cx.set.client.as_ref(), volume).await {
+            tracing::debug!(volume = volume.name(), error, "cannot record yet that the directory exists");
+        }
         return Ok(());
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    fs::set_permissions(path, Permissions::from_mode(0o777))
+    if tokio::fs::try_exists(path).await.unwrap_or(true) {
+        return Ok(());
+    }
+    if volume.label(CREATE_ON).is_none()
+        && is_first_use(&cx.get(&PODS, cx.namespace(), pod_name(cx)).await?.to_value(), volume)
+    {
+        return create(path).await;
+    }
+    let (name, path) = (volume.name(), path.display());
+    Err(format!(
+        "the directory {path} of volume {name} is missing on node {node}. Mount its disk or restore the directory; \
+         to start without the data, delete the PersistentVolumeClaim or run `mkdir -m 777 {path}` on the node"
+    ))
 }
 
-/// Removes folders until `cancel`.
+fn pod_name<'a>(cx: &Context<'a>) -> &'a str {
+    cx.pod.metadata.name.as_deref().unwrap_or_default()
+}
+
+/// For a volume of the 0.1 provisioner, which has no label: whether it was provisioned while `pod` was waiting, and the pod
+/// has never run a container.
+fn is_first_use(pod: &Value, volume: &Object) -> bool {
+    let statuses = ["initContainerStatuses", "containerStatuses"].map(|list| pod["status"][list].as_array());
+    let has_run = |status: &Value| status["containerID"].as_str().is_some_and(|id| !id.is_empty());
+    pod["metadata"]["creationTimestamp"]
+        .as_str()
+        .is_some_and(|created| created <= &*volume.meta().creation_timestamp)
+        && !statuses.into_iter().flatten().flatten().any(has_run)
+}
+
+/// Creates a directory unless it exists: open to any user of a pod, inside one that users of the host cannot enter.
+async fn create(path: &Path) -> Result<(), String> {
+    let directory = path.to_owned();
+    let work = move || -> io::Result<()> {
+        // A pod and `run` may both get here, and the pod must not start before the mode is set.
+        static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _turn = TURN.lock();
+        if !directory.try_exists()? {
+            orlop_durable::create_dir_all(&directory, 0o700)?;
+            fs::set_permissions(&directory, Permissions::from_mode(0o777))?;
+            fs::File::open(&directory)?.sync_all()?;
+        }
+        Ok(())
+    };
+    let created = tokio::task::spawn_blocking(work).await.map_err(io::Error::other).flatten();
+    created.map_err(|error| format!("cannot create {}: {error}", path.display()))
+}
+
+async fn mark_created(client: &dyn ApiClient, volume: &Object) -> Result<(), String> {
+    let patch = json!({"metadata": {"uid": volume.uid(), "labels": {CREATE_ON: ""}}});
+    api::patch(client, ResourceRef::new(&VOLUMES, "", volume.name()).subresource("status"), &patch)
+        .await
+        .map(drop)
+}
+
+/// Records that directories exist, and removes directories, until `cancel`.
 pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
     let queue = WorkQueue::<String>::default();
-    let options =
-        ListOptions { label_selector: format!("{REMOVE_ON}={}", config.node_name), ..ListOptions::default() };
-    let changed = queue.clone();
-    let informer =
-        Informer::new(client.clone(), VOLUMES.clone(), options).with_handler(Box::new(move |delta| {
-            delta.new.iter().for_each(|new| changed.add(new.name().to_owned()))
-        }));
-    let (_, follow) = informer.start(cancel.clone());
+    let follow = |label: &str| {
+        let options =
+            ListOptions { label_selector: format!("{label}={}", config.node_name), ..ListOptions::default() };
+        let changed = queue.clone();
+        let informer =
+            Informer::new(client.clone(), VOLUMES.clone(), options).with_handler(Box::new(move |delta| {
+                delta.new.iter().for_each(|new| changed.add(new.name().to_owned()))
+            }));
+        informer.start(cancel.clone()).1
+    };
     let work = async {
         while let Some(name) = queue.get().await {
             // No data is removed on the word of a cache.
             let done = match client.get(ResourceRef::new(&VOLUMES, "", &name)).await {
-                Ok(volume) => remove(&config, client.as_ref(), &volume).await,
+                Ok(volume) if volume.label(REMOVE_ON) == Some(&config.node_name) => {
+                    remove(&config, client.as_ref(), &volume).await
+                }
+                Ok(volume) => record(&config, client.as_ref(), &volume).await,
                 Err(error) if error.is_not_found() => Ok(()),
                 Err(error) => Err(error.to_string()),
             };
             if let Err(error) = done {
-                tracing::warn!(
-                    volume = name,
-                    error,
-                    "the folder of a volume could not be removed, trying on"
-                );
+                tracing::warn!(volume = name, error, "cannot update a local-path volume, trying again");
                 queue.add_rate_limited(name.clone());
             } else {
                 queue.forget(&name);
@@ -55,7 +121,22 @@ pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, can
             queue.done(&name);
         }
     };
-    tokio::join!(follow, cancel.run_until_cancelled(work));
+    tokio::join!(follow(CREATE_ON), follow(REMOVE_ON), cancel.run_until_cancelled(work));
+}
+
+/// Creates and records the directory of a new volume without waiting for a pod. This also records a directory that an agent
+/// of 0.1 has created, or that [`provide`] could not record.
+async fn record(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) -> Result<(), String> {
+    let (value, path) = (volume.to_value(), config.local_path_dir.join(volume.name()));
+    let is_here = value["spec"]["local"]["path"].as_str().is_some_and(|named| path == Path::new(named));
+    if !is_here
+        || volume.label(CREATE_ON) != Some(&config.node_name)
+        || value["status"]["phase"] == "Released"
+    {
+        return Ok(());
+    }
+    create(&path).await?;
+    mark_created(client, volume).await
 }
 
 /// Says in the status of the volume how it went. Nothing is removed but the folder of its name among the node's own.
@@ -85,4 +166,23 @@ async fn remove(config: &NodeConfig, client: &dyn ApiClient, volume: &Object) ->
         .await
         .map_err(|e| e.to_string())?;
     removed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_without_the_label_is_new_only_to_the_pod_that_waited_for_it() {
+        let at =
+            |second: u8| json!({"name": "a", "creationTimestamp": format!("2026-01-01T00:00:0{second}Z")});
+        let volume = Object::from_value(&json!({"metadata": at(1)})).unwrap();
+        let has_run = json!({"containerStatuses": [{"containerID": "runc://1"}]});
+        for (created, status, is_new) in
+            [(0, json!({}), true), (1, json!({}), true), (2, json!({}), false), (0, has_run, false)]
+        {
+            let pod = json!({"metadata": at(created), "status": status});
+            assert_eq!(is_first_use(&pod, &volume), is_new, "{pod}");
+        }
+    }
 }

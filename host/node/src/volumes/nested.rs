@@ -14,14 +14,15 @@ fn below<'a>(outer: &Path, inner: &'a Path) -> Option<&'a Path> {
 /// deeper has its mountpoint in the volume between. `files` are mounted besides.
 pub(super) fn mountpoints(outer: &str, mounts: &[Mount], files: &[String]) -> Vec<(PathBuf, bool)> {
     let outer = Path::new(outer);
-    let own = mounts.iter().map(|m| (Path::new(&m.container_path), !m.host_path.is_file()));
-    let all: Vec<(&Path, bool)> = own.chain(files.iter().map(|f| (Path::new(f), false))).collect();
-    let between = |inner: &Path| {
-        all.iter().any(|(other, _)| below(outer, other).is_some() && below(other, inner).is_some())
-    };
-    all.iter()
-        .filter(|(inner, _)| !between(inner))
-        .filter_map(|(inner, is_dir)| Some((below(outer, inner)?.to_owned(), *is_dir)))
+    let own = mounts.iter().map(|m| (Path::new(&m.container_path), Some(&m.host_path)));
+    let all = own.chain(files.iter().map(|f| (Path::new(f), None)));
+    let mut inner: Vec<_> = all.filter_map(|(path, source)| Some((below(outer, path)?, source))).collect();
+    // Sorted by components, a mount comes directly before those below it.
+    inner.sort();
+    inner.dedup_by(|(later, _), (kept, _)| later.starts_with(kept));
+    inner
+        .into_iter()
+        .map(|(path, source)| (path.to_owned(), source.is_some_and(|source| !source.is_file())))
         .collect()
 }
 

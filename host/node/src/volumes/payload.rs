@@ -1,116 +1,125 @@
 //! The files of ConfigMap, Secret, downward API and projected volumes.
 
 use super::atomic::{File, Payload, valid_path};
+use super::kind::Context;
+use crate::budget::Budget;
 use crate::container::env::Sources;
-use crate::container::fields::{PodFacts, field, resource};
+use crate::container::fields::{field, resource};
 use crate::pod::model::spec_of;
-use crate::tokens::{TokenKey, Tokens};
+use crate::tokens::TokenKey;
 use k8s_openapi::api::core::v1::{
-    ConfigMap, ConfigMapVolumeSource, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, Secret,
-    SecretVolumeSource,
+    ConfigMapVolumeSource, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, SecretVolumeSource,
 };
+use std::collections::BTreeMap;
 use std::path::Path;
 
 const DEFAULT_MODE: i32 = 0o644;
+/// Charged for each file beside its path and contents, so that empty files are not free.
+const FILE_OVERHEAD: usize = 512;
 
 fn file(data: Vec<u8>, mode: i32) -> File {
     File { data, mode: u32::try_from(mode).unwrap_or(0o644) & 0o7777, uid: None }
 }
 
-/// `items` chosen from `all`, or everything.
-fn select(
-    all: Vec<(String, Vec<u8>)>,
-    items: Option<&[KeyToPath]>,
+fn charge(budget: &Budget, path: &str, data: &[u8]) -> Result<(), String> {
+    budget.charge(path.len() + data.len() + FILE_OVERHEAD)
+}
+
+/// Which keys of a ConfigMap or Secret become files.
+struct Selection<'a> {
+    name: &'a str,
+    /// Empty for all.
+    items: &'a [KeyToPath],
     mode: i32,
     optional: bool,
-    missing: impl Fn(&str) -> String,
-) -> Result<Payload, String> {
-    let Some(items) = items.filter(|i| !i.is_empty()) else {
-        return Ok(all.into_iter().map(|(name, data)| (name, file(data, mode))).collect());
-    };
-    let mut out = Payload::new();
-    for item in items {
-        match all.iter().find(|(name, _)| *name == item.key) {
-            Some((_, data)) => {
-                out.insert(checked(&item.path)?, file(data.clone(), item.mode.unwrap_or(mode)));
-            }
-            None if optional => {}
-            None => return Err(missing(&item.key)),
+}
+
+impl<'a> Selection<'a> {
+    fn new(name: &'a str, items: Option<&'a [KeyToPath]>, mode: Option<i32>, optional: Option<bool>) -> Self {
+        Self {
+            name,
+            items: items.unwrap_or_default(),
+            mode: mode.unwrap_or(DEFAULT_MODE),
+            optional: optional == Some(true),
         }
     }
-    Ok(out)
+
+    fn of_config_map(&self, sources: &Sources, budget: &Budget) -> Result<Payload, String> {
+        let Some(map) = sources.config_maps.get(self.name).and_then(Option::as_ref) else {
+            return self.missing("configmap");
+        };
+        let text = map.data.iter().flatten().map(|(key, value)| (key.as_str(), value.as_bytes()));
+        let binary = map.binary_data.iter().flatten().map(|(key, value)| (key.as_str(), value.0.as_slice()));
+        self.files(&text.chain(binary).collect(), "config", budget)
+    }
+
+    fn of_secret(&self, sources: &Sources, budget: &Budget) -> Result<Payload, String> {
+        let Some(secret) = sources.secrets.get(self.name).and_then(Option::as_ref) else {
+            return self.missing("secret");
+        };
+        let all = secret.data.iter().flatten().map(|(key, value)| (key.as_str(), value.0.as_slice()));
+        self.files(&all.collect(), "secret", budget)
+    }
+
+    fn missing(&self, kind: &str) -> Result<Payload, String> {
+        if self.optional { Ok(Payload::new()) } else { Err(format!("{kind} \"{}\" not found", self.name)) }
+    }
+
+    fn files(&self, all: &BTreeMap<&str, &[u8]>, kind: &str, budget: &Budget) -> Result<Payload, String> {
+        // Going through the keys is work too, however few are selected.
+        budget.charge(all.len() * size_of::<(&str, &[u8])>())?;
+        let copy = |path: &str, data: &[u8], mode| {
+            charge(budget, path, data)?;
+            Ok((checked(path)?, file(data.to_vec(), mode)))
+        };
+        if self.items.is_empty() {
+            return all.iter().map(|(key, data)| copy(key, data, self.mode)).collect();
+        }
+        let selected = self.items.iter().filter_map(|item| match all.get(item.key.as_str()) {
+            Some(data) => Some(copy(&item.path, data, item.mode.unwrap_or(self.mode))),
+            None if self.optional => None,
+            None => Some(Err(format!("references non-existent {kind} key: {}", item.key))),
+        });
+        selected.collect()
+    }
 }
 
 fn checked(path: &str) -> Result<String, String> {
     if valid_path(path) { Ok(path.to_owned()) } else { Err(format!("invalid path: {path}")) }
 }
 
-fn map_files(map: &ConfigMap) -> Vec<(String, Vec<u8>)> {
-    let text = map.data.iter().flatten().map(|(k, v)| (k.clone(), v.clone().into_bytes()));
-    let binary = map.binary_data.iter().flatten().map(|(k, v)| (k.clone(), v.0.clone()));
-    text.chain(binary).collect()
-}
-
-fn secret_files(secret: &Secret) -> Vec<(String, Vec<u8>)> {
-    secret.data.iter().flatten().map(|(k, v)| (k.clone(), v.0.clone())).collect()
-}
-
-fn from_config_map(
-    name: &str,
-    items: Option<&[KeyToPath]>,
-    mode: i32,
-    optional: bool,
+pub(super) fn config_map(
+    source: &ConfigMapVolumeSource,
     sources: &Sources,
+    budget: &Budget,
 ) -> Result<Payload, String> {
-    match sources.config_maps.get(name).and_then(Option::as_ref) {
-        Some(map) => select(map_files(map), items, mode, optional, |key| {
-            format!("references non-existent config key: {key}")
-        }),
-        None if optional => Ok(Payload::new()),
-        None => Err(format!("configmap \"{name}\" not found")),
-    }
+    Selection::new(&source.name, source.items.as_deref(), source.default_mode, source.optional)
+        .of_config_map(sources, budget)
 }
 
-fn from_secret(
-    name: &str,
-    items: Option<&[KeyToPath]>,
-    mode: i32,
-    optional: bool,
+pub(super) fn secret(
+    source: &SecretVolumeSource,
     sources: &Sources,
+    budget: &Budget,
 ) -> Result<Payload, String> {
-    match sources.secrets.get(name).and_then(Option::as_ref) {
-        Some(secret) => select(secret_files(secret), items, mode, optional, |key| {
-            format!("references non-existent secret key: {key}")
-        }),
-        None if optional => Ok(Payload::new()),
-        None => Err(format!("secret \"{name}\" not found")),
-    }
-}
-
-pub(super) fn config_map(source: &ConfigMapVolumeSource, sources: &Sources) -> Result<Payload, String> {
-    let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
-    from_config_map(&source.name, source.items.as_deref(), mode, source.optional == Some(true), sources)
-}
-
-pub(super) fn secret(source: &SecretVolumeSource, sources: &Sources) -> Result<Payload, String> {
-    let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
     let name = source.secret_name.as_deref().unwrap_or_default();
-    from_secret(name, source.items.as_deref(), mode, source.optional == Some(true), sources)
+    Selection::new(name, source.items.as_deref(), source.default_mode, source.optional)
+        .of_secret(sources, budget)
 }
 
 pub(super) fn downward_api(
     items: Option<&[DownwardAPIVolumeFile]>,
     mode: Option<i32>,
-    pod: &Pod,
-    facts: &PodFacts,
+    cx: &Context<'_>,
 ) -> Result<Payload, String> {
     let mut out = Payload::new();
     for item in items.unwrap_or_default() {
         let text = match (&item.field_ref, &item.resource_field_ref) {
-            (Some(r), _) => field(pod, facts, &r.field_path)?,
-            (_, Some(r)) => resource(pod, facts, "", r)?,
+            (Some(r), _) => field(cx.pod, cx.facts, &r.field_path)?,
+            (_, Some(r)) => resource(cx.pod, cx.facts, "", r)?,
             _ => return Err(format!("no source for {}", item.path)),
         };
+        charge(cx.budget, &item.path, text.as_bytes())?;
         let mode = item.mode.or(mode).unwrap_or(DEFAULT_MODE);
         out.insert(checked(&item.path)?, file(text.into_bytes(), mode));
     }
@@ -121,49 +130,42 @@ pub(super) fn downward_api(
 pub(super) async fn projected(
     at: &Path,
     source: &ProjectedVolumeSource,
-    sources: &Sources,
-    pod: &Pod,
-    uid: &str,
-    facts: &PodFacts,
-    tokens: &Tokens,
+    cx: &Context<'_>,
 ) -> Result<Payload, String> {
-    let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
-    let spec = spec_of(pod);
+    let (pod, mode) = (cx.pod, source.default_mode);
     let mut out = Payload::new();
     for part in source.sources.iter().flatten() {
         if let Some(s) = &part.config_map {
-            out.append(&mut from_config_map(
-                &s.name,
-                s.items.as_deref(),
-                mode,
-                s.optional == Some(true),
-                sources,
-            )?);
+            out.extend(
+                Selection::new(&s.name, s.items.as_deref(), mode, s.optional)
+                    .of_config_map(cx.sources, cx.budget)?,
+            );
         }
         if let Some(s) = &part.secret {
-            out.append(&mut from_secret(
-                &s.name,
-                s.items.as_deref(),
-                mode,
-                s.optional == Some(true),
-                sources,
-            )?);
+            out.extend(
+                Selection::new(&s.name, s.items.as_deref(), mode, s.optional)
+                    .of_secret(cx.sources, cx.budget)?,
+            );
         }
         if let Some(s) = &part.downward_api {
-            out.append(&mut downward_api(s.items.as_deref(), Some(mode), pod, facts)?);
+            out.extend(downward_api(s.items.as_deref(), mode, cx)?);
         }
         if let Some(s) = &part.service_account_token {
             let key = TokenKey {
-                namespace: pod.metadata.namespace.clone().unwrap_or_default(),
-                service_account: spec.service_account_name.clone().unwrap_or_else(|| "default".into()),
+                namespace: cx.namespace().to_owned(),
+                service_account: spec_of(pod)
+                    .service_account_name
+                    .clone()
+                    .unwrap_or_else(|| "default".into()),
                 pod_name: pod.metadata.name.clone().unwrap_or_default(),
-                pod_uid: uid.to_owned(),
+                pod_uid: cx.uid.to_owned(),
                 audience: s.audience.clone().unwrap_or_default(),
                 expiration_seconds: s.expiration_seconds.unwrap_or(3600),
             };
             let path = checked(&s.path)?;
-            let token = tokens.get(&key, &at.join(&path)).await?;
-            out.insert(path, token_file(&token, pod, mode));
+            let token = cx.set.tokens.get(&key, &at.join(&path)).await?;
+            charge(cx.budget, &path, token.as_bytes())?;
+            out.insert(path, token_file(&token, pod, mode.unwrap_or(DEFAULT_MODE)));
         }
         if part.cluster_trust_bundle.is_some() || part.pod_certificate.is_some() {
             return Err(
@@ -197,8 +199,13 @@ fn token_file(token: &str, pod: &Pod, mode: i32) -> File {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use k8s_openapi::api::core::v1::ConfigMap;
     use serde_json::json;
     use std::sync::Arc;
+
+    fn config_map(source: &ConfigMapVolumeSource, sources: &Sources) -> Result<Payload, String> {
+        super::config_map(source, sources, &Budget::of_volumes())
+    }
 
     fn sources() -> Sources {
         let map: ConfigMap =
@@ -253,5 +260,15 @@ mod tests {
         assert_eq!(mode(json!({"containers": [{"name": "a"}], "securityContext": both})), (0o600, Some(5)));
         let other = json!([{"name": "a"}, {"name": "b", "securityContext": {"runAsUser": 7}}]);
         assert_eq!(mode(json!({"containers": other, "securityContext": {"runAsUser": 5}})), (0o644, None));
+    }
+
+    #[test]
+    fn copies_of_one_key_are_bounded() {
+        let map = serde_json::from_value(json!({"data": {"a": "x".repeat(1_000_000)}})).unwrap();
+        let sources =
+            Sources { config_maps: [("m".to_owned(), Some(Arc::new(map)))].into(), ..Sources::default() };
+        let items: Vec<_> = (0..100).map(|n| json!({"key": "a", "path": n.to_string()})).collect();
+        let error = config_map(&source(json!({"name": "m", "items": items})), &sources).err().unwrap();
+        assert!(error.ends_with("exceed the limit of 67108864 bytes"), "{error}");
     }
 }

@@ -4,7 +4,6 @@
 
 use nix::mount::{MntFlags, umount2};
 use orlop_container::mount_table;
-use std::fs;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -40,10 +39,7 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
             "something is still mounted in the pod's folder",
         ));
     }
-    match fs::remove_dir_all(&dir) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(()),
-    }
+    orlop_container::tree::remove(&dir)
 }
 
 #[cfg(test)]

@@ -12,6 +12,10 @@ pub(crate) struct ResourceArgs {
     /// Most pods on this node; more than 253 take a wider --pod-cidr
     #[arg(long, value_name = "NUMBER", default_value_t = 110)]
     max_pods: u32,
+    /// Maximum number of processes and threads in each pod; -1 for no limit
+    #[arg(long, value_name = "NUMBER", default_value_t = -1, allow_negative_numbers = true,
+          value_parser = clap::value_parser!(i64).range(-1..=4_194_304))]
+    pod_max_pids: i64,
     /// What pods leave to the machine, such as `cpu=500m,memory=1Gi,ephemeral-storage=5Gi`
     #[arg(long, visible_alias = "kube-reserved", value_name = "RESOURCE=AMOUNT", value_delimiter = ',')]
     system_reserved: Vec<String>,
@@ -36,7 +40,8 @@ pub(crate) struct ResourceArgs {
     /// For how long the node stays under pressure after its cause
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = duration)]
     eviction_pressure_transition_period: Duration,
-    /// Time in which pods are ended when the machine shuts down; with none they start again with it
+    /// Time in which pods are terminated for good when the host shuts down. With 0s their containers are stopped
+    /// gracefully and start again after the boot
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = duration)]
     shutdown_grace_period: Duration,
     /// The last part of that time, which is for critical pods
@@ -54,6 +59,7 @@ impl ResourceArgs {
     /// Where the flags do not fit together, or not to this machine.
     pub(crate) fn apply(&self, config: &mut NodeConfig) -> Result<()> {
         config.max_pods = self.max_pods;
+        config.pod_max_pids = Some(self.pod_max_pids).filter(|limit| *limit > 0);
         for text in &self.system_reserved {
             let pair =
                 text.split_once('=').and_then(|(name, amount)| Some((name, Quantity::parse(amount).ok()?)));

@@ -1,9 +1,9 @@
 //! Gives claims a folder on the node of their first pod: the `local-path-provisioner`.
 //!
-//! A key with a namespace is a claim, one without a volume. The node makes a folder when a pod first needs it, and removes it when
-//! a label of the volume says so. The memo names the node that a key needs to see.
+//! A key with a namespace is a claim, one without a volume. Labels of the volume tell the node when to create its directory
+//! and when to remove it. The memo names the node that a key needs to see.
 
-use orlop_sdk::apimachinery::local_path::{FOLDER, PROVISIONER, REMOVE_ON, REMOVED};
+use orlop_sdk::apimachinery::local_path::{CREATE_ON, FOLDER, PROVISIONER, REMOVE_ON, REMOVED};
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write};
 use orlop_sdk::serde_json::json;
 use orlop_storage::{
@@ -125,7 +125,10 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
     let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [at]});
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
-        "metadata": {"name": name, "annotations": {PROVISIONED_BY: PROVISIONER, SELECTED_NODE: at}, "finalizers": [PROVISIONER]},
+        "metadata": {
+            "name": name, "labels": {CREATE_ON: at}, "finalizers": [PROVISIONER],
+            "annotations": {PROVISIONED_BY: PROVISIONER, SELECTED_NODE: at},
+        },
         "spec": {
             "accessModes": claim.spec.access_modes, "capacity": {"storage": claim.spec.resources.requests.storage},
             "claimRef": claim.reference(), "local": {"path": format!("{folder}/{name}")},

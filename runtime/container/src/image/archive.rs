@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::manifest::{Descriptor, DockerImage, ImageConfig, choose};
 use super::reference::{ImageName, is_digest};
 use super::store::{ImageStore, NewImage, digest_of};
-use super::unpack::decompress;
+use super::unpack::{decompress, for_each_entry};
 use crate::error::RuntimeError;
 
 const NAME_ANNOTATIONS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
@@ -68,9 +68,7 @@ impl Extracted {
     fn read(file: File, folder: &Path) -> Result<Self, RuntimeError> {
         let mut files = HashMap::new();
         let mut links = Vec::new();
-        let mut archive = tar::Archive::new(decompress(file)?);
-        for entry in archive.entries().map_err(damaged)? {
-            let mut entry = entry.map_err(damaged)?;
+        for_each_entry(decompress(file)?, damaged, |mut entry| {
             let name = clean(&entry.path_bytes());
             let kind = entry.header().entry_type();
             if kind.is_file() {
@@ -90,7 +88,8 @@ impl Extracted {
                 let target = if kind.is_symlink() { resolve(&name, &link) } else { clean(link.as_bytes()) };
                 links.push((name, target));
             }
-        }
+            Ok(())
+        })?;
         for (name, target) in links {
             if let Some(path) = files.get(&target).cloned() {
                 files.insert(name, path);

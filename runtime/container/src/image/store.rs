@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +22,7 @@ use super::reference::{ImageName, is_digest};
 use super::unpack::unpack;
 use crate::cri::Image;
 use crate::error::RuntimeError;
+use crate::{record, tree};
 
 /// Version of `index.json`.
 const INDEX_VERSION: u32 = 1;
@@ -149,41 +150,33 @@ impl ImageStore {
     /// Opens the store, throwing away what a crash left half-done.
     ///
     /// # Errors
-    /// `Io` when the folder cannot be used; `Internal` when the index is damaged or of another version.
+    /// `Io` when the directory cannot be used; `NewerFormat`. With a damaged index the store starts empty.
     pub fn open(root: &Path) -> Result<Self, RuntimeError> {
         let fail = |what: &Path| {
             let what = what.display().to_string();
             move |e: std::io::Error| RuntimeError::io(format!("open {what}"), e)
         };
         let tmp = root.join("tmp");
-        match fs::remove_dir_all(&tmp) {
-            Err(e) if e.kind() != std::io::ErrorKind::NotFound => return Err(fail(&tmp)(e)),
-            _ => {}
-        }
+        tree::remove(&tmp).map_err(fail(&tmp))?;
         for folder in ["tmp", "blobs/sha256", "layers/empty"] {
             let folder = root.join(folder);
-            fs::create_dir_all(&folder).map_err(fail(&folder))?;
+            orlop_durable::create_dir_all(&folder, 0o755).map_err(fail(&folder))?;
         }
-        let path = root.join("index.json");
-        let mut state = State::default();
-        match fs::read(&path) {
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-            Err(e) => return Err(fail(&path)(e)),
-            Ok(bytes) => {
-                let index: IndexFile = serde_json::from_slice(&bytes)
-                    .map_err(|e| RuntimeError::Internal(format!("{} is damaged: {e}", path.display())))?;
-                if index.version != INDEX_VERSION {
-                    return Err(RuntimeError::Internal(format!(
-                        "{} has version {}, this program reads version {INDEX_VERSION}",
-                        path.display(),
-                        index.version
-                    )));
-                }
-                state.images = index.images.into_iter().map(|i| (i.id.clone(), i)).collect();
+        let index: Option<IndexFile> = record::load(&root.join("index.json"), INDEX_VERSION)?;
+        let store = Self {
+            root: root.to_owned(),
+            state: Arc::default(),
+            writer: Mutex::new(()),
+            serial: AtomicU64::new(0),
+        };
+        for image in index.into_iter().flat_map(|index| index.images) {
+            if image.layers.iter().all(|layer| store.has_layer(layer)) {
+                store.state.lock().images.insert(image.id.clone(), image);
+            } else {
+                tracing::warn!(image = %image.id, "an image has lost a layer; it must be pulled or imported again");
             }
         }
-        let state = Arc::new(Mutex::new(state));
-        Ok(Self { root: root.to_owned(), state, writer: Mutex::new(()), serial: AtomicU64::new(0) })
+        Ok(store)
     }
 
     /// Folder that holds the layers' folders.
@@ -292,9 +285,9 @@ impl ImageStore {
         }
     }
 
-    /// Whether a layer is there.
+    /// Whether a layer is there. The ID comes from an image, so it is checked before it becomes a path.
     pub fn has_layer(&self, diff_id: &str) -> bool {
-        self.root.join("layers").join(short(diff_id)).is_dir()
+        is_digest(diff_id) && self.root.join("layers").join(short(diff_id)).is_dir()
     }
 
     /// A fresh path under `tmp/`.
@@ -317,7 +310,7 @@ impl ImageStore {
         let partial = self.temporary();
         let result = self.unpack_to(diff_id, layer, &partial);
         if result.is_err() {
-            let _ = fs::remove_dir_all(&partial);
+            let _ = tree::remove(&partial);
         }
         result
     }
@@ -331,19 +324,20 @@ impl ImageStore {
         }
         let folder = File::open(partial).map_err(fail)?;
         nix::unistd::syncfs(&folder).map_err(|e| fail(e.into()))?;
-        match fs::rename(partial, self.root.join("layers").join(short(diff_id))) {
-            Ok(()) => sync_folder(&self.root.join("layers")),
+        match orlop_durable::rename(partial, self.root.join("layers").join(short(diff_id))) {
             // Another import was faster with the same layer.
-            Err(_) if self.has_layer(diff_id) => fs::remove_dir_all(partial).map_err(fail),
-            Err(e) => Err(fail(e)),
+            Err(e) if matches!(e.raw_os_error(), Some(libc::ENOTEMPTY | libc::EEXIST)) => {
+                orlop_durable::sync_parent(self.root.join("layers/empty")).map_err(fail)?;
+                tree::remove(partial).map_err(fail)
+            }
+            other => other.map_err(fail),
         }
     }
 
     fn add_blob(&self, bytes: &[u8]) -> Result<String, RuntimeError> {
         let digest = digest_of(bytes);
-        let path = self.blob_path(&digest);
-        if !path.exists() {
-            replace(&self.temporary(), &path, bytes)?;
+        if self.blob(&digest).is_none() {
+            replace(&self.blob_path(&digest), bytes)?;
         }
         Ok(digest)
     }
@@ -362,12 +356,13 @@ impl ImageStore {
         if let Some(missing) = config.rootfs.diff_ids.iter().find(|l| !self.has_layer(l)) {
             return Err(RuntimeError::InvalidImage(format!("layer {missing} is missing")));
         }
+        // Taken first, or `collect` could remove the blobs before the index names them.
+        let _writer = self.writer.lock();
         let id = self.add_blob(new.config)?;
         self.touch(&id);
         if let Some(manifest) = new.manifest {
             self.add_blob(manifest)?;
         }
-        let _writer = self.writer.lock();
         let mut images = self.state.lock().images.clone();
         for image in images.values_mut() {
             if image.id != id && image.repo_tags.iter().any(|t| new.tags.contains(t)) {
@@ -399,7 +394,7 @@ impl ImageStore {
     fn save(&self, images: BTreeMap<String, Arc<ImageRecord>>) -> Result<(), RuntimeError> {
         let index = IndexFile { version: INDEX_VERSION, images: images.values().cloned().collect() };
         let bytes = serde_json::to_vec_pretty(&index).map_err(|e| RuntimeError::Internal(e.to_string()))?;
-        replace(&self.temporary(), &self.root.join("index.json"), &bytes)?;
+        replace(&self.root.join("index.json"), &bytes)?;
         self.state.lock().images = images;
         Ok(())
     }
@@ -465,11 +460,11 @@ impl ImageStore {
                 }
             }
         }
-        for path in doomed {
-            let gone = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-            gone.map_err(fail)?;
+        if !doomed.is_empty() {
+            // The layers lose their names on disk before they lose files: a half-removed one must not look complete.
+            orlop_durable::sync_parent(self.root.join("layers/empty")).map_err(fail)?;
         }
-        Ok(())
+        doomed.iter().try_for_each(|path| tree::remove(path)).map_err(fail)
     }
 
     /// The bytes of a manifest or configuration, checked against their digest.
@@ -496,22 +491,9 @@ fn merge(into: &mut Vec<String>, new: Vec<String>) {
     }
 }
 
-fn sync_folder(path: &Path) -> Result<(), RuntimeError> {
-    File::open(path)
-        .and_then(|f| f.sync_all())
-        .map_err(|e| RuntimeError::io(format!("sync {}", path.display()), e))
-}
-
-/// Writes a file so that after any crash it is old or new, whole, and on disk when this returns.
-pub(crate) fn replace(partial: &Path, path: &Path, bytes: &[u8]) -> Result<(), RuntimeError> {
-    let write = || {
-        let mut file = File::create(partial)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(partial, path)
-    };
-    write().map_err(|e| RuntimeError::io(format!("write {}", path.display()), e))?;
-    path.parent().map_or(Ok(()), sync_folder)
+fn replace(path: &Path, bytes: &[u8]) -> Result<(), RuntimeError> {
+    orlop_durable::write(path, bytes, orlop_durable::PUBLIC)
+        .map_err(|e| RuntimeError::io(format!("write {}", path.display()), e))
 }
 
 #[cfg(test)]

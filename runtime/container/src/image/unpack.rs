@@ -8,10 +8,11 @@
 //! `trusted.overlay.opaque` hides a whole lower folder. Other `trusted.*` attributes are dropped, for
 //! overlayfs would obey them.
 
+use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -29,6 +30,10 @@ use xattr::FileExt;
 use crate::error::RuntimeError;
 
 const OPAQUE: &str = "trusted.overlay.opaque";
+/// Limit of what precedes an entry's contents. The tar reader keeps long names, PAX records and sparse maps in memory.
+const MAX_HEADER_BYTES: usize = 1 << 20;
+/// Memory for directory times that are not set yet. Beyond it they are set early, and may change again.
+const MAX_PENDING_TIMES_BYTES: usize = 16 << 20;
 
 /// Unpacks a tar stream (plain, gzip or zstd) into the empty folder `target` and returns the digest of
 /// the uncompressed stream.
@@ -40,16 +45,46 @@ pub fn unpack(layer: impl Read, target: &Path) -> Result<String, RuntimeError> {
     let root =
         nix::fcntl::open(target, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY, Mode::empty())
             .map_err(|e| RuntimeError::io(format!("open {}", target.display()), e))?;
-    let mut unpacker = Unpacker { root, parent: None, times: Vec::new() };
-    let mut archive = tar::Archive::new(&mut hashing);
-    let entries = archive.entries().map_err(damaged)?;
-    for entry in entries {
-        unpacker.entry(entry.map_err(damaged)?)?;
-    }
+    let mut unpacker = Unpacker { root, parent: None, times: Vec::new(), times_bytes: 0 };
+    for_each_entry(&mut hashing, damaged, |entry| unpacker.entry(entry))?;
     unpacker.finish();
     // What follows the archive's end belongs to the digest too.
     io::copy(&mut hashing, &mut io::sink()).map_err(damaged)?;
     Ok(format!("sha256:{}", hex::encode(hashing.hash.finalize())))
+}
+
+/// A reader that fails once more than `left` bytes are read, while a limit is set.
+pub(super) struct HeaderLimit<'a, R> {
+    inner: R,
+    left: &'a Cell<Option<usize>>,
+}
+
+impl<R: Read> Read for HeaderLimit<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.inner.read(buffer)?;
+        if let Some(left) = self.left.get() {
+            let too_large =
+                || io::Error::other(format!("an entry's headers exceed {MAX_HEADER_BYTES} bytes"));
+            self.left.set(Some(left.checked_sub(count).ok_or_else(too_large)?));
+        }
+        Ok(count)
+    }
+}
+
+/// Visits the entries of a tar stream in bounded memory. Contents that `visit` does not read count as headers.
+pub(super) fn for_each_entry<R: Read>(
+    stream: R,
+    damaged: fn(io::Error) -> RuntimeError,
+    mut visit: impl FnMut(tar::Entry<'_, HeaderLimit<'_, R>>) -> Result<(), RuntimeError>,
+) -> Result<(), RuntimeError> {
+    let left = Cell::new(Some(MAX_HEADER_BYTES));
+    let mut archive = tar::Archive::new(HeaderLimit { inner: stream, left: &left });
+    for entry in archive.entries().map_err(damaged)? {
+        left.set(None);
+        visit(entry.map_err(damaged)?)?;
+        left.set(Some(MAX_HEADER_BYTES));
+    }
+    Ok(())
 }
 
 /// Undoes gzip or zstd, told by the first bytes.
@@ -101,6 +136,7 @@ struct Unpacker {
     parent: Option<(OsString, OwnedFd)>,
     /// Folders' times are set last, when nothing is added to them any more.
     times: Vec<(OsString, i64)>,
+    times_bytes: usize,
 }
 
 /// The components of an entry's path, relative and without `.`; `None` with `..`.
@@ -261,7 +297,12 @@ impl Unpacker {
                     made.set_xattr(OPAQUE, b"y")
                         .map_err(|e| RuntimeError::io(format!("mark {} opaque", shown.display()), e))?;
                 }
-                self.times.push((join(&parts), mtime));
+                let path = join(&parts);
+                self.times_bytes += path.capacity() + size_of::<(OsString, i64)>();
+                self.times.push((path, mtime));
+                if self.times_bytes > MAX_PENDING_TIMES_BYTES {
+                    self.finish();
+                }
             }
             EntryType::Symlink => {
                 let link = link_name.ok_or_else(|| refused(&shown, "it links to nothing"))?;
@@ -325,6 +366,7 @@ impl Unpacker {
     }
 
     fn finish(&mut self) {
+        self.times_bytes = 0;
         for (path, mtime) in std::mem::take(&mut self.times).into_iter().rev() {
             // Best effort: a folder may have been replaced since.
             if let Ok(fd) = self.beneath(&path, OFlag::O_DIRECTORY | OFlag::O_RDONLY) {
@@ -352,7 +394,7 @@ fn make_room(folder: &OwnedFd, name: &OsStr, is_folder: bool, shown: &Path) -> R
         if is_folder {
             return Ok(Was::Folder);
         }
-        remove_folder(folder, name).map_err(|e| io_at(shown, e))?;
+        crate::tree::remove_at(folder.as_fd(), name).map_err(|e| io_at(shown, e))?;
         return Ok(Was::Nothing);
     }
     unlinkat(folder, name, UnlinkatFlags::NoRemoveDir).map_err(|e| io_at(shown, e))?;
@@ -362,27 +404,6 @@ fn make_room(folder: &OwnedFd, name: &OsStr, is_folder: bool, shown: &Path) -> R
 
 fn is_kind(stat: &FileStat, kind: SFlag) -> bool {
     stat.st_mode & SFlag::S_IFMT.bits() == kind.bits()
-}
-
-/// Removes a folder of the layer without following any link.
-fn remove_folder(parent: &OwnedFd, name: &OsStr) -> nix::Result<()> {
-    let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-    let fd = openat(parent, name, flags, Mode::empty())?;
-    let mut names = Vec::new();
-    for entry in nix::dir::Dir::from_fd(fd.try_clone().map_err(|_| nix::Error::EMFILE)?)?.iter() {
-        let entry = entry?;
-        let child = entry.file_name().to_bytes();
-        if child != b"." && child != b".." {
-            names.push(OsStr::from_bytes(child).to_owned());
-        }
-    }
-    for child in names {
-        match unlinkat(&fd, child.as_os_str(), UnlinkatFlags::NoRemoveDir) {
-            Err(nix::Error::EISDIR | nix::Error::EPERM) => remove_folder(&fd, &child)?,
-            other => other?,
-        }
-    }
-    unlinkat(parent, name, UnlinkatFlags::RemoveDir)
 }
 
 fn owner(entry: &tar::Entry<'_, impl Read>) -> Result<(Uid, Gid), RuntimeError> {
@@ -432,5 +453,24 @@ fn not_a_folder(path: &Path, error: nix::Error) -> RuntimeError {
         nix::Error::ENOTDIR => refused(path, "its path goes through something that is not a folder"),
         nix::Error::ELOOP => refused(path, "its path goes through too many links"),
         other => io_at(path, other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_endless_name_is_refused_without_reading_it() {
+        for kind in [EntryType::GNULongName, EntryType::GNULongLink, EntryType::XHeader] {
+            let mut header = tar::Header::new_gnu();
+            header.set_entry_type(kind);
+            header.set_size(1 << 40);
+            header.set_cksum();
+            let layer =
+                header.as_bytes().as_slice().chain(io::repeat(b'a').take(2 * MAX_HEADER_BYTES as u64));
+            let error = unpack(layer, tempfile::tempdir().unwrap().path()).unwrap_err();
+            assert!(error.to_string().contains("headers exceed"), "{error}");
+        }
     }
 }

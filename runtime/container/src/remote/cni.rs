@@ -58,8 +58,10 @@ impl Folders<'_> {
             let listener = orlop_grpc::listen(socket)?;
             replace(&program, |to| fs::copy(shim, to).map(drop))?;
             replace(&program.with_extension("sock"), |to| std::os::unix::fs::symlink(socket, to))?;
-            if !self.programs.join("loopback").exists() {
-                fs::hard_link(&program, self.programs.join("loopback"))?;
+            // An empty one is left by a power cut.
+            let loopback = self.programs.join("loopback");
+            if !fs::metadata(&loopback).is_ok_and(|found| found.len() > 0) {
+                replace(&loopback, |to| fs::hard_link(&program, to))?;
             }
             replace(&self.networks.join(NETWORK), |to| fs::write(to, format!("{network:#}\n")))?;
             Ok(listener)
@@ -95,7 +97,7 @@ fn replace(file: &Path, write: impl FnOnce(&Path) -> io::Result<()>) -> io::Resu
     let fresh = file.with_extension("new");
     let _ = fs::remove_file(&fresh);
     write(&fresh)?;
-    fs::rename(fresh, file)
+    orlop_durable::rename(fresh, file)
 }
 
 /// Serves until it is dropped.

@@ -173,6 +173,11 @@ impl Runtime for RemoteRuntime {
             context.run_as_user = image.uid.or(image.username.is_empty().then_some(0));
             context.run_as_username = image.username;
         }
+        if let Some(uid) = context.run_as_user.filter(|uid| !crate::spec::user::is_valid_id(*uid)) {
+            return Err(RuntimeError::InvalidArgument(format!(
+                "user ID {uid} is not between 0 and 4294967294"
+            )));
+        }
         self.facts.check(&config)?;
         if self.cgroups.files.version() == Version::V2 {
             config.resources.unified.insert("memory.oom.group".to_owned(), "1".to_owned());

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::fs;
 use std::sync::Arc;
 
-use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, VERSION as PROTOCOL};
+use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE, VERSION as PROTOCOL};
 
 use super::records::{ContainerRecord, SandboxRecord, VERSION, folders_in, load};
 use super::{Container, Inner, Phase, Sandbox, blocking, container, sandbox, shim};
@@ -23,7 +23,12 @@ fn check_version(what: &str, version: u32, ours: u32) -> Result<(), RuntimeError
 /// Fills the tables of a driver that has just been opened.
 pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
     let on_thread = inner.clone();
-    let (sandboxes, containers) = blocking(move || read(&on_thread)).await?;
+    let Records { sandboxes, containers, removed } = blocking(move || read(&on_thread)).await?;
+    for record in removed {
+        if let Err(error) = sandbox::detach(inner, &record).await {
+            tracing::warn!(sandbox = %record.id, %error, "cannot release the address of a removed sandbox");
+        }
+    }
     let mut running: HashMap<String, i32> = HashMap::new();
     let mut watched = Vec::new();
     for record in sandboxes {
@@ -42,6 +47,8 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
                 Ok(Reply::State { version, running: now }) => {
                     check_version("a running pod's supervisor", version, PROTOCOL)?;
                     running.extend(now);
+                    // Shims of 0.1 were started without it.
+                    shim::protect(&folder);
                     true
                 }
                 _ => false,
@@ -55,7 +62,7 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
     }
     for record in containers {
         let alive = inner.sandbox(&record.sandbox_id).is_ok_and(|s| *s.alive.borrow());
-        let phase = phase(inner, &record, running.get(&record.id).copied());
+        let phase = phase(inner, &record, running.get(&record.id).copied(), alive);
         let lease = inner.store.lease(&record.layers);
         let adopted = Container::new(record, phase, lease);
         let id = adopted.record.lock().id.clone();
@@ -70,10 +77,13 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
         sandbox::watch(inner, adopted, connection);
     }
     let store = inner.store.clone();
-    blocking(move || store.collect()).await
+    if let Err(error) = blocking(move || store.collect()).await {
+        tracing::warn!(%error, "cannot remove unused image layers");
+    }
+    Ok(())
 }
 
-fn phase(inner: &Inner, record: &ContainerRecord, pid: Option<i32>) -> Phase {
+fn phase(inner: &Inner, record: &ContainerRecord, pid: Option<i32>, has_shim: bool) -> Phase {
     let folder = inner.folders.container(&record.id);
     let started = container::started(&folder);
     let exit = fs::read_to_string(folder.join(EXIT_FILE)).ok().and_then(|text| Exit::decode(&text));
@@ -84,15 +94,24 @@ fn phase(inner: &Inner, record: &ContainerRecord, pid: Option<i32>) -> Phase {
         },
         (None, Some((pid, started_at)), _) => Phase::Running { pid, started_at },
         (None, None, Some(pid)) => Phase::Running { pid, started_at: record.created_at },
+        // It has run, but a power cut emptied the file. The caller reports it as lost.
+        (None, None, None) if !has_shim && folder.join(STARTED_FILE).exists() => {
+            Phase::Running { pid: 0, started_at: record.created_at }
+        }
         (None, None, None) => Phase::Created,
     }
 }
 
-type Records = (Vec<SandboxRecord>, Vec<ContainerRecord>);
+struct Records {
+    sandboxes: Vec<SandboxRecord>,
+    containers: Vec<ContainerRecord>,
+    /// Sandboxes that had no usable record. They may still hold an address.
+    removed: Vec<SandboxRecord>,
+}
 
-/// Reads all records; clears away what has none.
+/// Reads all records. Kills and removes what has no usable record: the node then creates it again.
 fn read(inner: &Inner) -> Result<Records, RuntimeError> {
-    let mut sandboxes = Vec::new();
+    let (mut sandboxes, mut removed) = (Vec::new(), Vec::new());
     let mut known = std::collections::HashSet::new();
     let in_root = folders_in(&inner.folders.root.join("sandboxes"))?;
     let in_run = folders_in(&inner.folders.run.join("sandboxes"))?;
@@ -102,30 +121,45 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     for id in ids {
         match load::<SandboxRecord>(&inner.folders.sandbox_record(&id))? {
             Some(record) => {
-                check_version("a sandbox's record", record.version, VERSION)?;
                 known.insert(id);
                 sandboxes.push(record);
             }
-            None => {
-                tracing::info!(sandbox = %id, "clearing away a half-made sandbox");
-                sandbox::dismantle(inner, &half_made(&id))?;
-            }
+            None => removed.push(half_made(&id)),
         }
     }
-    let mut containers = Vec::new();
+    let (mut containers, mut strays) = (Vec::new(), Vec::new());
     for id in folders_in(&inner.folders.root.join("containers"))? {
         match load::<ContainerRecord>(&inner.folders.container_record(&id))? {
-            Some(record) if known.contains(&record.sandbox_id) => {
-                check_version("a container's record", record.version, VERSION)?;
-                containers.push(record);
-            }
-            other => {
-                tracing::info!(container = %id, "clearing away a half-made container");
-                container::clear(inner, &id, other.as_ref().map_or("", |record| &record.cgroup))?;
-            }
+            Some(record) if known.contains(&record.sandbox_id) => containers.push(record),
+            other => strays.push((other.map(|record| record.cgroup), id)),
         }
     }
-    Ok((sandboxes, containers))
+    // A failure to remove something must not stop the node; the next start tries again.
+    for (cgroup, id) in strays {
+        tracing::info!(container = %id, "removing a container without a usable record");
+        let cgroup = cgroup.unwrap_or_else(|| find_cgroup(inner, &id, &sandboxes));
+        if let Err(error) = container::clear(inner, &id, &cgroup) {
+            tracing::warn!(container = %id, %error, "cannot remove the container");
+        }
+    }
+    for record in &removed {
+        tracing::info!(sandbox = %record.id, "removing a sandbox without a usable record");
+        if let Err(error) = sandbox::dismantle(inner, record) {
+            tracing::warn!(sandbox = %record.id, %error, "cannot remove the sandbox");
+        }
+    }
+    Ok(Records { sandboxes, containers, removed })
+}
+
+/// The cgroup of a container whose record is lost; empty if it has none. Its processes may still run.
+fn find_cgroup(inner: &Inner, id: &str, sandboxes: &[SandboxRecord]) -> String {
+    let configured = || {
+        let spec = fs::read(inner.folders.container(id).join("config.json")).ok()?;
+        let spec: serde_json::Value = serde_json::from_slice(&spec).ok()?;
+        spec["linux"]["cgroupsPath"].as_str().filter(|path| path.ends_with(id)).map(str::to_owned)
+    };
+    let mut below_pods = sandboxes.iter().map(|pod| format!("{}/{id}", pod.cgroup.trim_end_matches('/')));
+    configured().or_else(|| below_pods.find(|path| !inner.cgroups.pids(path).is_empty())).unwrap_or_default()
 }
 
 /// Just enough of a record to clear a sandbox away that got no further than its folders.

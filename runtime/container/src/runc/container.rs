@@ -20,7 +20,7 @@ use crate::error::RuntimeError;
 use crate::image::manifest::RunConfig;
 use crate::image::store::ImageStore;
 use crate::signals;
-use crate::spec::user::{Accounts, resolve};
+use crate::spec::user::{Accounts, remove_impostor_groups, resolve};
 use crate::spec::{SpecInput, build};
 
 /// What containerd answers for a container that could not be started.
@@ -67,6 +67,8 @@ fn prepare(
     let (image, lease) = inner.store.acquire(&config.image.image)?;
     let folder = inner.folders.container(id);
     let rootfs = folder.join("rootfs");
+    orlop_durable::create_dir_all(&folder, 0o711)
+        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
     for part in ["upper", "work", "rootfs"] {
         let part = folder.join(part);
         fs::create_dir_all(&part).map_err(|e| RuntimeError::io(format!("create {}", part.display()), e))?;
@@ -95,6 +97,7 @@ fn prepare(
         inner.store.lease(&layers)
     };
     let user = resolve(&config, &image.config.user, &Accounts::read(&rootfs))?;
+    remove_impostor_groups(&rootfs, &user)?;
     for mount in &config.mounts {
         if !mount.host_path.exists() {
             return Err(RuntimeError::InvalidArgument(format!(
@@ -320,7 +323,7 @@ async fn fail_start(
         let folder = on_thread.folders.container(&saved.id);
         save(&on_thread.folders.container_record(&saved.id), &saved)?;
         let exit = Exit { code: START_ERROR, at: finished_at, oom: false };
-        fs::write(folder.join(EXIT_FILE), exit.encode())
+        orlop_durable::write(folder.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
             .map_err(|e| RuntimeError::io("record a failed start", e))?;
         mounts::remove_folder(&on_thread.folders.runc_root().join(&saved.id))?;
         on_thread.cgroups.remove(&saved.cgroup)

@@ -25,7 +25,7 @@ use crate::cri::{
 use crate::error::RuntimeError;
 
 /// Most that `exec_sync` keeps of each stream.
-const OUTPUT: usize = 16 * 1024 * 1024;
+pub(crate) const MAX_OUTPUT: usize = 16 * 1024 * 1024;
 /// How long output may still come after a command has ended, when it left processes behind.
 const DRAIN: Duration = Duration::from_secs(2);
 
@@ -121,13 +121,15 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
     if request.tty && request.stderr {
         return Err(RuntimeError::InvalidArgument("tty and stderr cannot both be true".to_owned()));
     }
-    let (sandbox_id, _) = running(inner, &request.container_id)?;
+    let (sandbox_id, pid) = running(inner, &request.container_id)?;
+    let user = inner.container(&request.container_id)?.record.lock().user.clone();
     let run = inner.folders.sandbox_run(&sandbox_id);
     let scratch =
         Scratch(run.join(format!("exec-{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed))));
     let (folder, dir) = (inner.folders.container(&request.container_id), scratch.0.clone());
     let asked = request.clone();
     blocking(move || {
+        crate::spec::user::check_groups(Path::new(&format!("/proc/{pid}/root")), &user)?;
         let bytes = serde_json::to_vec(&process(&folder, &asked)?)
             .map_err(|e| RuntimeError::Internal(e.to_string()))?;
         fs::create_dir(&dir)
@@ -205,7 +207,11 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
     })
 }
 
-async fn collect(stream: Option<Box<dyn AsyncRead + Send + Unpin>>, into: &mut Vec<u8>) -> io::Result<()> {
+async fn collect(
+    stream: Option<Box<dyn AsyncRead + Send + Unpin>>,
+    into: &mut Vec<u8>,
+    limit: usize,
+) -> io::Result<()> {
     let Some(mut stream) = stream else { return Ok(()) };
     let mut chunk = vec![0; 16 * 1024];
     loop {
@@ -213,7 +219,7 @@ async fn collect(stream: Option<Box<dyn AsyncRead + Send + Unpin>>, into: &mut V
         if count == 0 {
             return Ok(());
         }
-        let room = OUTPUT - into.len();
+        let room = limit - into.len();
         into.extend_from_slice(&chunk[..count.min(room)]);
     }
 }
@@ -224,6 +230,7 @@ pub(crate) async fn exec_sync(
     id: &str,
     cmd: Vec<String>,
     timeout: Duration,
+    limit: usize,
 ) -> Result<ExecSyncResponse, RuntimeError> {
     let shown = cmd.join(" ");
     let work = async {
@@ -239,7 +246,10 @@ pub(crate) async fn exec_sync(
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
         let exit_code = {
             let output = async {
-                tokio::try_join!(collect(session.stdout, &mut stdout), collect(session.stderr, &mut stderr))
+                tokio::try_join!(
+                    collect(session.stdout, &mut stdout, limit),
+                    collect(session.stderr, &mut stderr, limit)
+                )
             };
             let mut output = std::pin::pin!(output);
             let mut exit = session.exit;

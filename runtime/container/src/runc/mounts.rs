@@ -3,7 +3,6 @@
 //! All calls block.
 
 use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -127,12 +126,7 @@ pub(crate) fn below(folder: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
 /// # Errors
 /// `Io`.
 pub(crate) fn remove_folder(path: &Path) -> Result<(), RuntimeError> {
-    match fs::remove_dir_all(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => {
-            Err(RuntimeError::io(format!("remove {}", path.display()), e))
-        }
-        _ => Ok(()),
-    }
+    crate::tree::remove(path).map_err(|e| RuntimeError::io(format!("remove {}", path.display()), e))
 }
 
 #[cfg(test)]

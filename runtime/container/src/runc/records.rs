@@ -4,8 +4,8 @@
 //! config.json, upper, work, rootfs}` and what the shim leaves beside them (`started`, `exit`). Under
 //! `run` (does not): `sandboxes/<id>/` with the shim's socket and pins, and runc's own state.
 //!
-//! Records are replaced whole (written beside, renamed) but not synced: they tell of processes, and those
-//! do not survive the machine either.
+//! Records are written durably: after a power cut they say which containers have run, and how they ended. A damaged
+//! record is treated like a missing one. A record of a newer format stops the start, because its pod may be running.
 
 use std::fs;
 use std::io;
@@ -102,24 +102,16 @@ impl Folders {
     }
 }
 
-/// Writes a record whole or not at all.
+/// Replaces a record durably. It holds the container's environment, so only root may read it.
 pub(crate) fn save<T: Serialize>(path: &Path, record: &T) -> Result<(), RuntimeError> {
     let bytes = serde_json::to_vec(record).map_err(|e| RuntimeError::Internal(e.to_string()))?;
-    let partial = path.with_extension("tmp");
-    fs::write(&partial, bytes)
-        .and_then(|()| fs::rename(&partial, path))
+    orlop_durable::write(path, bytes, orlop_durable::PRIVATE)
         .map_err(|e| RuntimeError::io(format!("write {}", path.display()), e))
 }
 
-/// Reads a record; `None` when there is none.
+/// Reads a record; `None` if it is missing or damaged.
 pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RuntimeError> {
-    match fs::read(path) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(e) => Err(RuntimeError::io(format!("read {}", path.display()), e)),
-        Ok(bytes) => serde_json::from_slice(&bytes)
-            .map(Some)
-            .map_err(|e| RuntimeError::Internal(format!("{} is damaged: {e}", path.display()))),
-    }
+    crate::record::load(path, VERSION)
 }
 
 /// Names of the folders in a folder; none when it does not exist.
@@ -139,4 +131,18 @@ pub(crate) fn folders_in(path: &Path) -> Result<Vec<String>, RuntimeError> {
         }
     }
     Ok(names)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_of_format_1_are_read() {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+        let sandbox: SandboxRecord = load(&fixtures.join("sandbox-1.json")).unwrap().unwrap();
+        let container: ContainerRecord = load(&fixtures.join("container-1.json")).unwrap().unwrap();
+        assert_eq!(container.sandbox_id, sandbox.id);
+        assert!(container.cgroup.starts_with(&sandbox.cgroup));
+    }
 }

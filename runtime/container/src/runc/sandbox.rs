@@ -150,8 +150,13 @@ async fn make(inner: &Arc<Inner>, record: &mut SandboxRecord) -> Result<Connecti
             .await
             .map_err(|source| RuntimeError::Network { id: record.id.clone(), source })?;
     }
-    save(&inner.folders.sandbox_record(&record.id), record)?;
+    save_record(inner, record.clone()).await?;
     Ok(connection)
+}
+
+async fn save_record(inner: &Inner, record: SandboxRecord) -> Result<(), RuntimeError> {
+    let path = inner.folders.sandbox_record(&record.id);
+    blocking(move || save(&path, &record)).await
 }
 
 fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeError> {
@@ -162,7 +167,9 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
     };
     let folder = inner.folders.sandbox_run(&record.id);
     create(&folder)?;
-    create(&inner.folders.sandbox(&record.id))?;
+    let kept = inner.folders.sandbox(&record.id);
+    orlop_durable::create_dir_all(&kept, 0o755)
+        .map_err(|e| RuntimeError::io(format!("create {}", kept.display()), e))?;
     if !config.log_directory.as_os_str().is_empty() {
         create(&config.log_directory)?;
     }
@@ -295,7 +302,7 @@ pub(crate) async fn died(inner: &Arc<Inner>, sandbox: &Arc<Sandbox>) {
     let was_alive = sandbox.alive.send_replace(false);
     if was_alive {
         if !sandbox.record.lock().stopped {
-            tracing::warn!(sandbox = %id, "the pod's supervisor is gone, its containers were killed");
+            tracing::warn!(sandbox = %id, "the pod's shim has exited; containers that still ran were killed");
         }
         inner.tell(&id, &id, ContainerEventType::Stopped);
     }
@@ -313,7 +320,7 @@ pub(crate) async fn lost(inner: &Arc<Inner>, container: &Arc<Container>) {
         if known.is_none() {
             on_thread.cgroups.kill(&cgroup);
             let exit = Exit { code: 137, at: now(), oom: false };
-            fs::write(&file, exit.encode())
+            orlop_durable::write(&file, exit.encode(), orlop_durable::PUBLIC)
                 .map_err(|e| RuntimeError::io(format!("write {}", file.display()), e))?;
         }
         Ok(known)
@@ -342,7 +349,8 @@ pub(crate) async fn lost(inner: &Arc<Inner>, container: &Arc<Container>) {
     }
 }
 
-async fn detach(inner: &Arc<Inner>, record: &SandboxRecord) -> Result<(), RuntimeError> {
+/// Releases the address and host ports of a sandbox. Idempotent.
+pub(crate) async fn detach(inner: &Arc<Inner>, record: &SandboxRecord) -> Result<(), RuntimeError> {
     if own_network(&record.config)
         && let Some(network) = &inner.config.network
     {
@@ -369,11 +377,8 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErro
     let containers = inner.containers_of(id);
     futures::future::try_join_all(containers.iter().map(|c| container::kill(inner, c))).await?;
     detach(inner, &record).await?;
-    {
-        let mut record = sandbox.record.lock();
-        record.stopped = true;
-        save(&inner.folders.sandbox_record(id), &*record)?;
-    }
+    sandbox.record.lock().stopped = true;
+    save_record(inner, SandboxRecord { stopped: true, ..record }).await?;
     let folder = inner.folders.sandbox_run(id);
     if *sandbox.alive.borrow() {
         // Its answer is its end, which our watch on it sees.

@@ -227,7 +227,16 @@ impl Runtime for RuncRuntime {
         cmd: Vec<String>,
         timeout: Duration,
     ) -> Result<ExecSyncResponse> {
-        exec::exec_sync(&self.inner, container_id, cmd, timeout).await
+        exec::exec_sync(&self.inner, container_id, cmd, timeout, exec::MAX_OUTPUT).await
+    }
+
+    async fn exec_probe(
+        &self,
+        container_id: &str,
+        cmd: Vec<String>,
+        timeout: Duration,
+    ) -> Result<ExecSyncResponse> {
+        exec::exec_sync(&self.inner, container_id, cmd, timeout, crate::cri::MAX_PROBE_OUTPUT).await
     }
 
     async fn exec(&self, request: ExecRequest) -> Result<ExecSession> {

@@ -62,7 +62,17 @@ pub(crate) fn launch(l: &Launch<'_>) -> Result<ShimIds, RuntimeError> {
         let words = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         return Err(RuntimeError::Internal(format!("failed to start the pod's supervisor: {words}")));
     }
+    protect(l.folder);
     ids(l.folder).ok_or_else(|| RuntimeError::Internal("the pod's supervisor left no pid file".to_owned()))
+}
+
+/// Makes the OOM killer choose any container before this shim and its pause process.
+pub(crate) fn protect(folder: &Path) {
+    let Some(ids) = ids(folder) else { return };
+    for pid in [ids.pid, ids.pause].into_iter().filter(|pid| *pid > 0) {
+        // Fails without CAP_SYS_RESOURCE, which the node reports once for its own process.
+        let _ = crate::oom::set(pid, crate::oom::SHIM);
+    }
 }
 
 /// Reads what a shim has told of itself.

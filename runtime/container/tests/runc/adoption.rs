@@ -176,3 +176,60 @@ async fn a_shim_that_died_unseen_is_noticed() {
     drop(runtime);
     cleanup(folder.path());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shim_lets_its_containers_finish_after_sigterm() {
+    let f = Fixture::new().await;
+    let pod = f.run_pod("reboot").await;
+    let id = f.run_container(&pod, shell("db", "until test -e /tmp/done; do sleep 0.05; done")).await;
+    kill(Pid::from_raw(shim_pid(&f.config.run, &pod)), Signal::SIGTERM).unwrap();
+    // The shim handles signals before requests.
+    let _ = f.runtime.exec_sync(&id, ["sh", "-c", ": > /tmp/done"].map(str::to_owned).into(), PATIENCE).await;
+    assert_eq!(f.wait_exit(&id).await.exit_code, 0);
+    until("the shim exits, or the reboot would wait for it", || async {
+        (f.runtime.pod_sandbox_status(&pod).await.unwrap().state == PodSandboxState::NotReady).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_has_a_damaged_record_is_killed_and_removed() {
+    let f = Fixture::new().await;
+    let mut all = Vec::new();
+    for name in ["container", "sandbox", "intact"] {
+        let pod = f.run_pod(name).await;
+        let id = f.run_container(&pod, shell("main", "sleep 1000")).await;
+        all.push((f.runtime.container_status(&id).await.unwrap().pid, pod, id));
+    }
+    let (folder, name) = f.leave().await;
+    let root = folder.path().join("root");
+    let (container, sandbox) =
+        (root.join("containers").join(&all[0].2), root.join("sandboxes").join(&all[1].1));
+    for file in
+        [container.join("container.json"), container.join("config.json"), sandbox.join("sandbox.json")]
+    {
+        std::fs::write(file, "").unwrap();
+    }
+    let config = config_in(folder.path(), &name);
+    let runtime = until("the driver's lock is free", || async {
+        match RuncRuntime::open(config.clone()).await {
+            Err(RuntimeError::FailedPrecondition(_)) => None,
+            opened => Some(opened.unwrap()),
+        }
+    })
+    .await;
+    let left = runtime.list_containers(ContainerFilter::default()).await.unwrap();
+    assert_eq!(
+        left.iter().map(|c| (&c.id, c.state)).collect::<Vec<_>>(),
+        [(&all[2].2, ContainerState::Running)]
+    );
+    assert!(!container.exists() && !sandbox.exists());
+    let is_gone = |pid: i32| !Path::new(&format!("/proc/{pid}/ns/mnt")).exists();
+    until("their processes are gone", || async { (is_gone(all[0].0) && is_gone(all[1].0)).then_some(()) })
+        .await;
+    // Nothing but its record led to the pod's cgroup; the pod's next sandbox takes it over.
+    runtime.cgroups().remove(&format!("/{name}/poduid-sandbox")).unwrap();
+    config.cancel.cancel();
+    drop(runtime);
+    cleanup(folder.path());
+}

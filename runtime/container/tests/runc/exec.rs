@@ -43,6 +43,9 @@ async fn commands_run_and_end() {
     let large =
         f.runtime.exec_sync(&id, sh("dd if=/dev/zero bs=1M count=3 2>/dev/null"), PATIENCE).await.unwrap();
     assert_eq!(large.stdout.len(), 3 << 20);
+    let done =
+        f.runtime.exec_probe(&id, sh("dd if=/dev/zero bs=1M count=3 2>/dev/null"), PATIENCE).await.unwrap();
+    assert_eq!((done.exit_code, done.stdout.len()), (0, MAX_PROBE_OUTPUT));
     let many = (0..8).map(|n| f.runtime.exec_sync(&id, sh(&format!("exit {n}")), PATIENCE).boxed_by(n));
     for (n, done) in futures::future::join_all(many).await {
         assert_eq!(done.unwrap().exit_code, n);

@@ -168,3 +168,25 @@ async fn real_time_signals_stop_containers() {
         assert_eq!((ended.stop_signal.as_str(), ended.exit_code), (name, code));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numeric_names_in_an_image_change_no_id() {
+    let f = Fixture::new().await;
+    let accounts =
+        tar(&[file("etc/passwd", b"1000:x:0:0::/:/bin/sh\n"), file("etc/group", b"3000:x:0:\n4000:x:0:\n")]);
+    f.import("digits:1", &parts(&[busybox_layer(), accounts], Packing::Plain, json!({}))).await;
+    let pod = f.run_pod("digits").await;
+    let ids = "echo $(id -u) $(id -G)";
+    let mut config =
+        ContainerConfig { image: ImageSpec::new("digits:1"), ..shell("main", &format!("{ids}; sleep 1000")) };
+    let context = &mut config.security_context;
+    (context.run_as_user, context.run_as_group, context.supplemental_groups) =
+        (Some(1000), Some(3000), vec![4000]);
+    let id = f.run_container(&pod, config).await;
+    let done = f.runtime.exec_sync(&id, ["sh", "-c", ids].map(str::to_owned).into(), PATIENCE).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&done.stdout), "1000 3000 4000\n");
+    let logged = crate::support::until("the log", || async {
+        Some(f.log_text(&id).await).filter(|log| !log.is_empty())
+    });
+    assert_eq!(logged.await, "1000 3000 4000\n");
+}

@@ -3,14 +3,14 @@
 use super::{Outcome, Shared, chain, instance_of};
 use crate::checkpoint::EnvironmentSources;
 use crate::container::config::{Inputs, container_config, message_file, message_path, verify_non_root};
-use crate::container::env::{Names, Sources, environment, expand, references};
+use crate::container::env::{Environment, Names, Sources, environment, references, used_config_maps};
 use crate::container::{admit, files, services};
 use crate::events::Severity;
 use crate::images;
 use crate::objects::{FIRST_READ, KNOWN_READ};
 use crate::pod::model::{Instance, Role, spec_at, spec_of};
 use crate::volumes::Mounted;
-use k8s_openapi::api::core::v1::{Container, Pod, Service};
+use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Service};
 use orlop_container::cri::{Mount, NamespaceMode};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,15 +31,16 @@ impl StartError {
 }
 
 impl Shared {
-    /// Variables of Services, and the objects that the environment of a container refers to. Where the API does not
-    /// answer, a container that starts again gets what it had last; its Secrets are not kept.
-    async fn environment_sources(
+    /// The environment of a container. Where the API does not answer, a container that starts again gets the
+    /// Services and ConfigMaps that it had last; its Secrets are not kept.
+    async fn environment(
         &self,
         pod: &Pod,
         uid: &str,
         spec: &Container,
         inputs: &StartInputs,
-    ) -> Result<(Vec<(String, String)>, Sources), String> {
+        ips: &[IpAddr],
+    ) -> Result<Environment, String> {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let Names { config_maps, secrets } = references(spec);
         let maps = Names { config_maps, ..Names::default() };
@@ -56,18 +57,20 @@ impl Shared {
         )
         .await;
         let secrets = secrets?.secrets;
-        let now = match (services, maps, last) {
+        let (EnvironmentSources { services, config_maps }, is_current) = match (services, maps, last) {
             (Ok(services), Ok(maps), _) => {
-                let now = EnvironmentSources { services, config_maps: maps.config_maps };
-                if !inputs.is_static {
-                    self.checkpoint.put_environment(uid, &spec.name, &now);
-                }
-                now
+                (EnvironmentSources { services, config_maps: maps.config_maps }, true)
             }
-            (_, _, Some(last)) => last,
+            (_, _, Some(last)) => (last, false),
             (Err(why), ..) | (_, Err(why), _) => return Err(why),
         };
-        Ok((now.services, Sources { config_maps: now.config_maps, secrets }))
+        let sources = Sources { config_maps, secrets };
+        let env = environment(pod, spec, services.clone(), &sources, &self.facts(ips.to_vec()))?;
+        if is_current && !inputs.is_static {
+            let config_maps = used_config_maps(spec, &sources.config_maps);
+            self.checkpoint.put_environment(uid, &spec.name, &EnvironmentSources { services, config_maps });
+        }
+        Ok(env)
     }
 
     async fn service_variables(
@@ -108,12 +111,15 @@ pub(crate) struct StartInputs {
     pub(crate) ips: Vec<IpAddr>,
     pub(crate) mounted: Arc<Mounted>,
     pub(crate) is_static: bool,
+    /// Limits how many containers of the pod are prepared at a time.
+    pub(crate) turns: Arc<tokio::sync::Semaphore>,
     /// Whose processes it is to see: the id of that container, or its name where it does not run.
     pub(crate) target: Option<Result<Box<str>, Box<str>>>,
 }
 
 pub(crate) async fn start(shared: Arc<Shared>, pod: Arc<Pod>, uid: Box<str>, inputs: StartInputs) -> Outcome {
     let at = inputs.at;
+    let _turn = inputs.turns.clone().acquire_owned().await;
     Outcome::Started { at, result: try_start(&shared, &pod, &uid, inputs).await }
 }
 
@@ -133,26 +139,22 @@ async fn try_start(
         return Err(StartError::config(why));
     }
     let ips = if inputs.ips.is_empty() { vec![shared.config.node_ip] } else { inputs.ips.clone() };
-    let (variables, sources) =
-        shared.environment_sources(pod, uid, spec, &inputs).await.map_err(StartError::config)?;
-    let facts = shared.facts(ips.clone());
-    let env = environment(pod, spec, variables, &sources, &facts).map_err(StartError::config)?;
+    let env = shared.environment(pod, uid, spec, &inputs, &ips).await.map_err(StartError::config)?;
     if spec_of(pod).security_context.as_ref().is_some_and(|s| s.run_as_non_root == Some(true))
         || spec.security_context.as_ref().is_some_and(|s| s.run_as_non_root == Some(true))
     {
         let image = images::spec_of_image(&inputs.image_ref, spec);
-        let image = shared.runtime.image_status(&image).await.ok().flatten();
-        if let Some(image) = image {
-            verify_non_root(pod, uid, spec, &image).map_err(StartError::config)?;
-        }
+        let unverified = |why: &str| StartError::config(format!("cannot verify runAsNonRoot: {why}"));
+        let image = shared.runtime.image_status(&image).await.map_err(|e| unverified(&chain(&e)))?;
+        let image = image.ok_or_else(|| unverified("the image is no longer on the node"))?;
+        verify_non_root(pod, uid, spec, &image).map_err(StartError::config)?;
     }
-    let lookup = |name: &str| env.iter().find(|kv| kv.key == name).map(|kv| kv.value.clone());
     let volumes = images::ensure_volumes(shared, pod, uid, inputs.role, spec)
         .await
         .map_err(|failure| StartError { reason: failure.reason, message: failure.message, instance: None })?;
     let mut mounts = shared
         .volumes
-        .container_mounts(uid, spec, &inputs.mounted, &volumes, |text| expand(text, lookup))
+        .container_mounts(uid, spec, &inputs.mounted, &volumes, |text| env.expand("subPathExpr", text))
         .await
         .map_err(StartError::config)?;
     for (mount, wanted) in mounts.iter_mut().zip(spec.volume_mounts.iter().flatten()) {
@@ -179,7 +181,8 @@ async fn try_start(
             mounts,
             memory_capacity: shared.memory_capacity,
         },
-    );
+    )
+    .map_err(StartError::config)?;
     config.devices = inputs.mounted.devices(spec).map_err(StartError::config)?;
     shared
         .allocations
@@ -241,7 +244,7 @@ async fn managed_files(
     let message_at = message_path(spec).to_owned();
     let with_message = !taken(&message_at);
     let host_network = spec_of(pod).host_network == Some(true);
-    let pod_spec = spec_of(pod).clone();
+    let aliases = PodSpec { host_aliases: spec_of(pod).host_aliases.clone(), ..PodSpec::default() };
     let own_hosts = files::hosts(pod, ips, &shared.config.cluster_domain);
     tokio::task::spawn_blocking(move || {
         let mut mounts = Vec::new();
@@ -249,7 +252,7 @@ async fn managed_files(
             let text = if host_network {
                 files::host_network_hosts(
                     &std::fs::read_to_string("/etc/hosts").unwrap_or_default(),
-                    &pod_spec,
+                    &aliases,
                 )
             } else {
                 own_hosts

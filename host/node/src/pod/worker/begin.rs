@@ -130,6 +130,7 @@ impl Worker {
             ips: sandbox.ips,
             mounted: self.mounted.clone(),
             is_static,
+            turns: self.start_turns.clone(),
             target,
         };
         if let Some(exited) = c.current.as_ref().filter(|i| i.state == State::Exited)

@@ -3,9 +3,10 @@
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
 
 /// A pod as its source says.
 #[derive(Clone, Debug)]
@@ -78,6 +79,10 @@ pub(crate) struct Handle {
     pub(super) wake: Notify,
     pub(crate) published: watch::Sender<Published>,
     left: AtomicBool,
+    /// Set when the host shuts down: the longest grace period, in seconds.
+    pub(super) suspend_within: OnceLock<i64>,
+    /// Cancelled when the worker has stopped its containers for that, or has ended.
+    pub(super) suspended: CancellationToken,
 }
 
 impl Handle {
@@ -90,6 +95,8 @@ impl Handle {
             wake: Notify::new(),
             published: watch::Sender::new(Published { pod, over, ..Published::default() }),
             left: AtomicBool::new(false),
+            suspend_within: OnceLock::new(),
+            suspended: CancellationToken::new(),
         })
     }
 
@@ -137,6 +144,13 @@ impl Handle {
     pub(crate) fn fail(&self, failure: Failure) {
         self.left.store(true, Ordering::Relaxed);
         self.post(|inbox| inbox.failure = Some(failure));
+    }
+
+    /// Stops the pod's containers within `seconds` and waits for that. The pod starts again with the next agent.
+    pub(crate) async fn suspend(&self, seconds: i64) {
+        self.suspend_within.get_or_init(|| seconds);
+        self.wake.notify_one();
+        self.suspended.cancelled().await;
     }
 
     /// What the worker last told.

@@ -28,6 +28,9 @@ fn image<'a>(config: &'a [u8], tag: &str, imported: bool) -> NewImage<'a> {
 fn an_index_of_the_first_release_is_read() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("index.json"), include_bytes!("index-1.json")).unwrap();
+    assert!(ImageStore::open(dir.path()).unwrap().list().is_empty(), "its layer is missing");
+    let index: IndexFile = serde_json::from_slice(include_bytes!("index-1.json")).unwrap();
+    fs::create_dir(dir.path().join("layers").join(short(&index.images[0].layers[0]))).unwrap();
     let store = ImageStore::open(dir.path()).unwrap();
     let found = store.find("busybox").unwrap().unwrap();
     assert_eq!(found.layers.len(), 1);
@@ -66,4 +69,28 @@ fn uses_are_noted_and_imported_images_pinned() {
     let reopened = ImageStore::open(dir.path()).unwrap();
     let again = reopened.commit(image(&config, "app", false)).unwrap();
     assert!(reopened.to_cri(&again).pinned, "a pull later does not say that there will be another");
+}
+
+#[test]
+fn a_damaged_index_or_blob_is_replaced_by_the_next_pull() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, config) = store(dir.path());
+    let id = store.commit(image(&config, "app", false)).unwrap().id.clone();
+    fs::write(dir.path().join("index.json"), "").unwrap();
+    fs::write(store.blob_path(&id), "").unwrap();
+    let store = ImageStore::open(dir.path()).unwrap();
+    assert!(store.list().is_empty());
+    store.commit(image(&config, "app", false)).unwrap();
+    assert_eq!(store.blob(&id), Some(config));
+    assert_eq!(ImageStore::open(dir.path()).unwrap().list().len(), 1);
+}
+
+#[test]
+fn an_image_cannot_name_a_directory_as_its_layer() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = ImageStore::open(&dir.path().join("images")).unwrap();
+    for layer in [dir.path().to_str().unwrap(), "../..", "sha256:.././././././././././././"] {
+        let config = serde_json::json!({"rootfs": {"diff_ids": [layer]}}).to_string().into_bytes();
+        assert!(store.commit(image(&config, "app", false)).is_err(), "{layer}");
+    }
 }
