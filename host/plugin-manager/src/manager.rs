@@ -69,6 +69,11 @@ fn standing(carried: Builtins) -> Builtins {
     carried.iter().copied().filter(|(name, _)| !is_on_demand(name)).collect::<Vec<_>>().leak()
 }
 
+/// Built-in admission plugins that are off by default: the names of the object and in the policy. They are neither loaded
+/// nor given an object until the policy lists them. An older release that finds the object of an admission plugin it
+/// does not have refuses writes, so an unused one must not stand in the way of a rollback.
+const OPT_IN: [(&str, &str); 1] = [("deny-service-external-ips", "DenyServiceExternalIPs")];
+
 /// How long reports that could not be written wait for the next try.
 const RETRY: Duration = Duration::from_secs(5);
 /// How often candidates and stagings are looked at.
@@ -213,9 +218,16 @@ impl PluginManager {
         self.load(self.stager.names.carried_of_kind(kind)).await;
     }
 
+    /// Whether this is a built-in plugin that runs even if it has no object.
+    fn runs_without_object(&self, name: &str) -> bool {
+        let is_unused =
+            |(object, plugin): &(&str, &str)| *object == name && !self.policy.borrow().calls(plugin, true);
+        self.builtins.iter().any(|(builtin, _)| *builtin == name) && !OPT_IN.iter().any(is_unused)
+    }
+
     async fn load(self: &Arc<Self>, names: impl Iterator<Item = &'static str>) {
         let mut loading = JoinSet::new();
-        for name in names {
+        for name in names.filter(|name| self.runs_without_object(name)) {
             let known = self.entries.lock().contains_key(name);
             if !known {
                 let (serial, task) = self.begin(name, PluginSpec::builtin(name), None, 0, false);
@@ -307,6 +319,7 @@ impl PluginManager {
                     self.warn_of_policy();
                     self.audit(&mut session).await;
                     dirty.lock().extend(self.entries.lock().keys().cloned());
+                    dirty.lock().extend(OPT_IN.map(|(name, _)| name.to_owned()));
                 }
                 Some(staged) = session.staging.join_next() => {
                     let name = self.staged(staged);
@@ -335,7 +348,8 @@ impl PluginManager {
     /// Warns of dangerous rules, and of names in the policy that no plugin has: misspelt, or yet to be installed.
     fn warn_of_policy(&self) {
         let policy = self.policy.borrow().clone();
-        let known: BTreeSet<String> = self.entries.lock().values().flat_map(Entry::names).collect();
+        let mut known: BTreeSet<String> = self.entries.lock().values().flat_map(Entry::names).collect();
+        known.extend(OPT_IN.map(|(_, plugin)| plugin.to_owned()));
         for (place, name) in policy.names().filter(|(_, name)| !known.contains(*name)) {
             let near = orlop_plugin::nearest(name, known.iter().map(String::as_str)).unwrap_or_default();
             tracing::warn!(plugin = name, place, near, "the plugin policy names a plugin that is not there");
@@ -354,9 +368,8 @@ impl PluginManager {
 
     /// Brings one plugin to what its object says; long work goes on beside.
     async fn reconcile(self: &Arc<Self>, session: &mut Session, name: &str) {
-        let builtin = self.builtins.iter().any(|(n, _)| *n == name);
         let Some(object) = session.cache.get("", name) else {
-            if !builtin {
+            if !self.runs_without_object(name) {
                 self.retire(name);
                 session.ledger.forget(name);
                 return;

@@ -154,7 +154,7 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let begin = std::time::Instant::now();
     manager.load_builtins(Kind::Admission).await;
     println!("admission plugins compiled in {:?}", begin.elapsed());
-    assert_eq!(manager.sets().borrow().of_kind(Kind::Admission).count(), 15);
+    assert_eq!(manager.sets().borrow().of_kind(Kind::Admission).count(), 14);
 
     let api = Arc::new(MemoryApi::new());
     let put = |resource: &'static str, object: serde_json::Value| {
@@ -278,6 +278,20 @@ async fn the_built_in_plugins_decide_as_kubernetes_does() {
     let active: Vec<String> = manager.sets().borrow().plugins.keys().cloned().collect();
     let unloaded: Vec<&str> =
         builtins.iter().map(|(name, _)| *name).filter(|name| !active.iter().any(|it| it == name)).collect();
-    assert_eq!(unloaded, ["cloud-hetzner", "cloud-redfish", "cluster-autoscaler"], "those on demand");
+    let on_demand = ["cloud-hetzner", "cloud-redfish", "cluster-autoscaler", "deny-service-external-ips"];
+    assert_eq!(unloaded, on_demand);
+    assert!(api.peek(&crate::object::PLUGINS, "", "deny-service-external-ips").is_none());
+
+    let mut rules = PluginPolicy::clone(&policy.borrow());
+    rules.admission.push("DenyServiceExternalIPs".to_owned());
+    policy.send_replace(Arc::new(rules));
+    let mut sets = manager.sets();
+    sets.wait_for(|set| set.plugins.contains_key("deny-service-external-ips")).await.unwrap();
+    let service = AdmissionRequest {
+        gvr: Gvr::new("", "v1", "services"),
+        object: Some(json!({ "spec": { "externalIPs": ["192.0.2.1"] } })),
+        ..create("shop", anybody())
+    };
+    assert!(denied(&door.validate(&[service]).await[0]).contains("Use of external IPs is denied"));
     cancel.cancel();
 }
