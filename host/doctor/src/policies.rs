@@ -1,0 +1,97 @@
+//! Authorization rules and admission settings that leave the cluster open.
+
+use crate::Report;
+use crate::cluster::{condition, text};
+use orlop_apimachinery::Gvr;
+use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use serde_json::{Value, json};
+
+static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
+
+/// Identities that nobody was given on purpose: a description, a user and its groups. Each has the permissions of the
+/// one before it, or more.
+const SUBJECTS: [(&str, &str, &[&str]); 4] = [
+    ("anonymous users", "system:anonymous", &["system:unauthenticated"]),
+    ("all authenticated users", "orlop:doctor-probe", &["system:authenticated"]),
+    (
+        "service account default/default",
+        "system:serviceaccount:default:default",
+        &["system:authenticated", "system:serviceaccounts", "system:serviceaccounts:default"],
+    ),
+    (
+        "service account kube-system/default (group system:serviceaccounts:kube-system)",
+        "system:serviceaccount:kube-system:default",
+        &["system:authenticated", "system:serviceaccounts", "system:serviceaccounts:kube-system"],
+    ),
+];
+
+/// Permissions that amount to administering the cluster: verb, group, resource and namespace.
+const TAKEOVERS: [(&str, &str, &str, &str); 4] = [
+    ("get", "", "secrets", "kube-system"),
+    ("create", "", "pods", "kube-system"),
+    ("create", "rbac.authorization.k8s.io", "clusterrolebindings", ""),
+    ("create", "orlop.dev", "plugins", ""),
+];
+
+/// Asks the API server, so that ABAC, RBAC and webhooks are all covered. Reports the broadest subject only.
+pub(crate) async fn authorization(client: &dyn ApiClient, report: &mut Report) {
+    for (subject, user, groups) in SUBJECTS {
+        for (verb, group, resource, namespace) in TAKEOVERS {
+            let attributes =
+                json!({"verb": verb, "group": group, "resource": resource, "namespace": namespace});
+            let review = json!({
+                "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
+                "spec": {"user": user, "groups": groups, "resourceAttributes": attributes},
+            });
+            let at = ResourceRef::new(&REVIEWS, "", "");
+            let answer = match client.create(at, review.to_string().into(), &WriteOptions::default()).await {
+                Ok(answer) => answer.to_value(),
+                Err(error) => return report.not_examined.push(format!("authorization rules: {error}")),
+            };
+            if answer["status"]["allowed"] == true {
+                let place = if namespace.is_empty() { String::new() } else { format!(" in {namespace}") };
+                let rule = match text(&answer, "/status/reason") {
+                    "" => "allowed by authorization.yaml or the authorization webhook",
+                    reason => reason,
+                };
+                let cause = format!(
+                    "may {verb} {resource}{place}, which amounts to administering the cluster; {rule}"
+                );
+                let remedy =
+                    "remove that rule or binding, and give each workload a service account with its own Role";
+                report.warning("dangerous-permission", subject, &cause, remedy);
+                return report.looked_at("authorization rules");
+            }
+        }
+    }
+    report.looked_at("authorization rules");
+}
+
+/// Built-in admission plugins that do not check every request.
+pub(crate) fn admission(plugins: &[Value], report: &mut Report) {
+    for plugin in plugins.iter().filter(|plugin| condition(plugin, "Enforcing")["status"] == "False") {
+        let (object, name) = (text(plugin, "/metadata/name"), text(plugin, "/status/plugin"));
+        let cause = format!(
+            "{name} does not check every request: {}",
+            text(condition(plugin, "Enforcing"), "/message")
+        );
+        let remedy =
+            format!("unless that is intended, change the plugin policy, or `kubectl edit plugin {object}`");
+        report.warning("admission-weakened", &format!("plugin {object}"), &cause, &remedy);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_built_in_check_that_is_off_is_a_warning() {
+        let off = json!({"type": "Enforcing", "status": "False", "message": "spec.enabled is false"});
+        let plugin = |name: &str, conditions| json!({"metadata": {"name": name}, "status": {"plugin": "PodSecurity", "conditions": conditions}});
+        let mut report = Report::default();
+        admission(&[plugin("pod-security", json!([off])), plugin("priority", json!([]))], &mut report);
+        let causes: Vec<&str> = report.findings.iter().map(|finding| finding.cause.as_str()).collect();
+        assert_eq!(causes, ["PodSecurity does not check every request: spec.enabled is false"]);
+    }
+}
