@@ -27,7 +27,7 @@ const OURS: [(&str, &str); 7] = [
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Text {
     #[serde(rename = "virtualIP")]
-    virtual_ip: Option<Ipv4Addr>,
+    virtual_ip: Option<String>,
     program: Option<PathBuf>,
     #[serde(default)]
     ssh: Ssh,
@@ -144,7 +144,11 @@ impl File {
             ensure!(is_general, "`{key}` cannot have a name, a host or an address");
         }
         let (mut machines, mut taken) = (Vec::new(), BTreeSet::new());
-        taken.extend(text.virtual_ip.map(|ip| format!("the address {ip}")));
+        // Masters remember their virtual IP until they are started with `none`.
+        if let Some(ip) = text.virtual_ip.as_ref().filter(|ip| *ip != "none") {
+            let ip: Ipv4Addr = ip.parse().context("virtualIP must be an IPv4 address, or `none`")?;
+            taken.extend([format!("the address {ip}")]);
+        }
         let workers = text.workers.as_deref().unwrap_or_default();
         for (key, group, entries) in
             [("masters", &text.all_masters, &*text.masters), ("workers", &text.all_workers, workers)]
@@ -154,7 +158,10 @@ impl File {
                     wanted([&text.all, group, entry], folder).with_context(|| format!("{key}[{at}]"))?;
                 machine.is_master = key == "masters";
                 machine.flags.extend(
-                    text.virtual_ip.filter(|_| machine.is_master).map(|ip| format!("--virtual-ip={ip}")),
+                    text.virtual_ip
+                        .as_ref()
+                        .filter(|_| machine.is_master)
+                        .map(|ip| format!("--virtual-ip={ip}")),
                 );
                 let Record { host, port, .. } = &machine.record;
                 let own =
@@ -251,6 +258,13 @@ mod tests {
         assert_eq!((&*master.flags.join(" "), &*master.record.host), (flags, "192.0.2.1"));
         assert_eq!((worker.record.user.as_deref(), &*worker.record.labels["a"]), (Some("root"), "c"));
         assert_eq!((worker.role(), &*worker.record.host, worker.flags.len()), ("agent", "w", 3));
+    }
+
+    #[test]
+    fn the_virtual_ip_can_be_removed() {
+        let with = |ip| File::parse(GOOD.replace("192.0.2.9", ip).as_bytes(), Path::new(""));
+        assert_eq!(with("none").unwrap().machines[0].flags.last().unwrap(), "--virtual-ip=none");
+        assert!(with("nowhere").is_err());
     }
 
     #[test]

@@ -99,7 +99,7 @@ async fn no_damage_is_taken_for_data() {
                     Err(error) => Some(format!("{error}: {error:?}")),
                 };
                 assert!(
-                    said.as_ref().is_none_or(|said| said.contains("orlop store snapshot restore")),
+                    said.as_ref().is_none_or(|said| said.contains("orlop backup restore")),
                     "{name:?} at {at}: {said:?}"
                 );
                 (cases, found) = (cases + 1, found + usize::from(said.is_some()));

@@ -139,7 +139,7 @@ async fn corrupt_folders_are_refused() {
         assert!(damage(&folder.join(part)) > 2);
         let error = refusal(&folder).await;
         assert!(matches!(&error, OpenError::Corrupt { .. }), "{part}: {error:?}");
-        assert!(error.to_string().contains("restore the folder from a backup"), "{error}");
+        assert!(error.to_string().contains("orlop backup restore"), "{error}");
     }
 }
 
