@@ -11,6 +11,9 @@ use crate::schema::{SchemaSet, TypeId};
 use crate::status::{Cause, Details, Reason, Status};
 use serde_json::{Map, Value};
 
+/// Conflicts that one response lists.
+const MAX_CONFLICTS: usize = 1000;
+
 /// A field that the manager wants to change and another owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
@@ -51,7 +54,7 @@ impl ApplyError {
                     name: name.to_owned(),
                     group: gvr.group.to_string(),
                     kind: gvr.resource.to_string(),
-                    causes: conflicts.iter().map(cause).collect(),
+                    causes: conflicts.iter().take(MAX_CONFLICTS).map(cause).collect(),
                     ..Details::default()
                 };
                 Status {
@@ -67,7 +70,8 @@ fn message(conflicts: &[Conflict]) -> String {
     if let [one] = conflicts {
         return format!("Apply failed with 1 conflict: conflict with {}: {}", one.manager, one.path);
     }
-    let mut lines = Vec::new();
+    let (count, mut lines) = (conflicts.len(), Vec::new());
+    let conflicts = conflicts.get(..MAX_CONFLICTS).unwrap_or(conflicts);
     let mut managers: Vec<&str> = conflicts.iter().map(|c| c.manager.as_str()).collect();
     managers.sort_unstable();
     managers.dedup();
@@ -75,7 +79,7 @@ fn message(conflicts: &[Conflict]) -> String {
         lines.push(format!("conflicts with {manager}:"));
         lines.extend(conflicts.iter().filter(|c| c.manager == manager).map(|c| format!("- {}", c.path)));
     }
-    format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
+    format!("Apply failed with {count} conflicts: {}", lines.join("\n"))
 }
 
 fn describe(entry: &Entry) -> String {
@@ -257,7 +261,7 @@ fn prune(
     let mut owned = wanted.union(&fields(&[&["metadata", "name"]]));
     for (at, entry) in managed.entries.iter().enumerate() {
         if own != Some(at) {
-            owned = owned.union(&entry.fields);
+            owned.extend(&entry.fields);
         }
     }
     let kept = named(&typed::field_set(set, id, &pruned));

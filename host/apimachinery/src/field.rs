@@ -63,8 +63,22 @@ pub fn quoted(value: &Value) -> String {
     }
 }
 
+/// Bytes of an error's message or path that are kept. A message may quote a value of any size, once for each error.
+const MAX_TEXT_BYTES: usize = 4096;
+
+/// Replaces the middle of a long text: a message ends with its explanation.
+#[must_use]
+pub fn abbreviated(text: String) -> String {
+    if text.len() <= MAX_TEXT_BYTES {
+        return text;
+    }
+    let head = text.get(..text.floor_char_boundary(MAX_TEXT_BYTES / 2)).unwrap_or_default();
+    let tail = text.get(text.ceil_char_boundary(text.len() - MAX_TEXT_BYTES / 4)..).unwrap_or_default();
+    format!("{head}... ({} bytes omitted) ...{tail}", text.len() - head.len() - tail.len())
+}
+
 fn cause(path: &Path, reason: &str, message: String) -> Cause {
-    Cause { reason: reason.to_owned(), message, field: path.0.clone() }
+    Cause { reason: reason.to_owned(), message: abbreviated(message), field: abbreviated(path.0.clone()) }
 }
 
 fn with_detail(head: String, detail: &str) -> String {

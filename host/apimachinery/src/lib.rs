@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod error_chain;
+pub mod extent;
 pub mod field;
 pub mod gvk;
 pub mod local_path;

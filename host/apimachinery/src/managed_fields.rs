@@ -167,7 +167,7 @@ impl Managed {
             match bucket {
                 Some(bucket) if excess > 0 => {
                     excess -= 1;
-                    bucket.fields = bucket.fields.union(&entry.fields);
+                    bucket.fields.extend(&entry.fields);
                     bucket.time = bucket.time.clone().max(entry.time);
                 }
                 None if excess > 0 => {

@@ -296,9 +296,12 @@ impl Object {
     }
 
     /// Parses the whole object; the result is not kept.
+    ///
+    /// Version 0.1.0 stored objects whose `managedFields` are nested deeper than the parser reads. They lose that field.
     #[must_use]
     pub fn to_value(&self) -> Value {
-        serde_json::from_slice(&self.bytes()).unwrap_or(Value::Null)
+        let unmanaged = || serde_json::from_slice(&self.without_managed_fields()?).ok();
+        serde_json::from_slice(&self.bytes()).ok().or_else(unmanaged).unwrap_or(Value::Null)
     }
 
     /// Parses the object but for `metadata.managedFields`, often its larger half and of use to few; the result is not

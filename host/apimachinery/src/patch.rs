@@ -1,6 +1,7 @@
 //! The three patches that carry a difference: JSON patch, JSON merge patch, strategic merge patch.
 //! Server-side apply is `apply`.
 
+use crate::extent::Extent;
 use crate::schema::{SchemaSet, TypeId};
 use serde_json::{Map, Value};
 
@@ -27,6 +28,26 @@ const MAX_OPERATIONS: usize = 10_000;
 const MAX_COPIED: usize = 3 << 20;
 /// How deep a JSON patch may make objects; what can be read from a body is not deeper either.
 const MAX_DEPTH: usize = 128;
+/// Values and list items that the steps of one patch may move or merge. Many steps on one long list add up.
+const MAX_WORK: usize = 5_000_000;
+/// Shifting this many list items by one position counts as one unit of work.
+const SHIFTS_PER_UNIT: usize = 16;
+
+/// The work that a patch has taken so far.
+#[derive(Default)]
+struct Work(std::cell::Cell<usize>);
+
+impl Work {
+    fn add(&self, units: usize) -> Result<(), PatchError> {
+        self.0.set(self.0.get() + units);
+        if self.0.get() <= MAX_WORK {
+            return Ok(());
+        }
+        Err(PatchError::TooLarge(format!(
+            "the patch moves or merges more than {MAX_WORK} values; split it, or replace the list as a whole"
+        )))
+    }
+}
 
 /// RFC 7386: objects merge, null deletes, everything else replaces.
 pub fn merge_patch(target: &mut Value, patch: &Value) {
@@ -98,17 +119,23 @@ pub fn apply_operations(target: &mut Value, operations: &json_patch::Patch) -> R
             "The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {count}"
         )));
     }
-    let mut copied = 0;
+    let (mut copied, work) = (0, Work::default());
     for operation in operations.iter() {
-        let moved = |from: &str| target.pointer(from).map(extent);
-        let (size, depth) = match operation {
-            P::Add(op) => extent(&op.value),
-            P::Replace(op) => extent(&op.value),
+        let moved = |from: &str| target.pointer(from).map(Extent::of);
+        let Extent { bytes: size, depth, values, .. } = match operation {
+            P::Add(op) => Extent::of(&op.value),
+            P::Replace(op) => Extent::of(&op.value),
             P::Copy(op) => moved(op.from.as_str()).unwrap_or_default(),
             P::Move(op) => moved(op.from.as_str()).unwrap_or_default(),
-            P::Remove(_) | P::Test(_) => (0, 0),
+            P::Remove(_) | P::Test(_) => Extent::default(),
         };
-        if depth > 0 && operation.path().as_str().matches('/').count() + depth > MAX_DEPTH {
+        let shifts = match operation {
+            P::Replace(_) | P::Test(_) => 0,
+            P::Move(op) => items_from(target, op.from.as_str()) + items_from(target, op.path.as_str()),
+            P::Add(_) | P::Copy(_) | P::Remove(_) => items_from(target, operation.path().as_str()),
+        };
+        work.add(values + shifts / SHIFTS_PER_UNIT)?;
+        if values > 0 && operation.path().as_str().matches('/').count() + depth >= MAX_DEPTH {
             let name = operation_name(operation);
             return Err(PatchError::DoesNotApply(format!(
                 "{name} operation does not apply: the object would be nested more than {MAX_DEPTH} deep"
@@ -140,18 +167,13 @@ pub fn apply_operations(target: &mut Value, operations: &json_patch::Patch) -> R
     Ok(())
 }
 
-/// Roughly how many bytes of JSON a value is, and how deep it is nested; a plain value is 1 deep.
-fn extent(value: &Value) -> (usize, usize) {
-    let inside = |(size, depth): (usize, usize), (key, item): (usize, &Value)| {
-        let (more, deep) = extent(item);
-        (size + key + more + 1, depth.max(deep + 1))
+/// How many items of a list are at or after the position that `pointer` names.
+fn items_from(target: &Value, pointer: &str) -> usize {
+    let count = || {
+        let (list, index) = pointer.rsplit_once('/')?;
+        target.pointer(list)?.as_array()?.len().checked_sub(index.parse().ok()?)
     };
-    match value {
-        Value::Array(items) => items.iter().map(|item| (0, item)).fold((2, 1), inside),
-        Value::Object(fields) => fields.iter().map(|(key, item)| (key.len() + 3, item)).fold((2, 1), inside),
-        Value::String(text) => (text.len() + 2, 1),
-        _ => (8, 1),
-    }
+    count().unwrap_or(0)
 }
 
 fn does_not_apply(operation: &json_patch::PatchOperation, fault: &json_patch::PatchError) -> PatchError {

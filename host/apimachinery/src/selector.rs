@@ -115,7 +115,7 @@ impl Requirement {
     /// Whether the label's value, or its absence, satisfies the requirement.
     #[must_use]
     pub fn matches(&self, value: Option<&str>) -> bool {
-        let listed = |value: &str| self.values.iter().any(|v| v.as_ref() == value);
+        let listed = |value: &str| self.values.binary_search_by(|v| v.as_ref().cmp(value)).is_ok();
         let ordered = |holds: fn(i64, i64) -> bool| {
             let left = value.and_then(|v| v.parse::<i64>().ok());
             let right = self.values.first().and_then(|v| v.parse::<i64>().ok());

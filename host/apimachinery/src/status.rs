@@ -95,7 +95,7 @@ impl Reason {
 }
 
 /// One field's fault in an `Invalid` status.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cause {
     /// `FieldValueInvalid`, `FieldValueRequired`, `FieldValueNotSupported`, `FieldValueForbidden`,
@@ -157,6 +157,9 @@ pub struct Status {
     /// HTTP status code.
     pub code: u16,
 }
+
+/// Errors that one response lists.
+pub const MAX_CAUSES: usize = 100;
 
 impl Status {
     /// A failure without details.
@@ -223,9 +226,13 @@ impl Status {
 
     /// `Pod "x" is invalid: spec.containers: Required value` and the causes.
     #[must_use]
-    pub fn invalid(group: &str, kind: &str, name: &str, causes: Vec<Cause>) -> Self {
+    pub fn invalid(group: &str, kind: &str, name: &str, mut causes: Vec<Cause>) -> Self {
+        let omitted = causes.len().saturating_sub(MAX_CAUSES);
+        causes.truncate(MAX_CAUSES);
         let subject = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
-        let faults: Vec<String> = causes.iter().map(|c| format!("{}: {}", c.field, c.message)).collect();
+        let more = (omitted > 0).then(|| format!("and {omitted} more errors"));
+        let faults: Vec<String> =
+            causes.iter().map(|c| format!("{}: {}", c.field, c.message)).chain(more).collect();
         let message = match faults.as_slice() {
             [one] => format!("{subject} \"{name}\" is invalid: {one}"),
             many => format!("{subject} \"{name}\" is invalid: [{}]", many.join(", ")),

@@ -7,6 +7,7 @@ mod jwt;
 mod remote;
 mod request_header;
 mod secrets;
+mod token_file;
 mod webhook;
 
 pub use configuration::{
@@ -15,66 +16,37 @@ pub use configuration::{
 pub(crate) use remote::{Remote, follow_issuers};
 pub(crate) use request_header::FrontProxies;
 pub(crate) use secrets::label_used;
+pub(crate) use token_file::StaticTokens;
+pub use token_file::TokenFileError;
 
 use crate::cache::WatchCache;
-use orlop_apimachinery::UserInfo;
+use jiff::{SignedDuration, Timestamp};
+use orlop_apimachinery::{Object, UserInfo};
 use orlop_pki::token::{Claims, TokenIssuer};
 use orlop_pki::{Clients, Shown};
 use orlop_registry::find;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use sha2::{Digest, Sha256};
-use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::collections::HashSet;
 use std::sync::Arc;
 
-/// Why the token file cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum TokenFileError {
-    /// It cannot be read.
-    #[error("the token file {} cannot be read", path.display())]
-    Read {
-        /// Which file.
-        path: PathBuf,
-        /// Why.
-        #[source]
-        source: std::io::Error,
-    },
-    /// A line is not `token,user,uid,"groups"`.
-    #[error("line {line} of the token file is not token,user,uid and optionally \"group1,group2\"")]
-    Line {
-        /// From 1.
-        line: usize,
-    },
+/// How long a token stays valid after the `deletionTimestamp` of an object that it is bound to; as upstream.
+const DELETION_LEEWAY: SignedDuration = SignedDuration::from_secs(60);
+
+/// The result of authenticating a token.
+#[derive(Clone, Debug)]
+pub(crate) struct Authenticated {
+    pub(crate) user: Arc<UserInfo>,
+    /// Those of the requested audiences that the token is for; never empty.
+    pub(crate) audiences: Vec<String>,
 }
 
-/// Static tokens, by the digest of the token.
-#[derive(Debug, Default)]
-pub(crate) struct StaticTokens(HashMap<[u8; 32], Arc<UserInfo>>);
-
-impl StaticTokens {
-    pub(crate) fn read(path: &Path) -> Result<Self, TokenFileError> {
-        let text = std::fs::read_to_string(path)
-            .map_err(|source| TokenFileError::Read { path: path.to_owned(), source })?;
-        let mut out = HashMap::new();
-        for (at, line) in text.lines().enumerate() {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let mut fields = line.splitn(4, ',').map(|f| f.trim().trim_matches('"'));
-            let (Some(token), Some(name), Some(uid)) = (fields.next(), fields.next(), fields.next()) else {
-                return Err(TokenFileError::Line { line: at + 1 });
-            };
-            if token.is_empty() || name.is_empty() {
-                return Err(TokenFileError::Line { line: at + 1 });
-            }
-            let groups =
-                fields.next().unwrap_or_default().split(',').map(str::trim).filter(|g| !g.is_empty());
-            let mut user = UserInfo::new(name, groups);
-            user.uid = uid.to_owned();
-            out.insert(Sha256::digest(token).into(), Arc::new(user));
-        }
-        Ok(Self(out))
+impl Authenticated {
+    /// `None` if the token, which is for `granted`, is for none of `requested`.
+    fn new(user: Arc<UserInfo>, requested: &[String], granted: &[String]) -> Option<Self> {
+        let requested: HashSet<&String> = requested.iter().collect();
+        let audiences: Vec<String> =
+            granted.iter().filter(|audience| requested.contains(audience)).cloned().collect();
+        (!audiences.is_empty()).then_some(Self { user, audiences })
     }
 }
 
@@ -138,40 +110,49 @@ impl Authenticator {
             return Some(user.clone());
         }
         match (bearer(headers), certificate) {
-            (Some(token), _) => self.token(&token, &[]).await,
+            (Some(token), _) => self.token(&token).await,
             (None, Shown::Nothing) => self.remote.admits_anonymous(path).then(|| self.anonymous.clone()),
             (None, _) => None,
         }
     }
 
-    /// The user of a token that is valid for `audiences` (empty: for this server).
-    pub(crate) async fn token(&self, token: &str, audiences: &[String]) -> Option<Arc<UserInfo>> {
+    /// The user of a token that is valid for this server.
+    pub(crate) async fn token(&self, token: &str) -> Option<Arc<UserInfo>> {
+        Some(self.review(token, &[]).await?.user)
+    }
+
+    /// Authenticates a token for any of `audiences` (empty: for this server).
+    pub(crate) async fn review(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
+        let audiences = if audiences.is_empty() { self.tokens.audiences() } else { audiences };
         match self.own_token(token, audiences) {
-            Some(user) => Some(user),
-            None => self.remote.user(token, audiences).await,
+            Some(authenticated) => Some(authenticated),
+            None => self.remote.review(token, audiences).await,
         }
     }
 
     /// The same of a token that the cluster itself knows.
-    fn own_token(&self, token: &str, audiences: &[String]) -> Option<Arc<UserInfo>> {
-        let digest: [u8; 32] = Sha256::digest(token).into();
-        if let Some(user) = self.statics.0.get(&digest) {
-            return Some(user.clone());
+    fn own_token(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
+        // A token without audiences of its own is for this server alone.
+        let for_this_server = |user| Authenticated::new(user, audiences, self.tokens.audiences());
+        if let Some(user) = self.statics.user(token) {
+            return for_this_server(user);
         }
         if let Some((id, secret)) = bootstrap::parts(token) {
-            // Good for this server alone.
-            return if audiences.is_empty() { self.bootstrapper(id, secret) } else { None };
+            return for_this_server(self.bootstrapper(id, secret)?);
         }
         match self.tokens.verify(token, audiences) {
-            Some(claims) => self.still_bound(&claims).then(|| Arc::new(claims.user())),
-            None => self.kept_in_secret(token, audiences),
+            Some(claims) if self.still_bound(&claims) => {
+                Authenticated::new(Arc::new(claims.user()), audiences, &claims.aud)
+            }
+            Some(_) => None,
+            None => for_this_server(self.kept_in_secret(token, audiences)?),
         }
     }
 
     fn bootstrapper(&self, id: &str, shown: &str) -> Option<Arc<UserInfo>> {
         let cacher = find("", "v1", "secrets").and_then(|row| self.cache.cacher(row))?;
         let entry = cacher.get(&format!("{}/bootstrap-token-{id}", bootstrap::NAMESPACE))?;
-        bootstrap::user(&entry.object().to_value(), id, shown, jiff::Timestamp::now()).map(Arc::new)
+        bootstrap::user(&entry.object().to_value(), id, shown, Timestamp::now()).map(Arc::new)
     }
 
     /// Whether account, pod and secret of a token are still those that it was issued for.
@@ -182,14 +163,21 @@ impl Authenticator {
             let Some(cacher) = find("", "v1", resource).and_then(|row| self.cache.cacher(row)) else {
                 return false;
             };
-            cacher
-                .get(&format!("{namespace}/{}", reference.name))
-                .is_some_and(|e| reference.uid.is_empty() || e.object().uid() == reference.uid)
+            cacher.get(&format!("{namespace}/{}", reference.name)).is_some_and(|entry| {
+                let object = entry.object();
+                (reference.uid.is_empty() || object.uid() == reference.uid) && !is_deletion_overdue(object)
+            })
         };
         holds("serviceaccounts", &bound.serviceaccount)
             && bound.pod.as_ref().is_none_or(|p| holds("pods", p))
             && bound.secret.as_ref().is_none_or(|s| holds("secrets", s))
     }
+}
+
+/// Whether only a finalizer, or a node that does not respond, keeps the object from being gone.
+fn is_deletion_overdue(object: &Object) -> bool {
+    let is_overdue = |at: Timestamp| Timestamp::now().duration_since(at) > DELETION_LEEWAY;
+    object.meta().deletion_timestamp.as_ref().is_some_and(|at| at.parse().map_or(true, is_overdue))
 }
 
 /// The token in `Authorization` or, for browsers' WebSockets, in the subprotocols.

@@ -2,13 +2,15 @@
 
 mod joined;
 mod node;
+mod peers;
 mod policy;
 mod rbac;
 mod webhook;
 
 pub(crate) use joined::Joined;
+pub(crate) use peers::{AGENT, PeerView, Selection};
 pub use policy::{Policies, PolicyError};
-pub(crate) use rbac::{GROUP, Rbac, RoleRef, Rule, describe, missing};
+pub(crate) use rbac::{GROUP, Rbac, RoleRef, Rule, describe, missing, missing_within_limits};
 pub(crate) use webhook::AuthorizationWebhook;
 pub use webhook::AuthorizationWebhookConfig;
 

@@ -5,7 +5,7 @@ use crate::aggregation::Aggregation;
 use crate::alloc::ServiceAllocator;
 use crate::audit::{Auditor, Record};
 use crate::authn::Authenticator;
-use crate::authz::{Attributes, Authorizer, Decision, Rbac};
+use crate::authz::{Attributes, Authorizer, Decision, PeerView, Rbac, Selection};
 use crate::cache::{Cacher, Entry, WatchCache};
 use crate::config::Config;
 use crate::conversion::Converters;
@@ -18,8 +18,7 @@ use crate::pages::Pages;
 use crate::quota::Turns;
 use crate::status;
 use crate::webhooks::Webhooks;
-use orlop_apimachinery::Status;
-use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::{Status, UserInfo, field};
 use orlop_client::plugin_streams::PluginStreams;
 use orlop_pki::NodeTls;
 use orlop_pki::token::TokenIssuer;
@@ -33,6 +32,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+/// `Warning` headers of one response. Some clients accept only 100 headers in all.
+const MAX_WARNINGS: usize = 64;
+const MAX_WARNING_BYTES: usize = 16 << 10;
 
 /// Everything that a request needs.
 pub(crate) struct Core(Shared<State>);
@@ -93,12 +96,16 @@ pub(crate) struct RequestCx {
     pub(crate) agent: String,
     /// Collected for the `Warning` headers.
     pub(crate) warnings: Mutex<Vec<String>>,
+    /// The audit annotations of admission plugins, which are repeated for requests that reuse this one's admission.
+    pub(crate) admission_annotations: Mutex<Vec<(String, String)>>,
     /// What the audit log will tell of the request.
     pub(crate) audit: Option<Arc<Record>>,
     /// Whether a part of this process asks, which addresses what it writes.
     pub(crate) is_internal: bool,
     /// Whether webhooks have nothing to say: to what follows from a request that they have seen.
     pub(crate) passes_webhooks: bool,
+    /// Set if a list or watch is authorized only for this view of the objects.
+    pub(crate) peer_view: Option<PeerView>,
 }
 
 impl RequestCx {
@@ -112,9 +119,11 @@ impl RequestCx {
             began: Instant::now(),
             agent,
             warnings: Mutex::new(Vec::new()),
+            admission_annotations: Mutex::default(),
             audit: None,
             is_internal: false,
             passes_webhooks: false,
+            peer_view: None,
         }
     }
 
@@ -129,9 +138,11 @@ impl RequestCx {
     }
 
     pub(crate) fn warn(&self, text: impl Into<String>) {
-        let text = text.into();
+        let text = field::abbreviated(text.into());
         let mut warnings = self.warnings.lock();
-        if !warnings.contains(&text) {
+        let has_room = warnings.len() < MAX_WARNINGS
+            && warnings.iter().map(String::len).sum::<usize>() < MAX_WARNING_BYTES;
+        if has_room && !warnings.contains(&text) {
             warnings.push(text);
         }
     }
@@ -242,15 +253,45 @@ impl Core {
         user: &UserInfo,
         attributes: &Attributes<'_>,
     ) -> Result<(), Status> {
-        let decision = self.authorizer.authorize(user, attributes).await;
+        self.authorize_selection(record, user, attributes, &Selection::default()).await.map(drop)
+    }
+
+    /// The same for a request that may be a list or a watch. Returns the reduced view, if that is all the user may read.
+    pub(crate) async fn authorize_selection(
+        &self,
+        record: Option<&Record>,
+        user: &UserInfo,
+        attributes: &Attributes<'_>,
+        selection: &Selection<'_>,
+    ) -> Result<Option<PeerView>, Status> {
+        let (decision, view) = self.decide(user, attributes, selection).await;
         if let Some(record) = record {
             record.decided(&decision);
         }
         match decision {
-            Decision::Allow(_) => Ok(()),
+            Decision::Allow(_) => Ok(view),
             Decision::Deny(reason) | Decision::NoOpinion(reason) => {
                 Err(crate::authz::forbidden(user, attributes, &reason))
             }
+        }
+    }
+
+    /// The decision of the authorizers, extended by what nodes may read depending on their selectors.
+    pub(crate) async fn decide(
+        &self,
+        user: &UserInfo,
+        attributes: &Attributes<'_>,
+        selection: &Selection<'_>,
+    ) -> (Decision, Option<PeerView>) {
+        if selection.is_of_own_pods(user, attributes) {
+            return (Decision::Allow(String::new()), None);
+        }
+        match (self.authorizer.authorize(user, attributes).await, selection.peer_view(user, attributes)) {
+            (Decision::NoOpinion(_), Some(view)) => (
+                Decision::Allow("a node agent may read the network fields of pods and Nodes".to_owned()),
+                Some(view),
+            ),
+            (decision, _) => (decision, None),
         }
     }
 }

@@ -89,6 +89,12 @@ pub(crate) fn in_place<T>(size: usize, work: impl FnOnce() -> T) -> T {
     if size > SMALL && movable { tokio::task::block_in_place(work) } else { work() }
 }
 
+/// [`in_place`] for work on a whole object, which may take many times the object's size in memory: it waits for its turn.
+pub(crate) async fn in_turn<T>(size: usize, work: impl FnOnce() -> T) -> T {
+    let _permit = if size > SMALL { READERS.acquire().await.ok() } else { None };
+    in_place(size, work)
+}
+
 /// `DeleteOptions` as JSON, whose fields have the types that they must have. Unknown fields become warnings.
 ///
 /// # Errors

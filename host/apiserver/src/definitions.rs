@@ -119,6 +119,7 @@ fn write() -> WriteQuery {
         field_manager: String::new(),
         field_validation: crate::query::FieldValidation::Ignore,
         force: None,
+        patch_bytes: 0,
     }
 }
 

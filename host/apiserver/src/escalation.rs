@@ -3,7 +3,7 @@
 //! Source: `pkg/registry/rbac/*/policybased`, `pkg/registry/rbac/escalation_check.go`. Who may
 //! `escalate` a role or `bind` it is let through; masters always.
 
-use crate::authz::{Attributes, Decision, GROUP, RoleRef, Rule, describe, missing};
+use crate::authz::{Attributes, Decision, GROUP, RoleRef, Rule, describe, missing_within_limits};
 use crate::core::{Core, RequestCx, Target};
 use crate::status;
 use orlop_apimachinery::user::GROUP_MASTERS;
@@ -166,7 +166,13 @@ impl Core {
         intro: &str,
     ) -> Result<(), Status> {
         let (held, absent) = self.rbac.rules(&cx.user, target.namespace);
-        let lacking = missing(&held, wanted);
+        let missing = crate::decode::in_place(usize::MAX, || missing_within_limits(&held, wanted));
+        let lacking = Vec::from_iter(missing.parts);
+        if lacking.is_empty() && missing.is_incomplete {
+            let why = "the rules have too many combinations to compare with the user's own permissions; split the role, \
+                       or ask for the escalate or bind permission";
+            return Err(Status::forbidden(&target.row.gvr, name, why));
+        }
         if lacking.is_empty() {
             return Ok(());
         }
@@ -177,6 +183,9 @@ impl Core {
             groups.join(" "),
             describe(&lacking)
         );
+        if missing.is_incomplete {
+            why.push_str("\nand possibly more");
+        }
         if !absent.is_empty() {
             why.push_str(&format!("; resolution errors: [{}]", absent.join(", ")));
         }

@@ -206,7 +206,7 @@ impl Call<'_> {
     }
 
     async fn list(&self, request: &HttpRequest) -> Result<Response<ResponseBody>, Status> {
-        let query = ListQuery::from_query(&request.query)?;
+        let query = ListQuery { peer_view: self.cx.peer_view, ..ListQuery::from_query(&request.query)? };
         let page = match self.core.list(&self.target, &query).await {
             Err(status) if status.is(Reason::Expired) && !query.continue_token.is_empty() => {
                 return Ok(continue_expired(&status, &query.continue_token));

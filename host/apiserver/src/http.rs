@@ -2,14 +2,14 @@
 //!
 //! Requests for resources go to one dispatcher, since types come and go while the server runs; everything else is an
 //! `axum::Router` (see [`info`]). The dispatcher stands before the router, not behind a fallback route of it: objects are
-//! sent from where they are cached, as a [`Chain`] of buffers, while axum's bodies are made of one buffer at a time.
+//! sent from where they are cached, as a [`body::Chain`] of buffers, while axum's bodies are made of one buffer at a time.
 
 mod door;
 mod gate;
 
 use crate::audit::{self, Record};
 use crate::authn::Certificate;
-use crate::body::{self, Chain, ResponseBody};
+use crate::body::{self, ResponseBody};
 use crate::core::Core;
 use crate::info;
 use crate::metrics::{self, Measured};
@@ -18,14 +18,15 @@ use crate::path::{self, Route};
 use crate::proxy::encode_path;
 use crate::query::{Query, percent_decode};
 use crate::render;
-use bytes::{Buf, Bytes};
+use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::service::TowerToHyperService;
 use orlop_apimachinery::{Reason, Status};
-use orlop_serving::Limits;
+use orlop_registry::{NodeStream, PluginStream, SubresourceKind};
+use orlop_serving::{Limits, Peer};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -36,6 +37,14 @@ use tokio::net::TcpListener;
 const MOST_DRAINED: usize = 64 << 20;
 /// How long unwanted bodies may take to end.
 const DRAIN: Duration = Duration::from_secs(5);
+/// A request holds its seat while its body arrives. It gets this long, plus one second for each [`MIN_BODY_RATE`] received.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bytes per second.
+const MIN_BODY_RATE: usize = 16 << 10;
+/// How long a connection stays open without an authenticated request.
+const UNAUTHENTICATED_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long an HTTP/1 connection may wait for the complete headers of its next request; upstream's idle timeout.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A request as handlers see it.
 pub(crate) struct HttpRequest {
@@ -50,6 +59,7 @@ pub(crate) struct HttpRequest {
     pub(crate) audit: Option<Arc<Record>>,
     /// For streams that take the connection over.
     pub(crate) upgrade: Option<hyper::upgrade::OnUpgrade>,
+    connection: Arc<Peer>,
     body: BodySlot,
     max_body: usize,
 }
@@ -59,7 +69,7 @@ pub(crate) struct HttpRequest {
 type BodySlot = Arc<parking_lot::Mutex<Option<Incoming>>>;
 
 impl HttpRequest {
-    pub(crate) fn new(mut request: Request<Incoming>, peer: Option<IpAddr>, max_body: usize) -> Self {
+    pub(crate) fn new(mut request: Request<Incoming>, connection: Arc<Peer>, max_body: usize) -> Self {
         let upgrade =
             request.headers().contains_key(header::UPGRADE).then(|| hyper::upgrade::on(&mut request));
         let (mut parts, body) = request.into_parts();
@@ -74,7 +84,8 @@ impl HttpRequest {
             query: Query::parse(&raw_query),
             raw_query,
             headers: parts.headers,
-            peer,
+            peer: connection.address,
+            connection,
             audit: None,
             upgrade,
             body: Arc::new(parking_lot::Mutex::new(Some(body))),
@@ -86,26 +97,37 @@ impl HttpRequest {
         self.headers.get(name).and_then(|v| v.to_str().ok())
     }
 
+    /// Exempts the connection from [`UNAUTHENTICATED_TIMEOUT`].
+    fn keep_connection(&self) {
+        self.connection.welcome();
+    }
+
     /// Reads the whole body.
     ///
     /// # Errors
-    /// 413 where it is too large, 400 where it breaks off.
+    /// 413 where it is too large, 408 where it arrives too slowly, 400 where it breaks off.
     pub(crate) async fn body(&mut self) -> Result<Bytes, Status> {
         let Some(mut body) = self.take_body() else { return Ok(Bytes::new()) };
-        let mut chain = Chain::default();
-        while let Some(frame) = body.frame().await {
+        let (mut received, began) = (BytesMut::new(), tokio::time::Instant::now());
+        loop {
+            let earned = Duration::from_secs((received.len() / MIN_BODY_RATE) as u64);
+            let frame = tokio::time::timeout_at(began + BODY_TIMEOUT + earned, body.frame()).await;
+            let Some(frame) = frame.map_err(|_| body_too_slow())? else { return Ok(received.freeze()) };
             let frame = frame.map_err(|e| Status::bad_request(format!("the body could not be read: {e}")))?;
             let Ok(data) = frame.into_data() else { continue };
-            if chain.remaining() + data.len() > self.max_body {
+            if received.len() + data.len() > self.max_body {
                 *self.body.lock() = Some(body);
                 return Err(Status::failure(
                     Reason::RequestEntityTooLarge,
                     format!("Request entity too large: limit is {}", self.max_body),
                 ));
             }
-            chain.push(data);
+            if received.is_empty() && body.is_end_stream() {
+                return Ok(data);
+            }
+            // Copied, because a list of the frames of a body that is sent byte by byte takes many times its size.
+            received.extend_from_slice(&data);
         }
-        Ok(chain.into_bytes())
     }
 
     /// The request for [`info::router`]: its path is the one that was authorized, without a slash at its end. It has no
@@ -128,6 +150,12 @@ impl HttpRequest {
     }
 }
 
+fn body_too_slow() -> Status {
+    let why =
+        format!("the request body arrived too slowly; send at least {} KiB per second", MIN_BODY_RATE >> 10);
+    Status { code: 408, ..Status::failure(Reason::Timeout, why) }
+}
+
 /// Serves connections until the server is cancelled.
 pub(crate) async fn serve(core: Arc<Core>, listener: TcpListener, tls: Arc<rustls::ServerConfig>) {
     let door = door::Door::of(&core);
@@ -145,10 +173,10 @@ async fn serve_by(
     }
     let (tasks, cancel) = (door.connections.clone(), door.closed.clone());
     let others = TowerToHyperService::new(info::router(core.clone()));
-    let service = move |peer: &Arc<orlop_serving::Peer>| {
+    let service = move |peer: &Arc<Peer>| {
         let client = Client {
             certificate: Arc::new(core.authenticator.certificate(&peer.certificates)),
-            address: peer.address,
+            connection: peer.clone(),
             door: door.clone(),
             certificate_end: metrics::certificate_end(&peer.certificates),
         };
@@ -157,14 +185,15 @@ async fn serve_by(
         // A stream of HTTP/2 keeps the room of this future for as long as its body lasts, and that of a watch lasts.
         service_fn(move |request| Box::pin(answer(core.clone(), others.clone(), client.clone(), request)))
     };
-    orlop_serving::serve(listener, tls, Limits::default(), tasks, cancel, service).await;
+    let limits = Limits { patience: Some(UNAUTHENTICATED_TIMEOUT), idle: IDLE_TIMEOUT, ..Limits::default() };
+    orlop_serving::serve(listener, tls, limits, tasks, cancel, service).await;
 }
 
 /// Who is at the other end of a connection.
 #[derive(Clone)]
 struct Client {
     certificate: Arc<Certificate>,
-    address: Option<IpAddr>,
+    connection: Arc<Peer>,
     certificate_end: Option<i64>,
     door: Arc<door::Door>,
 }
@@ -180,7 +209,7 @@ async fn answer(
 ) -> Result<Response<ResponseBody>, Infallible> {
     let began = Instant::now();
     let version = request.version();
-    let mut request = HttpRequest::new(request, client.address, core.config.max_body);
+    let mut request = HttpRequest::new(request, client.connection.clone(), core.config.max_body);
     let id = audit::id(&mut request.headers);
     let slot = request.body.clone();
     let accept = request.headers.get(header::ACCEPT).cloned();
@@ -188,8 +217,8 @@ async fn answer(
     let watching = request.query.flag("watch") || matches!(&route, Route::Resource(r) if r.watch_prefix);
     let verb = verb(&request, &route, watching);
     let mut measured = Measured::begin(&core, &mut request, &route, verb, began);
-    let stream = watching || is_stream(&request, &route);
-    let endless = watching || stream && request.path.ends_with("/log");
+    let stream = verb == "watch" || is_stream(&core, &request, &route);
+    let endless = verb == "watch" || stream && request.path.ends_with("/log");
     let record = core.audit.as_ref().map(|auditor| auditor.receive(&id, &request, &route, stream));
     request.audit.clone_from(&record);
     let outcome = measured
@@ -263,14 +292,25 @@ fn verb(request: &HttpRequest, route: &Route, watching: bool) -> &'static str {
     }
 }
 
-/// Whether a request may last as long as it likes.
-fn is_stream(request: &HttpRequest, route: &Route) -> bool {
-    match route {
-        Route::Resource(path) => {
-            matches!(path.subresource.as_str(), "exec" | "attach" | "portforward" | "proxy")
-                || (path.subresource == "log" && request.query.flag("follow"))
-        }
-        Route::Other => false,
+/// Whether a request is for a subresource that streams. A subresource's name alone does not make it one.
+fn is_stream(core: &Core, request: &HttpRequest, route: &Route) -> bool {
+    let Route::Resource(path) = route else { return false };
+    if path.subresource.is_empty() {
+        return false;
+    }
+    let follows = request.method == Method::GET && request.query.flag("follow");
+    if core.aggregation.remote(&path.group, &path.version).is_some() {
+        return matches!(path.subresource.as_str(), "exec" | "attach" | "portforward" | "proxy")
+            || (path.subresource == "log" && follows);
+    }
+    let row = core.cache.resources.find(&path.group, &path.version, &path.resource);
+    match row.as_ref().and_then(|row| row.subresource(&path.subresource)).map(|subresource| &subresource.kind)
+    {
+        Some(
+            SubresourceKind::NodeStream(NodeStream::Log) | SubresourceKind::PluginStream(PluginStream::Log),
+        ) => follows,
+        Some(SubresourceKind::NodeStream(_) | SubresourceKind::Proxy) => true,
+        _ => false,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::aggregation::detour;
 use crate::audit::Record;
-use crate::authz::Attributes;
+use crate::authz::{Attributes, Selection};
 use crate::binding::Binding;
 use crate::core::{Core, RequestCx, Target};
 use crate::decode::Format;
@@ -55,12 +55,26 @@ fn target<'a>(row: &'a Row, at: &ResourceRef<'a>) -> Result<Target<'a>, Status> 
     Ok(Target { row, namespace, name: at.name, subresource })
 }
 
+fn attributes<'a>(at: &ResourceRef<'a>, verb: &'a str) -> Attributes<'a> {
+    Attributes {
+        verb,
+        group: &at.gvr.group,
+        version: &at.gvr.version,
+        resource: &at.gvr.resource,
+        subresource: at.subresource,
+        namespace: at.namespace,
+        name: at.name,
+        path: "",
+    }
+}
+
 fn write_query(options: &WriteOptions) -> WriteQuery {
     WriteQuery {
         dry_run: options.dry_run,
         field_manager: options.field_manager.clone(),
         field_validation: FieldValidation::Warn,
         force: options.force.then_some(true),
+        patch_bytes: 0,
     }
 }
 
@@ -87,25 +101,24 @@ impl LoopbackClient {
         RequestCx { is_internal: true, audit, ..RequestCx::new(self.user.clone(), name) }
     }
 
-    async fn authorize(
+    /// Authorizes a list or a watch, and returns the query with the view that is allowed.
+    async fn authorize_listing(
         &self,
-        gvr: &Gvr,
-        namespace: &str,
-        name: &str,
-        sub: &str,
+        target: &Target<'_>,
+        query: ListQuery,
         verb: &str,
-    ) -> Result<(), Status> {
-        let attributes = Attributes {
-            verb,
-            group: &gvr.group,
-            version: &gvr.version,
-            resource: &gvr.resource,
-            subresource: sub,
-            namespace,
-            name,
-            path: "",
-        };
-        self.core.authorize_request(self.audit.as_deref(), &self.user, &attributes).await
+    ) -> Result<ListQuery, Status> {
+        let filter = self.core.filter(target, &query)?;
+        let at = ResourceRef::new(
+            &target.row.gvr,
+            target.namespace,
+            filter.fields.exact_name().unwrap_or_default(),
+        );
+        let selection =
+            Selection { fields: &query.field_selector, labels: &query.label_selector, is_agent: true };
+        let (record, attributes) = (self.audit.as_deref(), attributes(&at, verb));
+        let peer_view = self.core.authorize_selection(record, &self.user, &attributes, &selection).await?;
+        Ok(ListQuery { peer_view, ..query })
     }
 
     pub(crate) fn row(&self, gvr: &Gvr) -> Result<Row, Status> {
@@ -114,7 +127,7 @@ impl LoopbackClient {
     }
 
     async fn may(&self, at: &ResourceRef<'_>, verb: &str) -> Result<(), Status> {
-        self.authorize(at.gvr, at.namespace, at.name, at.subresource, verb).await
+        self.core.authorize_request(self.audit.as_deref(), &self.user, &attributes(at, verb)).await
     }
 }
 
@@ -190,9 +203,7 @@ impl ApiClient for LoopbackClient {
         };
         let namespace = if row.namespaced { options.namespace.as_str() } else { "" };
         let target = Target { row, namespace, name: "", subresource: None };
-        let filter = self.core.filter(&target, &query)?;
-        let name = filter.fields.exact_name().unwrap_or_default();
-        self.authorize(gvr, namespace, name, "", "list").await?;
+        let query = self.authorize_listing(&target, query, "list").await?;
         let page = self.core.list(&target, &query).await?;
         Ok(ObjectList { items: page.items, resource_version: page.revision })
     }
@@ -213,9 +224,7 @@ impl ApiClient for LoopbackClient {
         };
         let namespace = if row.namespaced { options.namespace.as_str() } else { "" };
         let target = Target { row, namespace, name: "", subresource: None };
-        let filter = self.core.filter(&target, &query)?;
-        let name = filter.fields.exact_name().unwrap_or_default();
-        self.authorize(gvr, namespace, name, "", "watch").await?;
+        let query = self.authorize_listing(&target, query, "watch").await?;
         let watching = self.core.watch(&target, &query).await?;
         Ok(Flow::new(&self.core, row, watching, true, None).into_events().boxed())
     }

@@ -22,6 +22,7 @@ use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::{Frame, Incoming};
 use orlop_apimachinery::{Reason, Status};
 use orlop_registry::{NodeStream, at, find};
+use rustls::pki_types::ServerName;
 use serde_json::Value;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,6 +30,9 @@ use tokio_tungstenite::tungstenite::Message;
 
 /// Longest error text that is read from a node.
 const MOST_ERROR: usize = 64 * 1024;
+
+/// In the `kubeletVersion` of Orlop's own nodes, whose serving certificates the cluster's CA signs.
+const ORLOP_VERSION_MARK: &str = "+orlop";
 
 /// Answers a request by asking the node.
 pub(crate) async fn stream(
@@ -96,10 +100,20 @@ pub(crate) fn agent(core: &Core, name: &str, node: &Value) -> Result<Backend, St
     let ip = ip.ok_or_else(|| {
         Status::internal(format!("no preferred addresses found for node {name:?}; known addresses: []"))
     })?;
-    let tls = core.nodes.as_ref().map(|nodes| nodes.of(name).clone());
+    let tls = core.nodes.as_ref();
     let tls =
         tls.ok_or_else(|| Status::internal("this server has no certificate with which to call nodes"))?;
-    Ok(Backend { ip, port, tls: Some(tls), name: None })
+    let version = at(node, &["status", "nodeInfo", "kubeletVersion"]).and_then(Value::as_str);
+    if !version.is_some_and(|version| version.contains(ORLOP_VERSION_MARK)) {
+        return Ok(Backend { ip, port, tls: Some(tls.of(name).clone()), name: None });
+    }
+    // By name, because a node chooses the address that it reports, and the address may change.
+    Ok(Backend {
+        ip,
+        port,
+        tls: Some(tls.verified().clone()),
+        name: ServerName::try_from(name.to_owned()).ok(),
+    })
 }
 
 fn containers(pod: &Value) -> Vec<(&'static str, String)> {
@@ -250,7 +264,10 @@ async fn forward(
         tracing::warn!(node, error = why, "node cannot be reached");
         Status { message: format!("error dialing backend: {why}"), ..Status::internal("") }
     };
-    let mut sender = agent.connect(core).await.map_err(|e| dialing(e.to_string()))?;
+    let mut sender = agent.connect(core).await.map_err(|error| {
+        let hint = "; check `kubectl get csr` for a pending serving certificate of the node";
+        dialing(format!("{error}{}", if error.is_certificate_invalid { hint } else { "" }))
+    })?;
     let body = request.take_body().map_or_else(|| Either::Left(Full::new(Bytes::new())), Either::Right);
     let mut onward = Request::builder()
         .method(request.method.clone())

@@ -48,22 +48,29 @@ impl Core {
         query: &WriteQuery,
     ) -> Result<Written, Status> {
         check_options(kind, query)?;
-        let part = part_of(target);
+        let (part, query) = (part_of(target), &WriteQuery { patch_bytes: body.len(), ..query.clone() });
+        // A patch that is merged by keys is held to the limits of an object, since merging costs more than parsing.
+        let check_limits = |patch: &Value| {
+            let checked = orlop_registry::limits::check(target.row, patch, None);
+            checked.map_err(|exceeded| {
+                Status::invalid(&target.row.gvr.group, &target.row.kind, target.name, exceeded)
+            })
+        };
         if kind == PatchType::Apply {
             let config =
                 decode::applied(cx, &Kind::from(&**target.row), body, query.field_validation).await?;
-            let transform = |old: Option<&Value>| {
-                decode::in_place(body.len(), || applied(cx, target, query, &config, old))
-            };
+            check_limits(&config)?;
+            let transform = |old: Option<&Value>| applied(cx, target, query, &config, old);
             let creates = target.subresource.is_none();
             return self.update(cx, target, part, creates, query, &transform).await;
         }
         let Decoded { value: patch, faults } = decode::patch(body).await?;
+        if kind == PatchType::StrategicMerge {
+            check_limits(&patch)?;
+        }
         let transform = |old: Option<&Value>| {
             let old = old.ok_or_else(|| target.not_found())?;
-            let mut object = decode::in_place(body.len(), || {
-                patched(cx, target, kind, &patch, &faults, old, query.field_validation)
-            })?;
+            let mut object = patched(cx, target, kind, &patch, &faults, old, query.field_validation)?;
             forget_revision(&mut object, old);
             Ok(Wish { object, kind: WriteKind::Update })
         };

@@ -106,6 +106,8 @@ pub(crate) struct ListQuery {
     pub(crate) timeout_seconds: Option<u64>,
     /// `orlop.dev/changed`: the paths that a watcher minds.
     pub(crate) changed: Option<std::sync::Arc<str>>,
+    /// Not a parameter: set if the request is authorized only for this view of the objects.
+    pub(crate) peer_view: Option<crate::authz::PeerView>,
 }
 
 impl ListQuery {
@@ -118,6 +120,7 @@ impl ListQuery {
             field_selector: query.get("fieldSelector").to_owned(),
             resource_version: resource_version(query.get("resourceVersion"))?,
             matching: None,
+            peer_view: None,
             changed: Some(query.get("orlop.dev/changed"))
                 .filter(|paths| (1..=256).contains(&paths.len()))
                 .map(Into::into),
@@ -224,6 +227,8 @@ pub(crate) struct WriteQuery {
     pub(crate) field_manager: String,
     pub(crate) field_validation: FieldValidation,
     pub(crate) force: Option<bool>,
+    /// Not a parameter: the size of the patch, if the request has one.
+    pub(crate) patch_bytes: usize,
 }
 
 impl WriteQuery {
@@ -252,7 +257,13 @@ impl WriteQuery {
             faults.push(field::too_long(&field::Path::new("fieldManager"), 128));
         }
         if faults.is_empty() {
-            Ok(Self { dry_run, field_manager, field_validation, force: query.optional_flag("force") })
+            Ok(Self {
+                dry_run,
+                field_manager,
+                field_validation,
+                force: query.optional_flag("force"),
+                patch_bytes: 0,
+            })
         } else {
             Err(Status::invalid("meta.k8s.io", kind, "", faults))
         }

@@ -1,6 +1,7 @@
 //! Reviews: virtual resources that answer at once and are stored nowhere.
 
-use crate::authz::{Attributes, Decision};
+use crate::authn::Authenticated;
+use crate::authz::{Attributes, Decision, Selection};
 use crate::core::{Core, RequestCx, Target};
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::{Object, Status, field};
@@ -66,10 +67,8 @@ impl Core {
     async fn token_review(&self, body: &Value) -> Value {
         let token = at(body, &["spec", "token"]).and_then(Value::as_str).unwrap_or_default();
         let audiences: Vec<String> = list(at(body, &["spec", "audiences"]));
-        match self.authenticator.token(token, &audiences).await {
-            Some(user) => {
-                let audiences =
-                    if audiences.is_empty() { self.tokens.audiences().to_vec() } else { audiences };
+        match self.authenticator.review(token, &audiences).await {
+            Some(Authenticated { user, audiences }) => {
                 json!({"authenticated": true, "user": user_value(&user), "audiences": audiences})
             }
             None => json!({"authenticated": false, "user": {}, "error": "invalid bearer token"}),
@@ -106,11 +105,33 @@ impl Core {
                 return Err(Status::invalid("authorization.k8s.io", kind, "", vec![fault]));
             }
         };
-        Ok(match self.authorizer.authorize(user, &attributes).await {
+        let fields = resource.map(field_selector).unwrap_or_default();
+        let selection = Selection { fields: &fields, ..Selection::default() };
+        Ok(match self.decide(user, &attributes, &selection).await.0 {
             Decision::Allow(reason) => with_reason(json!({"allowed": true}), &reason),
             Decision::NoOpinion(reason) => with_reason(json!({"allowed": false}), &reason),
             Decision::Deny(reason) => with_reason(json!({"allowed": false, "denied": true}), &reason),
         })
+    }
+}
+
+/// The `fieldSelector` of `resourceAttributes` as text. Requirements other than an equality are left out, which only
+/// widens the selection.
+fn field_selector(attributes: &Value) -> String {
+    let selector = &attributes["fieldSelector"];
+    let equality =
+        |requirement: &Value| match (requirement["key"].as_str(), &*list(requirement.get("values"))) {
+            (Some(key), [value])
+                if requirement["operator"] == "In"
+                    && !format!("{key}{value}").contains([',', '=', '\\', '!']) =>
+            {
+                Some(format!("{key}={value}"))
+            }
+            _ => None,
+        };
+    match selector["requirements"].as_array() {
+        Some(requirements) => requirements.iter().filter_map(equality).collect::<Vec<_>>().join(","),
+        None => selector["rawSelector"].as_str().unwrap_or_default().to_owned(),
     }
 }
 

@@ -1,8 +1,9 @@
 //! What the pipeline asks of schemas: those of the built-in types, and those of custom ones.
 
+use orlop_apimachinery::extent::{Extent, MAX_PATH_BYTES, paths_too_long};
 use orlop_apimachinery::schema::protobuf::ProtobufError;
 use orlop_apimachinery::schema::{DecodeError, Decoded, SchemaSet, TypeId};
-use orlop_apimachinery::{Gvk, Status};
+use orlop_apimachinery::{Gvk, Reason, Status};
 use orlop_registry::apiextensions::{Custom, custom::structural};
 use orlop_registry::{Resource, schemas};
 use serde_json::Value;
@@ -84,6 +85,9 @@ pub(crate) fn normalize_delete_options(value: &mut Value) -> Result<Vec<String>,
 
 /// Checks and cleans a value of a kind; returns the unknown fields.
 pub(crate) fn normalize(kind: &Kind, value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    if Extent::of(value).path_bytes > MAX_PATH_BYTES {
+        return Err(DecodeError::Type { message: paths_too_long() });
+    }
     match (of_kind(&kind.gvk), &kind.custom) {
         (Some(id), _) => schemas().normalize(id, value),
         (None, Some(custom)) => normalize_custom(custom, value),
@@ -105,19 +109,24 @@ fn normalize_custom(custom: &Custom, value: &mut Value) -> Result<Vec<String>, D
 }
 
 /// Applies the schema's static defaults.
-pub(crate) fn defaults(row: &Resource, value: &mut Value) {
+///
+/// # Errors
+/// 413 if the defaults of a CRD make the object too large.
+pub(crate) fn defaults(row: &Resource, value: &mut Value) -> Result<(), Status> {
     if let Some(custom) = &row.custom {
-        structural::defaults(&custom.schema, value);
+        let why = "the object is too large once the defaults of its schema are applied; shorten its lists";
+        structural::defaults(&custom.schema, value)
+            .map_err(|_| Status::failure(Reason::RequestEntityTooLarge, why))?;
     } else if let Some(id) = of_kind(&row.gvk()) {
         schemas().settle_zeros(id, value);
         schemas().apply_defaults(id, value);
     }
+    Ok(())
 }
 
 /// Spells a stored object as it would be stored today, so that only what differs in meaning counts as a change.
 pub(crate) fn respell(row: &Resource, value: &mut Value) {
-    if row.custom.is_none() {
-        defaults(row, value);
+    if row.custom.is_none() && defaults(row, value).is_ok() {
         row.strategy.default(value);
     }
 }
@@ -132,6 +141,5 @@ pub(crate) fn after_admission(row: &Resource, value: &mut Value) -> Result<(), S
     if !unknown.is_empty() {
         tracing::warn!(gvk = %row.gvk(), fields = unknown.join(", "), "admission plugin set unknown fields");
     }
-    defaults(row, value);
-    Ok(())
+    defaults(row, value)
 }

@@ -6,6 +6,9 @@ use orlop_apimachinery::selector::{FieldSelector, Selector};
 use orlop_apimachinery::{Object, Status};
 use orlop_registry::{Resource, Row, SelectableField};
 
+/// Requirements of one selector. Each is evaluated for every object of a list and every event of a watch.
+const MAX_REQUIREMENTS: usize = 100;
+
 /// What a requirement looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
@@ -33,6 +36,7 @@ impl FieldFilter {
             return Ok(Self::default());
         }
         let selector = FieldSelector::parse(text).map_err(|e| Status::bad_request(e.to_string()))?;
+        check_length("fieldSelector", selector.requirements().len())?;
         let mut requirements = Vec::new();
         for r in selector.requirements() {
             let field = match r.field.as_ref() {
@@ -162,5 +166,16 @@ fn declared(row: &Resource, stored: &Resource, name: &str) -> Option<usize> {
 /// # Errors
 /// 400 with upstream's words.
 pub(crate) fn labels(text: &str) -> Result<Selector, Status> {
-    Selector::parse(text).map_err(|e| Status::bad_request(e.to_string()))
+    let selector = Selector::parse(text).map_err(|e| Status::bad_request(e.to_string()))?;
+    check_length("labelSelector", selector.requirements().len())?;
+    Ok(selector)
+}
+
+fn check_length(parameter: &str, requirements: usize) -> Result<(), Status> {
+    if requirements <= MAX_REQUIREMENTS {
+        return Ok(());
+    }
+    Err(Status::bad_request(format!(
+        "{parameter} has {requirements} requirements; the limit is {MAX_REQUIREMENTS}"
+    )))
 }

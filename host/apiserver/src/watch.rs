@@ -141,7 +141,7 @@ impl Flow {
     /// What comes next as the watcher sees it; `None` where he does not.
     async fn show(&self, next: Next) -> Option<Shown> {
         match next {
-            Next::Initial(object) => Some(Shown::Object(EventType::Added, object)),
+            Next::Initial(object) => Some(self.event(EventType::Added, object)),
             Next::InitialEnd(revision) => Some(Shown::Bookmark(revision, true)),
             Next::Bookmark(revision) => Some(Shown::Bookmark(revision, false)),
             Next::End => Some(Shown::End),
@@ -149,10 +149,19 @@ impl Flow {
                 Ok(None) => None,
                 Ok(Some(delivery)) => {
                     let object = self.core.view_change(&self.row, &delivery).await;
-                    Some(object.map_or_else(Shown::Failed, |o| Shown::Object(delivery.event, o)))
+                    Some(object.map_or_else(Shown::Failed, |o| self.event(delivery.event, o)))
                 }
                 Err(status) => Some(Shown::Failed(status)),
             },
+        }
+    }
+
+    fn event(&self, event: EventType, object: Arc<Object>) -> Shown {
+        match self.watching.peer_view {
+            None => Shown::Object(event, object),
+            Some(view) => {
+                view.of(&object).map_or_else(Shown::Failed, |reduced| Shown::Object(event, reduced))
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use crate::admit::{Asked, Change};
 use crate::alloc::Claims;
 use crate::cache::Entry;
 use crate::core::{Core, RequestCx, Target, set_type};
+use crate::decode::in_turn;
 use crate::definitions;
 use crate::managed::WriteKind;
 use crate::metadata;
@@ -154,7 +155,7 @@ impl Core {
                 if !create_missing {
                     return Err(target.not_found());
                 }
-                let wish = transform(None)?;
+                let wish = in_turn(query.patch_bytes, || transform(None)).await?;
                 metadata::must_be_named(&wish.object, target.name)?;
                 let wished = metadata::text(&wish.object, "uid");
                 if !wished.is_empty() {
@@ -198,7 +199,7 @@ impl Core {
         if part == Part::Main {
             crate::schema::respell(row, &mut old);
         }
-        let wish = match transform(Some(&old)) {
+        let wish = match in_turn(query.patch_bytes + old_object.size(), || transform(Some(&old))).await {
             Ok(wish) => wish,
             // What the cache has may be old: judge a refusal by the store's state.
             Err(_) if !fresh => return Ok(Attempt::Refresh),

@@ -40,6 +40,7 @@ pub use eval::{Activation, Failure};
 pub use functions::time::parse_duration;
 pub use issue::{Issue, Issues};
 pub use names::{escape, unescape};
+pub use pattern::{compile_pattern, pattern_weight};
 pub use program::{Env, Program, Variable};
 pub use types::{ObjectType, Type};
 pub use value::{Built, Key, List, Map, Text, Value};

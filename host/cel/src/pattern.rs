@@ -15,14 +15,42 @@ impl Pattern {
     /// # Errors
     /// What is wrong with it.
     pub(crate) fn new(pattern: &str) -> Result<Self, String> {
-        let compiled = RegexBuilder::new(&translate(pattern)).size_limit(MOST).nest_limit(100).build();
-        compiled.map(Self).map_err(|e| match e {
+        compile_pattern(pattern, MOST).map(Self).map_err(|e| match e {
             regex::Error::CompiledTooBig(_) => "expression too large".to_owned(),
             other => {
                 other.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
             }
         })
     }
+}
+
+/// Compiles a pattern in Go's syntax into at most `size_limit` bytes.
+///
+/// # Errors
+/// The pattern is invalid, or needs more memory.
+pub fn compile_pattern(pattern: &str, size_limit: usize) -> Result<Regex, regex::Error> {
+    if pattern_weight(pattern) > size_limit {
+        return Err(regex::Error::CompiledTooBig(size_limit));
+    }
+    RegexBuilder::new(&translate(pattern)).size_limit(size_limit).nest_limit(100).build()
+}
+
+/// The cost of parsing a pattern, or all patterns in a text, in bytes that count against a size limit.
+///
+/// The library applies its size limit only after it has expanded every Unicode class. If case is ignored, it visits each
+/// character of such a class, which takes milliseconds.
+#[must_use]
+pub fn pattern_weight(text: &str) -> usize {
+    let ignores_case = text
+        .split("(?")
+        .skip(1)
+        .any(|rest| rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i'));
+    let count = |marks: &[&str]| marks.iter().map(|mark| text.matches(mark).count()).sum::<usize>();
+    let classes = count(&[r"\p", r"\P"]);
+    let escaped_ranges = count(&[r"\x{", r"\u", r"\U"]);
+    // A range that ends in the basic multilingual plane is cheap.
+    let wide = classes + escaped_ranges + text.chars().filter(|c| c.len_utf8() == 4).count();
+    text.len() * 4 + if ignores_case { wide * (128 << 10) } else { classes * 1024 }
 }
 
 fn translate(pattern: &str) -> String {
@@ -93,6 +121,11 @@ mod tests {
         check(r"^[[:alpha:]&&~]+$", "a&~", true);
         check(r"^[]a]+$", "]a", true);
         check(r"\bfoo\b", "a foo b", true);
+        check(r"(?i)^[\p{L}\p{N}]+$", "\u{c9}1", true);
+        assert_eq!(
+            Pattern::new(&format!("(?si){}", r"\p{Any}".repeat(30))).unwrap_err(),
+            "expression too large"
+        );
         assert!(Pattern::new("(").is_err());
         assert_eq!(Pattern::new("(a{1000}){1000}").unwrap_err(), "expression too large");
     }

@@ -120,7 +120,13 @@ impl NodeTls {
         Ok(Self { own: own.to_owned(), known: client(Some(ca))?, others: client(authority.as_ref())? })
     }
 
-    /// The settings for a node.
+    /// The settings for a node whose certificate the cluster's CA has signed.
+    #[must_use]
+    pub fn verified(&self) -> &Arc<ClientConfig> {
+        &self.known
+    }
+
+    /// The settings for a node that may be a kubelet.
     #[must_use]
     pub fn of(&self, node: &str) -> &Arc<ClientConfig> {
         if node == self.own { &self.known } else { &self.others }

@@ -8,6 +8,7 @@
 mod columns;
 pub mod constraints;
 mod json;
+pub mod limits;
 mod row;
 mod schema;
 mod selectable;

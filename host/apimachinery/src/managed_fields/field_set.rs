@@ -165,18 +165,23 @@ impl FieldSet {
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         let mut result = self.clone();
+        result.extend(other);
+        result
+    }
+
+    /// Adds the paths of `other`, in time that does not depend on the size of this set.
+    pub(crate) fn extend(&mut self, other: &Self) {
         for (element, branch) in &other.entries {
-            match result.entries.get_mut(element) {
+            match self.entries.get_mut(element) {
                 Some(own) => {
                     own.member |= branch.member;
-                    own.below = own.below.union(&branch.below);
+                    own.below.extend(&branch.below);
                 }
                 None => {
-                    result.entries.insert(element.clone(), branch.clone());
+                    self.entries.insert(element.clone(), branch.clone());
                 }
             }
         }
-        result
     }
 
     /// Paths of either.
@@ -191,8 +196,8 @@ impl FieldSet {
 
     /// Takes away the paths of `other`, with what begins with them where `deep`.
     pub fn subtract(&mut self, other: &Self, deep: bool) {
-        for (element, theirs) in &other.entries {
-            let Some(own) = self.entries.get_mut(element) else { continue };
+        // Returns whether anything is left of the branch.
+        let cut = |own: &mut Branch, theirs: &Branch| {
             if theirs.member {
                 own.member = false;
                 if deep {
@@ -200,7 +205,16 @@ impl FieldSet {
                 }
             }
             own.below.subtract(&theirs.below, deep);
-            if own.is_empty() {
+            !own.is_empty()
+        };
+        // Walks the smaller side: one large change is subtracted from the sets of many managers.
+        if self.entries.len() < other.entries.len() {
+            self.entries
+                .retain(|element, own| other.entries.get(element).is_none_or(|theirs| cut(own, theirs)));
+            return;
+        }
+        for (element, theirs) in &other.entries {
+            if self.entries.get_mut(element).is_some_and(|own| !cut(own, theirs)) {
                 self.entries.remove(element);
             }
         }

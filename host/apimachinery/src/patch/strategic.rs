@@ -3,7 +3,7 @@
 //! Directives: `$patch: replace|delete|merge` in maps and list items, `$retainKeys`,
 //! `$deleteFromPrimitiveList/x`, `$setElementOrder/x`.
 
-use super::PatchError;
+use super::{PatchError, Work};
 use crate::schema::{Node, Resolved, SchemaSet, Shape, StructType, TypeId};
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
@@ -12,6 +12,8 @@ const PATCH: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 const SET_ORDER: &str = "$setElementOrder/";
+/// Units of [`Work`] for each item of a list that is merged: its key is hashed and sorted several times.
+const MERGE_COST: usize = 16;
 
 type Object = Map<String, Value>;
 
@@ -26,6 +28,7 @@ enum Place<'a> {
 
 struct Merger<'a> {
     set: &'a SchemaSet,
+    work: Work,
 }
 
 pub(super) fn merge_root(
@@ -36,7 +39,7 @@ pub(super) fn merge_root(
 ) -> Result<Value, PatchError> {
     let place = set.get(id).map_or(Place::Unknown, Place::Struct);
     let original = target.as_object().cloned().unwrap_or_default();
-    Merger { set }.merge_map(place, original, patch).map(Value::Object)
+    Merger { set, work: Work::default() }.merge_map(place, original, patch).map(Value::Object)
 }
 
 fn malformed<T>(message: String) -> Result<T, PatchError> {
@@ -111,7 +114,9 @@ impl<'a> Merger<'a> {
             let Some(keys) = retain.as_array() else {
                 return malformed("invalid retainKeys patch format".to_owned());
             };
-            let kept = |key: &str| keys.iter().any(|k| k.as_str() == Some(key));
+            self.work.add(original.len())?;
+            let keys: HashSet<&str> = keys.iter().filter_map(Value::as_str).collect();
+            let kept = |key: &str| keys.contains(key);
             if patch.iter().any(|(k, v)| !is_directive(k) && !v.is_null() && !kept(k)) {
                 return malformed("patch doesn't match retainKeys list".to_owned());
             }
@@ -168,6 +173,7 @@ impl<'a> Merger<'a> {
                 return malformed("invalid deleteFromPrimitiveList patch format".to_owned());
             };
             if let Some(items) = original.get_mut(field).and_then(Value::as_array_mut) {
+                self.work.add(items.len() * MERGE_COST)?;
                 let gone: HashSet<&Value> = gone.iter().collect();
                 items.retain(|item| !gone.contains(item));
             }
@@ -200,6 +206,7 @@ impl<'a> Merger<'a> {
         patch: &[Value],
         order: Option<&[Value]>,
     ) -> Result<Vec<Value>, PatchError> {
+        self.work.add(original.len() * MERGE_COST)?;
         let merge_key = node.and_then(|n| n.merge().merge_key.as_deref());
         let Some(merge_key) = merge_key else {
             let mut seen = HashSet::new();
@@ -248,7 +255,7 @@ impl<'a> Merger<'a> {
             };
             match places.get(key).and_then(|at| merged.get_mut(*at)) {
                 Some(item) => {
-                    let before = std::mem::take(item).as_object().cloned().unwrap_or_default();
+                    let before = item.as_object_mut().map(std::mem::take).unwrap_or_default();
                     *item = Value::Object(self.merge_map(item_place, before, change)?);
                 }
                 None => {

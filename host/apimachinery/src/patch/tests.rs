@@ -273,3 +273,19 @@ fn a_missing_field_is_null_to_replace_and_test() {
         assert_eq!(apply(op, path, json!(1)), None, "{op} {path}");
     }
 }
+
+#[test]
+fn many_steps_on_one_long_list_are_rejected() {
+    let object = json!({"list": vec![0; 100_000]});
+    let there_and_back = [
+        json!({"op": "move", "from": "/list", "path": "/other"}),
+        json!({"op": "move", "from": "/other", "path": "/list"}),
+    ];
+    let insert = [json!({"op": "add", "path": "/list/0", "value": 1})];
+    for steps in [&there_and_back[..], &insert] {
+        let patch: Value = steps.iter().cycle().take(10_000).cloned().collect();
+        assert!(matches!(json_patch(&mut object.clone(), &patch), Err(PatchError::TooLarge(_))));
+    }
+    let append = Value::from(vec![json!({"op": "add", "path": "/list/-", "value": 1}); 10_000]);
+    json_patch(&mut object.clone(), &append).unwrap();
+}

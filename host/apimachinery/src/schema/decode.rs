@@ -5,8 +5,9 @@
 //! maps of optional fields. Times and quantities become canonical.
 
 use super::{Resolved, SchemaSet, Shape, StructType, TypeId};
+use crate::extent::{MAX_PATH_BYTES, paths_too_long};
 use crate::quantity::Quantity;
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -128,6 +129,10 @@ struct Scan {
     /// Fields of which one wants to know the place, with that place: how many fields are before them.
     order: HashMap<String, usize>,
     fields: usize,
+    /// Length of the keys in `path`.
+    path_length: usize,
+    /// Sum of `path_length` over all values so far.
+    path_bytes: usize,
 }
 
 enum Step {
@@ -172,6 +177,12 @@ impl<'de> DeserializeSeed<'de> for Seed<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
+        let mut scan = self.scan.borrow_mut();
+        scan.path_bytes += scan.path_length;
+        if scan.path_bytes > MAX_PATH_BYTES {
+            return Err(D::Error::custom(paths_too_long()));
+        }
+        drop(scan);
         deserializer.deserialize_any(self)
     }
 }
@@ -238,6 +249,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
             {
                 let mut scan = self.scan.borrow_mut();
                 scan.path.push(Step::Field(key.clone()));
+                scan.path_length += key.len();
                 scan.note_place();
                 if object.contains_key(&key) && scan.faults.len() < MOST_FAULTS {
                     let fault = format!("duplicate field \"{}\"", render(scan.path.iter()));
@@ -247,7 +259,9 @@ impl<'de> Visitor<'de> for Seed<'_> {
                 }
             }
             let value = map.next_value_seed(Seed { scan: self.scan })?;
-            self.scan.borrow_mut().path.pop();
+            let mut scan = self.scan.borrow_mut();
+            scan.path.pop();
+            scan.path_length -= key.len();
             object.insert(key, value);
         }
         Ok(Value::Object(object))

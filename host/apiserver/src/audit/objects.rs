@@ -67,6 +67,27 @@ pub(super) fn line(json: &[u8], omits: bool) -> Option<Box<RawValue>> {
     })
 }
 
+/// The fields of a TokenReview or a TokenRequest that are logged. Any other may hold a token, also a misspelled one.
+const TOKEN_FREE: [(&str, &[&str]); 2] = [
+    ("spec", &["audiences", "boundObjectRef", "expirationSeconds"]),
+    ("status", &["audiences", "authenticated", "error", "expirationTimestamp", "user"]),
+];
+
+/// A TokenReview or a TokenRequest on one line, without its token.
+pub(super) fn without_token(json: &[u8]) -> Option<Box<RawValue>> {
+    decode::in_place(json.len(), || {
+        let Value::Object(mut object) = serde_json::from_slice(json).ok()? else { return None };
+        object.retain(|key, part| match (TOKEN_FREE.iter().find(|(name, _)| name == key), part) {
+            (Some((_, kept)), Value::Object(fields)) => {
+                fields.retain(|field, _| kept.contains(&field.as_str()));
+                true
+            }
+            _ => matches!(key.as_str(), "apiVersion" | "kind"),
+        });
+        to_raw_value(&object).ok()
+    })
+}
+
 /// Of an object, the items of a list and the rows of a table.
 fn without_managed_fields(value: &mut Value) {
     if let Some(Value::Object(meta)) = value.get_mut("metadata") {

@@ -12,6 +12,7 @@ use crate::dispatch::Write;
 use crate::review::user_value;
 use orlop_apimachinery::UserInfo;
 use parking_lot::Mutex;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -29,6 +30,26 @@ struct State {
     applied: Option<Applied>,
     /// Nobody could be found who asks.
     is_refused: bool,
+    /// The request or its response has a bearer token in its body.
+    has_token: bool,
+}
+
+/// How bodies are logged.
+#[derive(Clone, Copy)]
+enum Form {
+    Whole,
+    WithoutManagedFields,
+    WithoutToken,
+}
+
+impl Form {
+    fn line(self, json: &[u8]) -> Option<Box<RawValue>> {
+        match self {
+            Self::Whole => objects::line(json, false),
+            Self::WithoutManagedFields => objects::line(json, true),
+            Self::WithoutToken => objects::without_token(json),
+        }
+    }
 }
 
 impl State {
@@ -47,8 +68,12 @@ impl State {
         self.applied.as_ref().is_some_and(|applied| applied.level >= level)
     }
 
-    fn omits_managed_fields(&self) -> bool {
-        self.applied.as_ref().is_some_and(|applied| applied.omits_managed_fields)
+    fn form(&self, is_patch: bool) -> Form {
+        match &self.applied {
+            _ if self.has_token => Form::WithoutToken,
+            Some(applied) if applied.omits_managed_fields && !is_patch => Form::WithoutManagedFields,
+            _ => Form::Whole,
+        }
     }
 
     fn name(&mut self, names: Names) {
@@ -68,7 +93,7 @@ impl State {
 
 impl Record {
     pub(super) fn new(auditor: Arc<Auditor>, event: Event, is_long: bool) -> Arc<Self> {
-        let state = State { event, applied: None, is_refused: false };
+        let state = State { event, applied: None, is_refused: false, has_token: false };
         Arc::new(Self { auditor, is_long, state: Mutex::new(state) })
     }
 
@@ -82,6 +107,10 @@ impl Record {
         state.event.verb = attributes.verb.to_owned();
         state.event.object_ref = ObjectReference::of(attributes);
         state.applied = Some(applied.clone());
+        state.has_token = matches!(
+            (attributes.group, attributes.resource, attributes.subresource),
+            ("authentication.k8s.io", "tokenreviews", _) | ("", "serviceaccounts", "token")
+        );
         match user {
             Some(user) => {
                 state.event.user = user_value(user);
@@ -129,9 +158,13 @@ impl Record {
 
     /// What the client sent.
     pub(crate) fn sent(&self, write: Write<'_>) {
-        let (is_told, is_shown, omits) = {
+        let (is_told, is_shown, form) = {
             let state = self.state.lock();
-            (state.applied.is_some(), state.wants(Level::Request), state.omits_managed_fields())
+            (
+                state.applied.is_some(),
+                state.wants(Level::Request),
+                state.form(matches!(write, Write::Patch(..))),
+            )
         };
         let (text, is_patch) = match write {
             _ if !is_told => return,
@@ -142,7 +175,7 @@ impl Record {
         // What cannot be read is refused, and the answer says why.
         let Some(text) = text else { return };
         let names = if is_patch { Names::default() } else { Names::read(&text) };
-        let shown = if is_shown { objects::line(&text, omits && !is_patch) } else { None };
+        let shown = if is_shown { form.line(&text) } else { None };
         let mut state = self.state.lock();
         state.name(names);
         state.event.request_object = shown;
@@ -158,12 +191,12 @@ impl Record {
 
     /// The object of the answer, which is made only where it is wanted.
     pub(crate) fn answer(&self, json: impl FnOnce() -> Option<bytes::Bytes>) {
-        let (is_wanted, omits) = {
+        let (is_wanted, form) = {
             let state = self.state.lock();
-            (state.wants(Level::RequestResponse), state.omits_managed_fields())
+            (state.wants(Level::RequestResponse), state.form(false))
         };
         if is_wanted && let Some(json) = json() {
-            let shown = objects::line(&json, omits);
+            let shown = form.line(&json);
             self.state.lock().event.response_object = shown;
         }
     }
@@ -173,6 +206,8 @@ impl Record {
         if !self.is_told() {
             return;
         }
+        // The message about a body that cannot be decoded quotes a part of it.
+        let status = status.filter(|_| code != 400 || !self.state.lock().has_token);
         let told = status.and_then(objects::response_status);
         let shown = status.and_then(|status| objects::line(status, false));
         let mut state = self.state.lock();

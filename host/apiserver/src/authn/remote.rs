@@ -1,12 +1,13 @@
 //! Those outside of the cluster who know users: issuers of tokens, and a server that is asked.
 
+use super::Authenticated;
 use super::configuration::{AuthenticationConfig, AuthenticationError, Issuers, TokenIssuers};
 use super::jwt::{Issuer, claimed_issuer};
 use super::webhook::TokenWebhook;
 use crate::core::Core;
 use arc_swap::ArcSwap;
 use futures::future::{join_all, pending};
-use orlop_apimachinery::{ErrorChain, UserInfo};
+use orlop_apimachinery::ErrorChain;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,9 +50,8 @@ impl Remote {
         self.issuers.load().admit_anonymous(path)
     }
 
-    /// The user of a token that is for one of `audiences`; none stand for those of this server.
-    pub(super) async fn user(&self, token: &str, audiences: &[String]) -> Option<Arc<UserInfo>> {
-        let audiences: &[String] = if audiences.is_empty() { &self.audiences } else { audiences };
+    /// Authenticates a token for any of `audiences`.
+    pub(super) async fn review(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
         let issuers = self.issuers.load_full();
         // Tokens of issuers are for this server, whatever their own audience is.
         if !issuers.all.is_empty()
@@ -60,12 +60,12 @@ impl Remote {
             && let Some(issuer) = issuers.all.iter().find(|issuer| issuer.url() == claimed)
         {
             match issuer.user(token).await {
-                Ok(user) => return Some(Arc::new(user)),
+                Ok(user) => return Authenticated::new(Arc::new(user), audiences, &self.audiences),
                 Err(why) => tracing::info!(issuer = claimed, why, "a token was refused"),
             }
         }
         match &self.webhook {
-            Some(webhook) => webhook.user(token, audiences, &self.audiences).await,
+            Some(webhook) => webhook.review(token, audiences, &self.audiences).await,
             None => None,
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Source: `apiserver/plugin/pkg/authenticator/token/webhook`.
 
+use super::Authenticated;
 use super::configuration::{AuthenticationError, TokenWebhookConfig};
 use crate::reviewer::{Question, Reviewer};
 use orlop_apimachinery::UserInfo;
@@ -16,7 +17,7 @@ use tokio_util::task::TaskTracker;
 /// See the module.
 pub(super) struct TokenWebhook {
     /// It answers with nobody for a token that is not valid.
-    reviewer: Reviewer<Option<Arc<UserInfo>>>,
+    reviewer: Reviewer<Option<Authenticated>>,
     ttl: Duration,
 }
 
@@ -56,13 +57,13 @@ impl TokenWebhook {
         Ok(Self { reviewer: reviewer.map_err(AuthenticationError::Webhook)?, ttl: config.cache_ttl })
     }
 
-    /// The user of a token that is for one of `audiences`, of which `own` are this server's.
-    pub(super) async fn user(
+    /// Authenticates a token for any of `audiences`. `own` are the audiences of this server.
+    pub(super) async fn review(
         &self,
         token: &str,
         audiences: &[String],
         own: &[String],
-    ) -> Option<Arc<UserInfo>> {
+    ) -> Option<Authenticated> {
         let question = Question::from(&json!({
             "apiVersion": "authentication.k8s.io/v1",
             "kind": "TokenReview",
@@ -76,7 +77,6 @@ impl TokenWebhook {
         let answer = self.reviewer.ask::<Review>(&question).await;
         match answer.and_then(|review| review.status.user(audiences, own)) {
             Ok(user) => {
-                let user = user.map(Arc::new);
                 self.reviewer.keep(&question, user.clone(), self.ttl);
                 user
             }
@@ -89,7 +89,7 @@ impl TokenWebhook {
 }
 
 impl Status {
-    fn user(self, audiences: &[String], own: &[String]) -> Result<Option<UserInfo>, String> {
+    fn user(self, audiences: &[String], own: &[String]) -> Result<Option<Authenticated>, String> {
         if !self.authenticated {
             if let Some(why) = self.error.filter(|why| !why.is_empty()) {
                 tracing::debug!(why, "the token webhook refused a token");
@@ -99,14 +99,12 @@ impl Status {
         // One that does not say for whom the token is means this server.
         let good_for = self.audiences.filter(|good| !good.is_empty());
         let good_for = good_for.as_deref().unwrap_or(own);
-        if !audiences.iter().any(|audience| good_for.contains(audience)) {
-            return Ok(None);
-        }
         let User { username, uid, groups, extra } = self.user;
         if username.is_empty() {
             return Err("it named no user".to_owned());
         }
         let user = UserInfo::new(username, groups.unwrap_or_default());
-        Ok(Some(UserInfo { uid, extra: extra.unwrap_or_default(), ..user }))
+        let user = UserInfo { uid, extra: extra.unwrap_or_default(), ..user };
+        Ok(Authenticated::new(Arc::new(user), audiences, good_for))
     }
 }

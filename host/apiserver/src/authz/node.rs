@@ -6,7 +6,7 @@ use super::{Attributes, Decision};
 use crate::cache::{Entry, Filter, Scope, WatchCache};
 use crate::selectors::FieldFilter;
 use orlop_apimachinery::UserInfo;
-use orlop_apimachinery::local_path::REMOVE_ON;
+use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON};
 use orlop_apimachinery::selector::Selector;
 use orlop_registry::find;
 use serde_json::Value;
@@ -51,10 +51,12 @@ impl NodeAuthorizer {
         let write = matches!(a.verb, "create" | "update" | "patch");
         let own = a.name == node || (a.verb == "create" && a.name.is_empty());
         match (a.group, a.resource, a.subresource) {
-            ("", "nodes", "") => read || (own && (write || a.verb == "delete")),
+            // Lists of pods, and what the agent needs of other nodes and their pods: see `peers`.
+            ("", "nodes", "") => own && (read || write),
             ("", "nodes", "status") => own && write,
             ("", "pods", "") => {
-                read || a.verb == "create" || (a.verb == "delete" && self.runs(node, a.namespace, a.name))
+                a.verb == "create"
+                    || (matches!(a.verb, "get" | "delete") && self.runs(node, a.namespace, a.name))
             }
             ("", "pods", "status") => write && self.runs(node, a.namespace, a.name),
             ("", "pods", "eviction") => a.verb == "create" && self.runs(node, a.namespace, a.name),
@@ -94,9 +96,9 @@ impl NodeAuthorizer {
             ("", "persistentvolumes", "") => read,
             ("", "persistentvolumes", "status") => {
                 write
-                    && self
-                        .get(a.resource, a.name)
-                        .is_some_and(|volume| volume["metadata"]["labels"][REMOVE_ON] == node)
+                    && self.get(a.resource, a.name).is_some_and(|volume| {
+                        [CREATE_ON, REMOVE_ON].iter().any(|label| volume["metadata"]["labels"][label] == node)
+                    })
             }
             ("storage.k8s.io", "volumeattachments", "") => a.verb == "get",
             ("storage.k8s.io", "csidrivers", "") | ("node.k8s.io", "runtimeclasses", "") => read,

@@ -5,7 +5,7 @@
 
 mod rule;
 
-pub(crate) use rule::{Rule, describe, missing};
+pub(crate) use rule::{Rule, describe, missing, missing_within_limits};
 
 use super::{Attributes, Decision};
 use crate::cache::{Entry, WatchCache};

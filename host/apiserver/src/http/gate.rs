@@ -4,7 +4,7 @@
 use super::{HttpRequest, Others, status_response};
 use crate::aggregation;
 use crate::authn::{Certificate, bearer};
-use crate::authz::Attributes;
+use crate::authz::{AGENT, Attributes, Selection};
 use crate::body::{self, ResponseBody};
 use crate::core::{Core, RequestCx};
 use crate::fairness::{self, Judged};
@@ -18,6 +18,7 @@ use crate::query::Query;
 use crate::status;
 use http::{HeaderValue, Method, Response, header};
 use hyper::service::Service;
+use orlop_apimachinery::user::GROUP_UNAUTHENTICATED;
 use orlop_apimachinery::{Reason, Status, UserInfo};
 use orlop_pki::Shown;
 use std::sync::Arc;
@@ -109,7 +110,7 @@ async fn go(
     request: HttpRequest,
     Way { door, route, verb, stream, certificate, user }: Way<'_>,
 ) -> Result<Response<ResponseBody>, Status> {
-    let patience = if stream { None } else { Some(patience(core, &request.query)?) };
+    let timeout = if stream { core.config.request_timeout } else { patience(core, &request.query)? };
     let mutating = !matches!(request.method, Method::GET | Method::HEAD | Method::OPTIONS);
     let count = if mutating { &core.metrics.mutating } else { &core.metrics.reading };
     let _counted = (!stream).then(|| InFlight::enter(count));
@@ -144,6 +145,10 @@ async fn go(
         record.begin(known.as_deref(), &attributes).await;
     }
     let known = known.ok_or_else(status::unauthorized)?;
+    let is_anonymous = known.in_group(GROUP_UNAUTHENTICATED);
+    if !is_anonymous {
+        request.keep_connection();
+    }
     let user = match door {
         Door::Api | Door::Question => impersonate::effective(core, known.clone(), &request.headers).await?,
         Door::Public | Door::Link => known.clone(),
@@ -152,9 +157,10 @@ async fn go(
         record.impersonated(&user);
     }
     let agent = request.header(header::USER_AGENT).unwrap_or_default().to_owned();
-    let cx = RequestCx { audit, ..RequestCx::new(user, &agent) };
-    // Streams last as long as they like, and only the beginning of a watch is work.
-    let (judged, seat) = if stream && verb != "watch" {
+    let mut cx = RequestCx { audit, ..RequestCx::new(user, &agent) };
+    // The start of a watch, or of an anonymous client's stream, takes a seat and has a deadline like any other request.
+    let is_unbounded = stream && verb != "watch" && !is_anonymous;
+    let (judged, seat) = if is_unbounded {
         (Judged::default(), Ok(None))
     } else {
         let width = || match &route {
@@ -178,7 +184,16 @@ async fn go(
             Door::Question => return pages::question(core, (&cx.user, certificate), request).await,
             Door::Api | Door::Link => {}
         }
-        core.authorize_request(cx.audit.as_deref(), &cx.user, &attributes).await?;
+        let selection = Selection {
+            fields: request.query.get("fieldSelector"),
+            labels: request.query.get("labelSelector"),
+            is_agent: cx.agent == AGENT,
+        };
+        cx.peer_view =
+            core.authorize_selection(cx.audit.as_deref(), &cx.user, &attributes, &selection).await?;
+        if stream {
+            request.keep_connection();
+        }
         match &route {
             Route::Other => {
                 if let Some(remote) = core.aggregation.of_path(&path) {
@@ -199,12 +214,10 @@ async fn go(
             }
         }
     };
-    let done = match patience {
-        None => work.await,
-        Some(patience) => {
-            let done = tokio::time::timeout(patience, work).await;
-            done.unwrap_or_else(|_| Err(status::timeout()))
-        }
+    let done = if is_unbounded {
+        work.await
+    } else {
+        tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| Err(status::timeout()))
     };
     drop(seat);
     // Whoever is refused is warned, too.

@@ -104,7 +104,7 @@ impl Asker<'_> {
 impl Proof {
     async fn user(self, core: &Core) -> Option<Arc<UserInfo>> {
         match self {
-            Self::Token(token) => core.authenticator.token(&token, &[]).await,
+            Self::Token(token) => core.authenticator.token(&token).await,
             Self::User { name, uid, groups, extra, keys: then } => {
                 (keys(core) <= then).then(|| Arc::new(UserInfo { name, uid, groups, extra }))
             }

@@ -45,14 +45,23 @@ impl fmt::Display for Backend {
 pub(crate) struct DialError {
     to: String,
     why: String,
+    pub(crate) is_certificate_invalid: bool,
 }
 
 impl Backend {
     /// Connects. The connection lives until the sender and the body of the answer are dropped, or the server stops.
     pub(crate) async fn connect(&self, core: &Core) -> Result<SendRequest<Outgoing>, DialError> {
-        let failed = |why: String| DialError { to: self.to_string(), why };
+        let failed = |why: String| DialError { to: self.to_string(), why, is_certificate_invalid: false };
         match tokio::time::timeout(CONNECT, self.dial(core)).await {
             Ok(Ok(sender)) => Ok(sender),
+            Ok(Err(error))
+                if matches!(
+                    error.get_ref().and_then(|e| e.downcast_ref()),
+                    Some(rustls::Error::InvalidCertificate(_))
+                ) =>
+            {
+                Err(DialError { is_certificate_invalid: true, ..failed(error.to_string()) })
+            }
             Ok(Err(error)) => Err(failed(match error.kind() {
                 ErrorKind::ConnectionRefused => "connect: connection refused".to_owned(),
                 ErrorKind::HostUnreachable => "connect: no route to host".to_owned(),

@@ -12,6 +12,7 @@ kind: Policy
 rules:
 - {level: None, users: ['system:apiserver']}
 - {level: RequestResponse, resources: [{resources: [configmaps]}], omitManagedFields: true}
+- {level: RequestResponse, resources: [{resources: [serviceaccounts/token]}, {group: authentication.k8s.io}]}
 - {level: Metadata, omitStages: [RequestReceived]}
 ";
 
@@ -134,5 +135,32 @@ fn what_policies_note_is_told() {
         assert_eq!(told["noted/k"], "is 1");
         let failure = told["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
         assert!(failure.contains("\"policy\":\"noted\""), "{failure}");
+    });
+}
+
+#[test]
+fn no_policy_logs_the_token_of_a_token_request_or_review() {
+    run(async {
+        let directory = tempfile::tempdir().unwrap();
+        let f = audited(directory.path()).await;
+        let accounts = "/api/v1/namespaces/default/serviceaccounts";
+        f.post(accounts, &json!({"metadata": {"name": "bot"}})).await.ok();
+        let post = async |id: &str, path: &str, body: String| {
+            let answer = f.call(Caller::Admin, "POST", path, &[("audit-id", id)], body).await;
+            (answer.body, events(directory.path(), id, "ResponseComplete").await.pop().unwrap())
+        };
+        let (made, issued) = post("issued", &format!("{accounts}/bot/token"), "{}".to_owned()).await;
+        assert!(issued["responseObject"]["status"]["expirationTimestamp"].is_string(), "{issued}");
+        let token = made["status"]["token"].as_str().unwrap();
+        let reviews = "/apis/authentication.k8s.io/v1/tokenreviews";
+        let review = json!({"metadata": {"annotations": {"applied": token}}, "spec": {"token": token, "Token": token}});
+        let (_, reviewed) = post("reviewed", reviews, review.to_string()).await;
+        assert_eq!(
+            reviewed["responseObject"]["status"]["user"]["username"],
+            "system:serviceaccount:default:bot"
+        );
+        let (_, malformed) = post("malformed", reviews, format!("{token:?}")).await;
+        assert_eq!(malformed["responseStatus"]["code"], 400);
+        assert!(!std::fs::read_to_string(directory.path().join("audit.log")).unwrap().contains(token));
     });
 }

@@ -121,7 +121,8 @@ async fn proxy(f: &Fixture) -> (SocketAddr, Count) {
             let service = service_fn(move |request| {
                 let core = core.clone();
                 async move {
-                    let request = HttpRequest::new(request, Some(local), 1024);
+                    let peer = Arc::new(orlop_serving::Peer::new(Some(local), Vec::new()));
+                    let request = HttpRequest::new(request, peer, 1024);
                     let path = request.path.strip_prefix(BASE).unwrap().to_owned();
                     // Nobody listens on port 1.
                     let port = if path == "/nobody" { 1 } else { to.port() };

@@ -254,3 +254,24 @@ fn unknown_paths_and_methods_are_told_apart() {
         f.call(Caller::Admin, "GET", PODS, &[("accept", "text/html")], "").await.refused(406);
     });
 }
+
+#[test]
+fn no_endpoint_adds_an_immutable_pod_annotation() {
+    run(async {
+        let f = start().await;
+        f.post(PODS, &pod("p")).await.ok();
+        for key in ["kubernetes.io/config.mirror", "container.apparmor.security.beta.kubernetes.io/c"] {
+            let patch = json!({"metadata": {"annotations": {key: "unconfined"}}});
+            for (endpoint, code) in
+                [("p", 422), ("p/status", 422), ("p/resize", 200), ("p/ephemeralcontainers", 200)]
+            {
+                assert_eq!(
+                    f.patch(&format!("{PODS}/{endpoint}"), "merge-patch+json", &patch).await.code,
+                    code,
+                    "{endpoint}"
+                );
+            }
+        }
+        assert!(f.get(&format!("{PODS}/p")).await.ok()["metadata"]["annotations"].is_null());
+    });
+}

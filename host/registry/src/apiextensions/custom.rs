@@ -2,6 +2,7 @@
 
 pub(crate) mod json_path;
 pub mod openapi;
+pub(crate) mod patterns;
 mod strategy;
 pub mod structural;
 pub(crate) mod validate;
@@ -10,9 +11,9 @@ use crate::json::{at, items, text};
 use crate::row::{ALL, Allocation, Backing, Resource, ScalePaths, Subresource};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::schema::{SchemaSet, TypeId};
+use patterns::Patterns;
 use serde_json::Value;
 use std::cmp::Reverse;
-use std::collections::HashMap;
 use std::sync::Arc;
 
 const TERMINATING: &[&str] = &["delete", "deletecollection", "get", "list", "patch", "update", "watch"];
@@ -26,7 +27,7 @@ pub struct Custom {
     pub types: SchemaSet,
     /// Of an object, in `types`.
     pub root: TypeId,
-    patterns: HashMap<String, regex::Regex>,
+    patterns: Patterns,
     /// Whether this is the form that is stored.
     pub storage: bool,
     /// Whether clients may use this version.
@@ -137,7 +138,7 @@ fn row(
     });
     let converts = varies || structural::has_defaults(&schema);
     let custom = Arc::new(Custom {
-        patterns: validate::patterns(&schema),
+        patterns: Patterns::of([&schema]),
         types,
         root,
         storage: is(version, "storage"),

@@ -1,9 +1,11 @@
 //! The strategy of definitions: what of them is refused, defaulted and kept.
 
 mod conversion;
+mod limits;
 mod schemas;
 
 use super::custom::json_path::JsonPath;
+use super::custom::validate::Validation;
 use super::custom::{storage_version, versions};
 use super::{FINALIZER, GROUP, RESOURCE};
 use crate::json::{set_condition, text};
@@ -77,11 +79,25 @@ impl Strategy for Definitions {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        faults(object)
+        match limits::check(&object["spec"]) {
+            Ok(patterns) => faults(object, Some(&Validation::new(&patterns))),
+            Err(exceeded) => vec![exceeded],
+        }
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut out = faults(new);
+        // A CRD that is stored beyond a limit can still be labeled and deleted.
+        let mut out = match (new["spec"] != old["spec"]).then(|| limits::check(&new["spec"])) {
+            None => faults(new, None),
+            Some(Ok(patterns)) => faults(new, Some(&Validation::new(&patterns))),
+            // The message differs from that of `validate`, so it is not excused as an error that the old object had.
+            Some(Err(exceeded)) => {
+                return vec![Cause {
+                    message: format!("{} after this update", exceeded.message),
+                    ..exceeded
+                }];
+            }
+        };
         let spec = Path::new("spec");
         for path in [&["group"][..], &["scope"], &["names", "plural"], &["names", "kind"]] {
             let value = |o: &Value| o.get("spec").and_then(|s| at(s, path)).cloned().unwrap_or_default();
@@ -149,7 +165,8 @@ fn label(out: &mut Vec<Cause>, path: &Path, value: &str) {
     }
 }
 
-fn faults(object: &Value) -> Vec<Cause> {
+/// The versions are checked only with a `validation`.
+fn faults(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
     let mut out = Vec::new();
     let Some(spec) = object.get("spec") else { return vec![field::required(&Path::new("spec"), "")] };
     let path = Path::new("spec");
@@ -202,6 +219,7 @@ fn faults(object: &Value) -> Vec<Cause> {
     if spec.get("preserveUnknownFields").is_some_and(|p| *p == true) {
         out.push(field::invalid(&path.child("preserveUnknownFields"), true, "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"));
     }
+    let Some(validation) = validation else { return out };
     let at_versions = path.child("versions");
     let mut seen = Vec::new();
     let mut stored = 0;
@@ -214,7 +232,7 @@ fn faults(object: &Value) -> Vec<Cause> {
         }
         seen.push(name);
         stored += usize::from(version.get("storage").is_some_and(|s| *s == true));
-        version_faults(version, &here, &mut out);
+        version_faults(version, &here, validation, &mut out);
     }
     if stored != 1 {
         let why = "must have exactly one version marked as storage version";
@@ -223,7 +241,7 @@ fn faults(object: &Value) -> Vec<Cause> {
     out
 }
 
-fn version_faults(version: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn version_faults(version: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     let here = path.child("schema").child("openAPIV3Schema");
     match at(version, &["schema", "openAPIV3Schema"]) {
         None => out.push(field::required(&here, "schemas are required")),
@@ -235,7 +253,7 @@ fn version_faults(version: &Value, path: &Path, out: &mut Vec<Cause>) {
                     "must be object at the root",
                 ));
             }
-            schemas::faults(schema, &here, out);
+            schemas::faults(schema, &here, validation, out);
         }
     }
     let columns = version.get("additionalPrinterColumns").and_then(Value::as_array);

@@ -2,6 +2,7 @@
 //!
 //! Source: `pkg/registry/core/pod/strategy.go`, and `printPod` of `pkg/printers/internalversion`.
 
+mod annotations;
 mod app_armor;
 mod ephemeral;
 mod label_keys;
@@ -106,7 +107,9 @@ impl Strategy for Pods {
     }
 
     fn validate_status_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        reports::faults(cx.user, new, old)
+        let mut errors = reports::faults(cx.user, new, old);
+        errors.extend(annotations::update_errors(new, old));
+        errors
     }
 
     fn is_cast(&self) -> bool {
@@ -121,6 +124,7 @@ impl Strategy for Pods {
             faults.push(forbidden(&path.child("ephemeralContainers"), "cannot be set on create"));
         }
         faults.extend(app_armor::faults(object));
+        faults.extend(annotations::errors(object));
         faults
     }
 
@@ -129,13 +133,14 @@ impl Strategy for Pods {
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
+        let mut faults = annotations::update_errors(new, old);
         // A spec that was valid once stays so when the rules get stricter: labels and finalizers can still be changed.
         if new.get("spec") == old.get("spec") {
-            return Vec::new();
+            return faults;
         }
         let spec = |pod: &'_ Value| pod.get("spec").cloned().unwrap_or_default();
         let (new, old) = (spec(new), spec(old));
-        let mut faults = pod_spec(&new, Of::Pod, &Path::new("spec"));
+        faults.extend(pod_spec(&new, Of::Pod, &Path::new("spec")));
         faults.extend(updates::faults(&new, &old));
         faults
     }

@@ -12,7 +12,7 @@ use orlop_apimachinery::names;
 use orlop_apimachinery::selector::format_label_selector;
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 /// The strategy of services.
 #[derive(Debug)]
@@ -239,12 +239,13 @@ fn keep_what_was_allocated(new: &mut Value, old: &Value) {
     let node_port =
         |port: &Map<String, Value>| port.get("nodePort").and_then(Value::as_i64).filter(|p| *p != 0);
     let mut used: BTreeSet<i64> = objects(spec, "ports").filter_map(|p| node_port(p)).collect();
+    let old_ports = items(old, &["spec", "ports"]).iter().filter_map(Value::as_object);
+    let previous: HashMap<_, _> = old_ports.rev().map(|port| (key(port), node_port(port))).collect();
     for port in objects(spec, "ports") {
         if node_port(port).is_some() {
             continue;
         }
-        let mut candidates = items(old, &["spec", "ports"]).iter().filter_map(Value::as_object);
-        if let Some(number) = candidates.find(|o| key(o) == key(port)).and_then(node_port)
+        if let Some(number) = previous.get(&key(port)).copied().flatten()
             && used.insert(number)
         {
             port.insert("nodePort".into(), number.into());

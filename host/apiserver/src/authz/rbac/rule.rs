@@ -59,60 +59,154 @@ impl Rule {
         })
     }
 
-    /// Whether all of `part`, which has at most one of everything, is in this rule.
-    fn covers(&self, part: &Self) -> bool {
-        let all = |mine: &[String], wanted: &[String]| wanted.iter().all(|w| has(mine, w));
-        if !all(&self.verbs, &part.verbs) {
-            return false;
+    const fn list(&self, field: Field) -> &Vec<String> {
+        match field {
+            Field::Groups => &self.api_groups,
+            Field::Resources => &self.resources,
+            Field::Names => &self.resource_names,
+            Field::Urls => &self.non_resource_urls,
+            Field::Verbs => &self.verbs,
         }
-        if !part.non_resource_urls.is_empty() {
-            let covered = |url: &String| self.non_resource_urls.iter().any(|mine| url_matches(mine, url));
-            return part.non_resource_urls.iter().all(covered);
-        }
-        let resource = |wanted: &String| {
-            let (head, tail) = wanted.split_once('/').unwrap_or((wanted, ""));
-            self.covers_resource(head, tail)
-        };
-        let names = self.resource_names.is_empty()
-            || (!part.resource_names.is_empty()
-                && part.resource_names.iter().all(|n| self.resource_names.contains(n)));
-        all(&self.api_groups, &part.api_groups) && part.resources.iter().all(resource) && names
     }
 
-    /// The rule in parts with one verb, group, resource and name each.
-    fn parts(&self) -> Vec<Self> {
-        let one = |value: &String| vec![value.clone()];
-        let mut out = Vec::new();
-        for verb in &self.verbs {
-            for url in &self.non_resource_urls {
-                out.push(Self { verbs: one(verb), non_resource_urls: one(url), ..Self::default() });
+    /// Whether the rule's `field` covers a value. `None` stands for all resource names.
+    fn covers(&self, field: Field, value: Option<&str>) -> bool {
+        let Some(value) = value else { return self.resource_names.is_empty() };
+        match field {
+            Field::Groups | Field::Verbs => has(self.list(field), value),
+            Field::Resources => {
+                let (resource, subresource) = value.split_once('/').unwrap_or((value, ""));
+                self.covers_resource(resource, subresource)
             }
-            for group in &self.api_groups {
-                for resource in &self.resources {
-                    let part = Self {
-                        verbs: one(verb),
-                        api_groups: one(group),
-                        resources: one(resource),
-                        ..Self::default()
-                    };
-                    if self.resource_names.is_empty() {
-                        out.push(part);
-                        continue;
-                    }
-                    let named =
-                        self.resource_names.iter().map(|n| Self { resource_names: one(n), ..part.clone() });
-                    out.extend(named);
-                }
+            Field::Names => {
+                self.resource_names.is_empty() || self.resource_names.iter().any(|name| name == value)
             }
+            Field::Urls => self.non_resource_urls.iter().any(|url| url_matches(url, value)),
         }
-        out
+    }
+
+    /// The values that the rule grants in a field.
+    fn values(&self, field: Field) -> impl Iterator<Item = Option<&str>> {
+        let all_names = (field == Field::Names && self.resource_names.is_empty()).then_some(None);
+        self.list(field).iter().map(|value| Some(value.as_str())).chain(all_names)
     }
 }
 
-/// What is in `wanted` and not in `held`, in parts.
+/// A list of a rule. A rule grants every combination of one value from each of [`RESOURCE_FIELDS`] or of [`URL_FIELDS`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Field {
+    Groups,
+    Resources,
+    Names,
+    Urls,
+    Verbs,
+}
+
+const RESOURCE_FIELDS: &[Field] = &[Field::Groups, Field::Resources, Field::Verbs, Field::Names];
+const URL_FIELDS: &[Field] = &[Field::Urls, Field::Verbs];
+
+/// String comparisons of one escalation check.
+const MAX_COMPARISONS: usize = 50_000_000;
+/// Approximate size of the missing permissions that one error lists.
+const MAX_LISTED_BYTES: usize = 32 << 10;
+
+/// The permissions that a user lacks.
+#[derive(Debug, Default)]
+pub(crate) struct Missing {
+    /// Rules with one value in each field.
+    pub(crate) parts: BTreeSet<Rule>,
+    /// The search ended at a limit: more may be missing, even if `parts` is empty.
+    pub(crate) is_incomplete: bool,
+}
+
+/// Searches the combinations of a rule without building them: a few short lists have millions.
+struct Search<'r> {
+    comparisons_left: usize,
+    bytes_left: usize,
+    /// The values chosen so far.
+    chosen: Vec<(Field, Option<&'r str>)>,
+    parts: BTreeSet<Rule>,
+}
+
+impl<'r> Search<'r> {
+    /// `None` once a limit is reached, here and below.
+    fn covers(&mut self, held: &Rule, field: Field, value: Option<&str>) -> Option<bool> {
+        let cost = (1 + held.list(field).len()).saturating_mul(1 + value.map_or(0, str::len) / 256);
+        self.comparisons_left = self.comparisons_left.checked_sub(cost)?;
+        Some(held.covers(field, value))
+    }
+
+    fn covers_all(&mut self, held: &Rule, wanted: &Rule, fields: &[Field]) -> Option<bool> {
+        for field in fields.iter().filter(|field| **field != Field::Names || !held.resource_names.is_empty())
+        {
+            for value in wanted.values(*field) {
+                if !self.covers(held, *field, value)? {
+                    return Some(false);
+                }
+            }
+        }
+        Some(true)
+    }
+
+    /// `held` are the rules that cover the values chosen so far; `fields` are still to be chosen from.
+    fn descend(&mut self, held: &[&Rule], wanted: &'r Rule, fields: &[Field]) -> Option<()> {
+        self.comparisons_left = self.comparisons_left.checked_sub(1)?;
+        for rule in held {
+            if self.covers_all(rule, wanted, fields)? {
+                return Some(());
+            }
+        }
+        let Some((field, rest)) = fields.split_first() else { return self.record() };
+        for value in wanted.values(*field) {
+            let mut covering = Vec::new();
+            for rule in held {
+                if self.covers(rule, *field, value)? {
+                    covering.push(*rule);
+                }
+            }
+            self.chosen.push((*field, value));
+            self.descend(&covering, wanted, rest)?;
+            self.chosen.pop();
+        }
+        Some(())
+    }
+
+    fn record(&mut self) -> Option<()> {
+        let list = |wanted: Field| {
+            let values = self.chosen.iter().filter(|(field, _)| *field == wanted);
+            values.filter_map(|(_, value)| value.map(str::to_owned)).collect()
+        };
+        self.parts.insert(Rule {
+            verbs: list(Field::Verbs),
+            api_groups: list(Field::Groups),
+            resources: list(Field::Resources),
+            resource_names: list(Field::Names),
+            non_resource_urls: list(Field::Urls),
+        });
+        let bytes = self.chosen.iter().map(|(_, value)| 4 + value.map_or(0, str::len)).sum();
+        self.bytes_left = self.bytes_left.checked_sub(bytes)?;
+        Some(())
+    }
+}
+
+fn search(held: &[Rule], wanted: &[Rule], comparisons_left: usize, bytes_left: usize) -> Missing {
+    let held: Vec<&Rule> = held.iter().collect();
+    let mut search = Search { comparisons_left, bytes_left, chosen: Vec::new(), parts: BTreeSet::new() };
+    let grants = wanted.iter().flat_map(|rule| [(rule, RESOURCE_FIELDS), (rule, URL_FIELDS)]);
+    let finished = grants
+        .filter(|(rule, fields)| fields.iter().all(|field| rule.values(*field).next().is_some()))
+        .try_for_each(|(rule, fields)| search.descend(&held, rule, fields));
+    Missing { parts: search.parts, is_incomplete: finished.is_none() }
+}
+
+/// Everything that is in `wanted` and not in `held`, in parts. Only for trusted `wanted` rules.
 pub(crate) fn missing(held: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
-    let parts: BTreeSet<Rule> = wanted.iter().flat_map(Rule::parts).collect();
-    parts.into_iter().filter(|part| !held.iter().any(|rule| rule.covers(part))).collect()
+    search(held, wanted, usize::MAX, usize::MAX).parts.into_iter().collect()
+}
+
+/// The same for rules that a client has sent.
+pub(crate) fn missing_within_limits(held: &[Rule], wanted: &[Rule]) -> Missing {
+    search(held, wanted, MAX_COMPARISONS, MAX_LISTED_BYTES)
 }
 
 /// The parts put together again, as upstream prints them, one line each.

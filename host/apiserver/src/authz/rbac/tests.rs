@@ -163,3 +163,29 @@ fn what_is_missing_is_named_as_upstream_does() {
     let url = rule(json!({"verbs": ["get"], "nonResourceURLs": ["/apis/*"]}));
     assert_eq!(missing(&held, std::slice::from_ref(&url)).first(), Some(&url));
 }
+
+#[test]
+fn combinations_are_compared_without_being_expanded() {
+    let list = |prefix: &str| (0..300).map(|n| format!("{prefix}{n}")).collect::<Vec<_>>();
+    let wide = rule(
+        json!({"verbs": list("v"), "apiGroups": list("g"), "resources": list("r"), "resourceNames": list("n")}),
+    );
+    let wanted = std::slice::from_ref(&wide);
+    let outcome = |held: &[Rule]| {
+        let missing = missing_within_limits(held, wanted);
+        assert!(missing.parts.len() < 2000);
+        (missing.parts.is_empty(), missing.is_incomplete)
+    };
+    assert_eq!(outcome(&[]), (false, true));
+    assert_eq!(outcome(wanted), (true, false));
+    let by_group: Vec<Rule> = list("g")
+        .iter()
+        .map(|group| rule(json!({"verbs": ["*"], "apiGroups": [group], "resources": ["*"]})))
+        .collect();
+    assert_eq!(outcome(&by_group), (true, false));
+    assert_eq!(outcome(&by_group[1..]), (false, true));
+    // All is held, but no shortcut shows it: the check gives up, which is a denial.
+    let halves: Vec<Rule> =
+        wide.verbs.chunks(150).map(|verbs| Rule { verbs: verbs.to_vec(), ..wide.clone() }).collect();
+    assert_eq!(outcome(&halves), (true, true));
+}

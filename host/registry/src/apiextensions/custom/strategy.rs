@@ -11,7 +11,7 @@ use crate::{
 use orlop_apimachinery::field::{self, Path};
 use orlop_apimachinery::status::Cause;
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Custom objects of one version.
 #[derive(Debug)]
@@ -22,7 +22,8 @@ pub(super) struct Instances {
     /// Of the columns after the name; none where the second column is the age.
     paths: Vec<Option<JsonPath>>,
     fields: Vec<SelectableField>,
-    rules: Option<Validator>,
+    /// Compiled at the first write: rows are made while the watch cache applies an event.
+    rules: OnceLock<Option<Validator>>,
 }
 
 /// Faults after which rules would fail for the same reason.
@@ -64,7 +65,7 @@ impl Instances {
             columns,
             paths,
             fields: fields.collect(),
-            rules: Validator::new(&custom.schema),
+            rules: OnceLock::new(),
             custom,
         }
     }
@@ -82,7 +83,7 @@ impl Instances {
 
     /// Adds the faults by the rules of the schema.
     fn check_rules(&self, faults: &mut Vec<Cause>, new: &Value, old: Option<&Value>) {
-        let Some(rules) = &self.rules else { return };
+        let Some(rules) = self.rules.get_or_init(|| Validator::new(&self.custom.schema)) else { return };
         if faults.iter().any(|fault| BLOCKING.contains(&fault.reason.as_str())) {
             let why = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
             faults.push(field::invalid(&Path::new("<nil>"), Value::Null, why));
@@ -161,7 +162,8 @@ impl Strategy for Instances {
 
     fn from_storage(&self, object: &mut Value) {
         structural::prune(&self.custom.schema, object);
-        structural::defaults(&self.custom.schema, object);
+        // A stored object stays readable, with the defaults that fit.
+        let _ = structural::defaults(&self.custom.schema, object);
     }
 }
 

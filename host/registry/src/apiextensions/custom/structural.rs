@@ -1,7 +1,10 @@
 //! Structural schemas: pruning, defaulting, and the types that server-side apply asks for.
 
 use crate::json::{at, text};
+use crate::limits;
+use orlop_apimachinery::extent::Extent;
 use orlop_apimachinery::schema::{Field, ListType, Merge, Node, SchemaSet, Shape, StructType, TypeId};
+use orlop_apimachinery::status::MAX_CAUSES;
 use serde_json::{Map, Value};
 
 /// Fields that every object has, whatever its schema says.
@@ -15,7 +18,7 @@ pub(crate) fn preserves(schema: &Value) -> bool {
     is(schema, "x-kubernetes-preserve-unknown-fields")
 }
 
-/// Removes unknown fields; returns their paths.
+/// Removes unknown fields; returns the paths of the first ones.
 pub fn prune(schema: &Value, value: &mut Value) -> Vec<String> {
     let mut unknown = Vec::new();
     if !schema.is_null() {
@@ -51,7 +54,7 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
                     prune_at(known, inner, false, &here, unknown);
                     return true;
                 }
-                if !open {
+                if !open && unknown.len() < MAX_CAUSES {
                     unknown.push(here);
                 }
                 open
@@ -83,35 +86,72 @@ pub(crate) fn has_defaults(schema: &Value) -> bool {
     }
 }
 
+/// Properties that defaulting may look up in one object: the number of a schema's properties times that of its instances.
+const MAX_DEFAULTING_STEPS: usize = 20_000_000;
+
+/// Defaulting was stopped part of the way.
+#[derive(Debug)]
+pub struct TooManyDefaults;
+
 /// Fills in defaults.
-pub fn defaults(schema: &Value, value: &mut Value) {
-    match value {
-        Value::Object(map) => {
-            let properties = schema.get("properties").and_then(Value::as_object);
-            for (key, inner) in properties.into_iter().flatten() {
-                let missing = match map.get(key) {
-                    None => true,
-                    Some(Value::Null) => !is(inner, "nullable"),
-                    Some(_) => false,
+///
+/// # Errors
+/// The defaults alone exceed the [`limits`] of an object, or take too long to apply.
+pub fn defaults(schema: &Value, value: &mut Value) -> Result<(), TooManyDefaults> {
+    Defaulting::default().apply(schema, value)
+}
+
+#[derive(Default)]
+struct Defaulting {
+    added: Extent,
+    steps: usize,
+}
+
+impl Defaulting {
+    fn apply(&mut self, schema: &Value, value: &mut Value) -> Result<(), TooManyDefaults> {
+        match value {
+            Value::Object(map) => {
+                let properties = schema.get("properties").and_then(Value::as_object);
+                self.steps += properties.map_or(0, Map::len);
+                if self.steps > MAX_DEFAULTING_STEPS {
+                    return Err(TooManyDefaults);
+                }
+                for (key, inner) in properties.into_iter().flatten() {
+                    let missing = match map.get(key) {
+                        None => true,
+                        Some(Value::Null) => !is(inner, "nullable"),
+                        Some(_) => false,
+                    };
+                    if missing && let Some(default) = inner.get("default") {
+                        self.count(key, default)?;
+                        map.insert(key.clone(), default.clone());
+                    }
+                    if let Some(value) = map.get_mut(key) {
+                        self.apply(inner, value)?;
+                    }
+                }
+                let Some(inner) = schema.get("additionalProperties").filter(|a| a.is_object()) else {
+                    return Ok(());
                 };
-                if missing && let Some(default) = inner.get("default") {
-                    map.insert(key.clone(), default.clone());
-                }
-                if let Some(value) = map.get_mut(key) {
-                    defaults(inner, value);
-                }
-            }
-            if let Some(inner) = schema.get("additionalProperties").filter(|a| a.is_object()) {
                 let known = |key: &String| properties.is_some_and(|p| p.contains_key(key));
-                map.iter_mut().filter(|(key, _)| !known(key)).for_each(|(_, value)| defaults(inner, value));
+                map.iter_mut()
+                    .filter(|(key, _)| !known(key))
+                    .try_for_each(|(_, value)| self.apply(inner, value))
             }
+            Value::Array(items) => match schema.get("items") {
+                Some(inner) => items.iter_mut().try_for_each(|item| self.apply(inner, item)),
+                None => Ok(()),
+            },
+            _ => Ok(()),
         }
-        Value::Array(items) => {
-            if let Some(inner) = schema.get("items") {
-                items.iter_mut().for_each(|item| defaults(inner, item));
-            }
-        }
-        _ => {}
+    }
+
+    fn count(&mut self, key: &str, default: &Value) -> Result<(), TooManyDefaults> {
+        let extent = Extent::of(default);
+        self.added.bytes += key.len() + extent.bytes;
+        self.added.values += extent.values;
+        self.added.objects += extent.objects;
+        if limits::is_exceeded(&self.added) { Err(TooManyDefaults) } else { Ok(()) }
     }
 }
 

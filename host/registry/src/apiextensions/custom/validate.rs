@@ -1,47 +1,64 @@
 //! Instances against their schema, in upstream's words.
 
-use super::{Custom, structural};
-use crate::json::text;
+use super::Custom;
+use super::patterns::Patterns;
+use crate::json::{items, text};
+use orlop_apimachinery::extent::Extent;
 use orlop_apimachinery::field::{self, Path};
 use orlop_apimachinery::quantity::Quantity;
-use orlop_apimachinery::status::Cause;
+use orlop_apimachinery::status::{Cause, MAX_CAUSES};
 use serde_json::{Map, Number, Value};
-use std::collections::HashMap;
+use std::cell::Cell;
 
-/// Most faults that are told.
-const MOST: usize = 100;
-
-/// The patterns of a schema, compiled.
-pub(crate) fn patterns(schema: &Value) -> HashMap<String, regex::Regex> {
-    let mut out = HashMap::new();
-    structural::walk(schema, "", &mut |_, inner| {
-        let pattern = text(inner, &["pattern"]);
-        if !pattern.is_empty()
-            && let Ok(compiled) = regex::Regex::new(pattern)
-        {
-            out.insert(pattern.to_owned(), compiled);
-        }
-    });
-    out
-}
+/// Steps of one validation. A step is one value checked against one schema; `enum`, `required`, `allOf` and the like multiply
+/// them.
+const MAX_STEPS: usize = 5_000_000;
+/// Bytes of a string that are scanned in one step.
+const BYTES_PER_STEP: usize = 64;
+/// Items of `enum` or `required` that are compared in one step.
+const ITEMS_PER_STEP: usize = 8;
+/// Matching is charged one pass over the string for each so many bytes of the compiled pattern.
+const PATTERN_BYTES_PER_PASS: usize = 1024;
 
 /// Faults of an object.
 pub(crate) fn object(custom: &Custom, value: &Value) -> Vec<Cause> {
-    let mut check = Check { patterns: &custom.patterns, faults: Vec::new() };
-    check.at(&custom.schema, value, &Path::root());
-    check.faults
+    Validation::new(&custom.patterns).errors(&custom.schema, value, &Path::root())
 }
 
-/// Faults of a value by a schema of which nothing was prepared.
-pub(crate) fn against(schema: &Value, value: &Value, path: &Path) -> Vec<Cause> {
-    let mut check = Check { patterns: &patterns(schema), faults: Vec::new() };
-    check.at(schema, value, path);
-    check.faults
+/// Validates values against schemas, all within one budget of [`MAX_STEPS`].
+pub(crate) struct Validation<'a> {
+    pub(crate) patterns: &'a Patterns,
+    steps: Cell<usize>,
+}
+
+impl<'a> Validation<'a> {
+    pub(crate) const fn new(patterns: &'a Patterns) -> Self {
+        Self { patterns, steps: Cell::new(0) }
+    }
+
+    pub(crate) fn errors(&self, schema: &Value, value: &Value, path: &Path) -> Vec<Cause> {
+        let mut check = Check { validation: self, faults: Vec::new(), max_faults: MAX_CAUSES };
+        check.at(schema, value, path);
+        if self.steps.get() <= MAX_STEPS {
+            return check.faults;
+        }
+        let why = format!(
+            "validation against the schema takes more than {MAX_STEPS} steps; make the object smaller"
+        );
+        vec![field::forbidden(&Path::new("<root>"), &why)]
+    }
+
+    /// Whether the budget covers these steps too.
+    fn spend(&self, steps: usize) -> bool {
+        self.steps.set(self.steps.get().saturating_add(steps));
+        self.steps.get() <= MAX_STEPS
+    }
 }
 
 struct Check<'a> {
-    patterns: &'a HashMap<String, regex::Regex>,
+    validation: &'a Validation<'a>,
     faults: Vec<Cause>,
+    max_faults: usize,
 }
 
 /// What a schema calls the value.
@@ -68,18 +85,34 @@ fn size(schema: &Value, key: &str) -> Option<usize> {
 
 impl Check<'_> {
     fn put(&mut self, cause: Cause) {
-        if self.faults.len() < MOST {
+        if !self.is_full() {
             self.faults.push(cause);
         }
     }
 
+    const fn is_full(&self) -> bool {
+        self.faults.len() >= self.max_faults
+    }
+
+    /// Pays for copying or printing a value.
+    fn spend_on(&self, value: &Value) -> bool {
+        let extent = Extent::of(value);
+        self.validation.spend(extent.values + extent.bytes / BYTES_PER_STEP)
+    }
+
     fn invalid(&mut self, path: &Path, value: &Value, detail: &str) {
+        if !self.spend_on(value) {
+            return;
+        }
         let detail = format!("{} in body {detail}", path.as_str());
         self.put(field::invalid(path, value.clone(), detail.trim_start()));
     }
 
     fn at(&mut self, schema: &Value, value: &Value, path: &Path) {
-        if !schema.is_object() {
+        let listed = items(schema, &["enum"]).len() + items(schema, &["required"]).len();
+        let bytes = path.as_str().len() / 16 + value.as_str().map_or(0, str::len);
+        let steps = 1 + listed / ITEMS_PER_STEP + bytes / BYTES_PER_STEP;
+        if !self.validation.spend(steps) || !schema.is_object() || self.is_full() {
             return;
         }
         if value.is_null() && is(schema, "nullable") {
@@ -90,6 +123,8 @@ impl Check<'_> {
         }
         if let Some(allowed) = schema.get("enum").and_then(Value::as_array)
             && !allowed.contains(value)
+            && self.spend_on(value)
+            && self.spend_on(&schema["enum"])
         {
             let texts: Vec<String> =
                 allowed.iter().map(|a| a.as_str().map_or_else(|| a.to_string(), str::to_owned)).collect();
@@ -141,8 +176,10 @@ impl Check<'_> {
             self.invalid(path, value, &format!("should be at least {least} chars long"));
         }
         let pattern = text(schema, &["pattern"]);
-        if let Some(compiled) = self.patterns.get(pattern)
-            && !compiled.is_match(s)
+        if let Some(Ok(compiled)) = self.validation.patterns.get(pattern)
+            && self.validation.spend(pattern.len() / BYTES_PER_STEP)
+            && self.validation.spend(s.len() * (compiled.size / PATTERN_BYTES_PER_PASS) / BYTES_PER_STEP)
+            && !compiled.regex.is_match(s)
         {
             self.invalid(path, value, &format!("should match '{pattern}'"));
         }
@@ -209,6 +246,13 @@ impl Check<'_> {
         };
         let mut seen = std::collections::HashSet::new();
         for (index, item) in items.iter().enumerate() {
+            let is_compared = identity.is_some() || !keys.is_empty();
+            if self.is_full()
+                || !self.validation.spend(1 + keys.len())
+                || (is_compared && !self.spend_on(item))
+            {
+                return;
+            }
             let here = path.index(index);
             if let Some(inner) = schema.get("items") {
                 self.at(inner, item, &here);
@@ -243,6 +287,7 @@ impl Check<'_> {
         }
         for key in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
             if let Some(key) = key.as_str()
+                && !self.is_full()
                 && !map.contains_key(key)
             {
                 self.put(field::required(&child(key), ""));
@@ -257,6 +302,9 @@ impl Check<'_> {
         }
         let properties = schema.get("properties").and_then(Value::as_object);
         let additional = schema.get("additionalProperties").filter(|a| a.is_object());
+        if !self.validation.spend(map.len() / ITEMS_PER_STEP) {
+            return;
+        }
         for (key, inner) in map {
             if let Some(known) = properties.and_then(|p| p.get(key)) {
                 self.at(known, inner, &child(key));
@@ -268,7 +316,7 @@ impl Check<'_> {
 
     /// Whether the value has no fault by `schema`.
     fn passes(&self, schema: &Value, value: &Value) -> bool {
-        let mut other = Check { patterns: self.patterns, faults: Vec::new() };
+        let mut other = Check { validation: self.validation, faults: Vec::new(), max_faults: 1 };
         other.at(schema, value, &Path::root());
         other.faults.is_empty()
     }

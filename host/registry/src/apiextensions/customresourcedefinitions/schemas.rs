@@ -1,11 +1,13 @@
 //! What a schema must be: structural, and nothing in it that would be ignored.
 
-use super::super::custom::{structural, validate};
+use super::super::custom::structural;
+use super::super::custom::validate::Validation;
 use super::super::rules;
 use crate::json::text;
 use orlop_apimachinery::field::{self, Path};
-use orlop_apimachinery::status::Cause;
+use orlop_apimachinery::status::{Cause, MAX_CAUSES};
 use serde_json::{Map, Value, json};
+use std::collections::HashSet;
 
 const TYPES: &[&str] = &["array", "boolean", "integer", "number", "object", "string"];
 const JUNCTORS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
@@ -23,10 +25,10 @@ const OUTSIDE: [&str; 9] = [
 ];
 
 /// Faults of the schema of a version.
-pub(super) fn faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
+pub(super) fn faults(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     let before = out.len();
-    structural_faults(schema, path, true, out);
-    everywhere(schema, path, out);
+    structural_faults(schema, path, true, validation, out);
+    everywhere(schema, path, validation, out);
     // What is told of rules would follow from the other faults.
     if out.len() == before {
         rules::faults(schema, path, out);
@@ -41,7 +43,16 @@ fn some(schema: &Value, key: &str) -> bool {
     schema.get(key).is_some_and(|v| !v.is_null() && *v != json!([]))
 }
 
-fn structural_faults(schema: &Value, path: &Path, root: bool, out: &mut Vec<Cause>) {
+fn structural_faults(
+    schema: &Value,
+    path: &Path,
+    root: bool,
+    validation: &Validation<'_>,
+    out: &mut Vec<Cause>,
+) {
+    if out.len() > MAX_CAUSES {
+        return;
+    }
     let kind = text(schema, &["type"]);
     let open = is(schema, "x-kubernetes-int-or-string") || structural::preserves(schema);
     if kind.is_empty() && !root && !open {
@@ -63,18 +74,24 @@ fn structural_faults(schema: &Value, path: &Path, root: bool, out: &mut Vec<Caus
         out.push(field::invalid(&here, false, "must be true or undefined"));
     }
     list_faults(schema, path, out);
-    default_faults(schema, path, root, out);
+    default_faults(schema, path, root, validation, out);
     for (key, inner) in schema.get("properties").and_then(Value::as_object).unwrap_or(&Map::new()) {
-        structural_faults(inner, &path.child("properties").key(key), false, out);
+        structural_faults(inner, &path.child("properties").key(key), false, validation, out);
     }
     for key in ["items", "additionalProperties"] {
         if let Some(inner) = schema.get(key).filter(|i| i.is_object()) {
-            structural_faults(inner, &path.child(key), false, out);
+            structural_faults(inner, &path.child(key), false, validation, out);
         }
     }
 }
 
-fn default_faults(schema: &Value, path: &Path, root: bool, out: &mut Vec<Cause>) {
+fn default_faults(
+    schema: &Value,
+    path: &Path,
+    root: bool,
+    validation: &Validation<'_>,
+    out: &mut Vec<Cause>,
+) {
     let Some(default) = schema.get("default") else { return };
     let here = path.child("default");
     if root {
@@ -90,7 +107,7 @@ fn default_faults(schema: &Value, path: &Path, root: bool, out: &mut Vec<Cause>)
     if let Some(first) = unknown.first() {
         out.push(field::invalid(&here, default.clone(), &format!("must not have unknown fields: {first}")));
     }
-    out.extend(validate::against(schema, default, &here));
+    out.extend(validation.errors(schema, default, &here));
 }
 
 fn list_faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
@@ -120,7 +137,8 @@ fn list_faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
         out.push(field::required(&here, "must not be empty if x-kubernetes-list-type is map"));
     }
     let items = schema.get("items").unwrap_or(&Value::Null);
-    let required = items.get("required").and_then(Value::as_array);
+    let required: HashSet<&str> =
+        crate::json::items(items, &["required"]).iter().filter_map(Value::as_str).collect();
     for (index, key) in keys.into_iter().enumerate() {
         let here = here.index(index);
         let Some(of_key) = items.get("properties").and_then(|p| p.get(key)) else {
@@ -130,14 +148,14 @@ fn list_faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
         if matches!(text(of_key, &["type"]), "array" | "object") {
             out.push(field::invalid(&here, key, "must be a scalar property of items"));
         }
-        if !required.is_some_and(|r| r.iter().any(|r| r == key)) && of_key.get("default").is_none() {
+        if !required.contains(key) && of_key.get("default").is_none() {
             out.push(field::required(&here, "must be required or have a default in items"));
         }
     }
 }
 
 /// What no schema may have, however deep it lies.
-fn everywhere(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn everywhere(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     structural::walk(schema, path.as_str(), &mut |at, inner| {
         let here = Path::new(at);
         for key in ["$ref", "patternProperties", "definitions", "dependencies", "additionalItems"] {
@@ -152,9 +170,7 @@ fn everywhere(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
             ));
         }
         let pattern = text(inner, &["pattern"]);
-        if !pattern.is_empty()
-            && let Err(error) = regex::Regex::new(pattern)
-        {
+        if let Some(Err(error)) = validation.patterns.get(pattern) {
             let why = format!("must be a valid regular expression, but isn't: {error}");
             out.push(field::invalid(&here.child("pattern"), pattern, &why));
         }

@@ -7,10 +7,10 @@
 use super::{CALL, Rule, has_rules};
 use crate::json::{items, text};
 use orlop_apimachinery::field::{Path, duplicate, forbidden, invalid, required};
-use orlop_apimachinery::status::Cause;
+use orlop_apimachinery::status::{Cause, MAX_CAUSES};
 use orlop_cel::{Activation, Decl, Failure, Value, escape};
 use serde_json::Value as Json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 /// What all rules together may cost for one object.
 const BUDGET: u64 = 10_000_000;
@@ -127,8 +127,11 @@ impl Validator {
         match change.new {
             Json::Array(list) => {
                 let Some(validator) = &self.items else { return Ok(()) };
+                let old_items = change.old.and_then(Json::as_array).into_iter().flatten();
+                let old_items: HashMap<_, _> =
+                    old_items.rev().filter_map(|item| Some((self.key_of(item)?, item))).collect();
                 for (index, item) in list.iter().enumerate() {
-                    let old = self.same_item(item, change.old);
+                    let old = self.key_of(item).and_then(|key| old_items.get(&key).copied());
                     validator.at(run, &path.index(index), change.inner(item, old))?;
                 }
             }
@@ -148,9 +151,9 @@ impl Validator {
         Ok(())
     }
 
-    fn same_item<'o>(&self, item: &Json, old: Option<&'o Json>) -> Option<&'o Json> {
-        let keys = self.keys.as_ref()?;
-        old?.as_array()?.iter().find(|other| keys.iter().all(|key| other.get(key) == item.get(key)))
+    /// What identifies an item of a list of type `map`.
+    fn key_of<'i>(&self, item: &'i Json) -> Option<Vec<Option<&'i Json>>> {
+        Some(self.keys.as_ref()?.iter().map(|key| item.get(key)).collect())
     }
 
     fn run(&self, run: &mut Run, path: &Path, change: Change<'_>) -> Result<(), Stop> {
@@ -164,6 +167,9 @@ impl Validator {
         };
         let optional = Value::Optional(old.clone().map(Into::into));
         for rule in &self.rules {
+            if run.faults.len() >= MAX_CAUSES {
+                return Err(Stop);
+            }
             if rule.uses_old && old.is_none() && !rule.optional_old {
                 continue;
             }
@@ -207,7 +213,7 @@ impl Validator {
     }
 
     fn pay(&self, run: &mut Run, path: &Path, cost: u64) -> Result<(), Stop> {
-        match run.left.checked_sub(cost) {
+        match run.left.checked_sub(cost.max(1)) {
             Some(left) => run.left = left,
             None => {
                 run.faults.push(invalid(path, &*self.kind, OUT_OF_BUDGET));

@@ -8,7 +8,7 @@ use orlop_apimachinery::field::{Path, invalid};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Value, json};
 
-const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+pub(super) const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
 const LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 
 /// Container and profile of each annotation.

@@ -7,6 +7,7 @@ use super::{at, copy_field, items, number, text};
 use orlop_apimachinery::field::{Path, forbidden, invalid};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Value, json};
+use std::collections::HashSet;
 
 const OTHERS: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -32,7 +33,7 @@ pub(crate) fn faults(new: &Value, old: &Value) -> Vec<Cause> {
     }
     deadline(new, old, &path.child("activeDeadlineSeconds"), &mut faults);
     tolerations(new, old, &path.child("tolerations"), &mut faults);
-    let gates = items(old, &["schedulingGates"]);
+    let gates: HashSet<&Value> = items(old, &["schedulingGates"]).iter().collect();
     for (i, gate) in items(new, &["schedulingGates"]).iter().enumerate().filter(|(_, g)| !gates.contains(g)) {
         let name = text(gate, &["name"]);
         let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
@@ -85,7 +86,7 @@ fn tolerations(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
         toleration.as_object_mut().map(|t| t.remove("tolerationSeconds"));
         toleration
     };
-    let after: Vec<Value> = items(new, &["tolerations"]).iter().map(lasting).collect();
+    let after: HashSet<Value> = items(new, &["tolerations"]).iter().map(lasting).collect();
     if !items(old, &["tolerations"]).iter().all(|before| after.contains(&lasting(before))) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
         faults.push(forbidden(path, detail));

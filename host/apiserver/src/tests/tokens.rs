@@ -1,0 +1,67 @@
+//! For how long and for whom a token is valid.
+
+use super::*;
+
+const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+
+async fn issue(f: &Fixture, spec: Value) -> String {
+    let made = f.post(&format!("{ACCOUNTS}/bot/token"), &json!({"spec": spec})).await.ok();
+    made["status"]["token"].as_str().unwrap().to_owned()
+}
+
+async fn review(f: &Fixture, token: &str, audiences: &[&str]) -> Value {
+    f.server.core.cache.wait_current().await.unwrap();
+    let review = json!({"spec": {"token": token, "audiences": audiences}});
+    f.post("/apis/authentication.k8s.io/v1/tokenreviews", &review).await.ok()["status"].clone()
+}
+
+#[test]
+fn a_review_names_only_audiences_that_the_token_has() {
+    run(async {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "static,jane,1\n").unwrap();
+        let f = start_with(|config| config.token_file = Some(file.path().to_owned())).await;
+        let own = f.server.core.config.api_audiences[0].as_str();
+        f.post(ACCOUNTS, &json!({"metadata": {"name": "bot"}})).await.ok();
+        let token = issue(&f, json!({"audiences": ["reader", "other"]})).await;
+        for (token, asked, expected) in [
+            (token.as_str(), &["reader", "writer"][..], json!(["reader"])),
+            (&token, &["writer"], Value::Null),
+            (&token, &[], Value::Null),
+            ("static", &[], json!([own])),
+            ("static", &["writer", own], json!([own])),
+            ("static", &["writer"], Value::Null),
+        ] {
+            let status = review(&f, token, asked).await;
+            assert_eq!(
+                (&status["audiences"], &status["authenticated"]),
+                (&expected, &json!(!expected.is_null()))
+            );
+        }
+    });
+}
+
+#[test]
+fn a_token_expires_a_minute_after_a_deletion_that_a_finalizer_holds() {
+    run(async {
+        let f = start().await;
+        let metadata = json!({"name": "bot", "finalizers": ["example.test/hold"]});
+        let spec = json!({"serviceAccountName": "bot", "containers": [{"name": "c", "image": "i"}]});
+        f.post(ACCOUNTS, &json!({"metadata": metadata})).await.ok();
+        f.post(PODS, &json!({"metadata": metadata, "spec": spec})).await.ok();
+        f.post("/api/v1/namespaces/default/secrets", &json!({"metadata": metadata})).await.ok();
+        for (resource, kind) in
+            [("pods", Some("Pod")), ("secrets", Some("Secret")), ("serviceaccounts", None)]
+        {
+            let bound = kind.map(|kind| json!({"apiVersion": "v1", "kind": kind, "name": "bot"}));
+            let token = issue(&f, json!({"boundObjectRef": bound})).await;
+            let path = format!("/api/v1/namespaces/default/{resource}/bot");
+            let mut held = f.delete(&path, None).await.ok();
+            assert_eq!(review(&f, &token, &[]).await["authenticated"], true, "{resource}");
+            let earlier = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(62);
+            held["metadata"]["deletionTimestamp"] = crate::core::rfc3339(earlier).into();
+            limits::store_unchecked(&f, ("", resource), held).await;
+            assert_eq!(review(&f, &token, &[]).await["authenticated"], false, "{resource}");
+        }
+    });
+}
