@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 /// What clients may take of the node.
 const LIMITS: Limits = Limits {
     streams: 250,
-    connections: 256,
+    connections: 4096,
     patience: Some(Duration::from_secs(60)),
     drain: Duration::from_secs(2),
     idle: Duration::from_hours(1),

@@ -1,10 +1,12 @@
-//! A connection that ends when its client counts no more.
+//! A connection that fails once its client is no longer allowed, or once it is evicted.
 
+use crate::connections::Slot;
 use std::io::{ErrorKind, IoSlice, Result};
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 #[derive(Default)]
 pub(crate) struct Guard(OnceLock<Box<dyn Fn() -> bool + Send + Sync>>);
@@ -24,11 +26,17 @@ impl Guard {
 pub(crate) struct Guarded<I> {
     stream: I,
     guard: Arc<Guard>,
+    /// Held here because the stream outlives its HTTP connection after an upgrade.
+    slot: Option<(Slot, Pin<Box<WaitForCancellationFutureOwned>>)>,
 }
 
 impl<I: Unpin> Guarded<I> {
-    pub(crate) const fn new(stream: I, guard: Arc<Guard>) -> Self {
-        Self { stream, guard }
+    pub(crate) fn new(stream: I, guard: Arc<Guard>, slot: Option<Slot>) -> Self {
+        let slot = slot.map(|slot| {
+            let evicted = Box::pin(slot.evicted.clone().cancelled_owned());
+            (slot, evicted)
+        });
+        Self { stream, guard, slot }
     }
 
     fn allowed(self: Pin<&mut Self>) -> Result<Pin<&mut I>> {
@@ -40,7 +48,14 @@ impl<I: Unpin> Guarded<I> {
 }
 
 impl<I: AsyncRead + Unpin> AsyncRead for Guarded<I> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
+        if self.slot.as_mut().is_some_and(|(_, evicted)| evicted.as_mut().poll(cx).is_ready()) {
+            return Poll::Ready(Err(ErrorKind::ConnectionAborted.into()));
+        }
         self.allowed()?.poll_read(cx, buffer)
     }
 }

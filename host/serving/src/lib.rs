@@ -8,14 +8,17 @@
 //! service does not.
 #![forbid(unsafe_code)]
 
+mod connections;
 mod guarded;
 
+use connections::{Connections, Handle, Slot};
 use guarded::{Guard, Guarded};
 use http::{Request, Response};
 use hyper::body::{Body, Incoming};
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use nix::sys::resource::{Resource, getrlimit};
 use rustls::pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use std::error::Error;
@@ -25,7 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,13 +41,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const BACKLOG: u32 = 4096;
 /// For how long a new connection is expected to bring a request, which a server that ends still answers.
 const NEW: Duration = Duration::from_secs(2);
+/// Bytes of the request line and headers of HTTP/1 that [`serve`] reads.
+const MAX_HEADER_BYTES: usize = 128 << 10;
 
 /// What clients may take of a server.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections served at a time; more wait to be accepted.
+    /// Open connections, and at most half of the process's file descriptors. When they are used up, a new connection
+    /// displaces one of the source that has the most, unauthenticated ones first.
     pub connections: usize,
-    /// How long a connection may stay on which nobody was let in; see [`Peer::welcome`]. `None` for as long as it likes.
+    /// How long a connection stays open without [`Peer::welcome`], plus `drain` for a request in progress. `None` for no limit.
     pub patience: Option<Duration>,
     /// How long requests may take to finish once the server is cancelled.
     pub drain: Duration,
@@ -57,7 +63,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections: Semaphore::MAX_PERMITS,
+            connections: 65_536,
             patience: None,
             drain: Duration::from_secs(5),
             idle: Duration::from_hours(1),
@@ -76,13 +82,14 @@ pub struct Peer {
     pub certificates: Vec<CertificateDer<'static>>,
     welcome: AtomicBool,
     guard: Arc<Guard>,
+    connection: Option<Handle>,
 }
 
 impl Peer {
     /// A peer at `address` that has shown `certificates`.
     #[must_use]
     pub fn new(address: Option<IpAddr>, certificates: Vec<CertificateDer<'static>>) -> Self {
-        Self { address, certificates, welcome: AtomicBool::new(false), guard: Arc::default() }
+        Self { address, certificates, ..Self::default() }
     }
 
     /// Lets no byte pass either way once `is_allowed` says no, also of streams that are under way. It is asked for each
@@ -91,9 +98,13 @@ impl Peer {
         self.guard.set(is_allowed);
     }
 
-    /// Somebody on this connection was let in: it may stay.
+    /// A client on this connection is authenticated: the connection may stay open.
     pub fn welcome(&self) {
-        self.welcome.store(true, Ordering::Relaxed);
+        if !self.welcome.swap(true, Ordering::Relaxed)
+            && let Some(connection) = &self.connection
+        {
+            connection.authenticated();
+        }
     }
 }
 
@@ -140,17 +151,19 @@ pub async fn serve<S, B>(
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
     let acceptor = TlsAcceptor::from(tls);
-    let room = Arc::new(Semaphore::new(limits.connections.min(Semaphore::MAX_PERMITS)));
+    let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
+    let connections =
+        Connections::new(limits.connections.min(usize::try_from(files / 2).unwrap_or(usize::MAX)));
     // Those that wait at the end are served, too: their clients think that they are connected.
     let mut last = BACKLOG;
     while last > 0 {
         let accepted = tokio::select! {
             biased;
-            accepted = accept(&listener, &room) => accepted,
+            accepted = listener.accept() => accepted,
             () = cancel.cancelled() => return,
         };
         last -= u32::from(cancel.is_cancelled());
-        let (stream, permit) = match accepted {
+        let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(_) if cancel.is_cancelled() => return,
             Err(error) => {
@@ -159,11 +172,14 @@ pub async fn serve<S, B>(
                 continue;
             }
         };
+        let Some(slot) = connections.admit(from.ip()) else {
+            tracing::debug!(%from, "connection refused: the listener is at its limit");
+            continue;
+        };
         let (acceptor, service) = (acceptor.clone(), service.clone());
         let (on, until) = (tasks.clone(), cancel.clone());
         tasks.spawn(async move {
-            let _permit = permit;
-            let ended = until.clone();
+            let (ended, evicted) = (until.clone(), slot.evicted.clone());
             let served = async move {
                 let given_up = async {
                     tokio::time::sleep(NEW).await;
@@ -173,40 +189,35 @@ pub async fn serve<S, B>(
                 let greeted = Box::pin(async {
                     tokio::select! {
                         biased;
-                        greeted = handshake(stream, &acceptor) => greeted,
+                        greeted = handshake(stream, &acceptor, &slot.handle) => greeted,
                         () = given_up => None,
                     }
                 });
                 let Some((stream, peer)) = greeted.await else { return };
                 let service = service(&peer);
-                connection(stream, &peer, service, limits, on, until).await;
+                serve_connection(stream, Some(slot), &peer, service, limits, on, until).await;
             };
             tokio::select! {
                 () = served => {}
+                () = evicted.cancelled() => tracing::debug!(%from, "connection closed to make room for another"),
                 () = async { ended.cancelled().await; tokio::time::sleep(limits.drain).await } => {}
             }
         });
     }
 }
 
-async fn accept(
-    listener: &TcpListener,
-    room: &Arc<Semaphore>,
-) -> std::io::Result<(TcpStream, tokio::sync::OwnedSemaphorePermit)> {
-    let permit = room.clone().acquire_owned().await.map_err(std::io::Error::other)?;
-    Ok((listener.accept().await?.0, permit))
-}
-
 async fn handshake(
     stream: TcpStream,
     acceptor: &TlsAcceptor,
+    connection: &Handle,
 ) -> Option<(tokio_rustls::server::TlsStream<TcpStream>, Arc<Peer>)> {
     prepare(&stream);
     let address = stream.peer_addr().ok().map(|a| a.ip());
     match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
-            Some((stream, Arc::new(Peer::new(address, certificates))))
+            let peer = Peer { connection: Some(connection.clone()), ..Peer::new(address, certificates) };
+            Some((stream, Arc::new(peer)))
         }
         Ok(Err(error)) => {
             tracing::debug!(%error, "TLS handshake failed");
@@ -255,7 +266,30 @@ pub async fn connection<I, S, B>(
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
+    serve_connection(stream, None, peer, service, limits, tasks, cancel).await;
+}
+
+async fn serve_connection<I, S, B>(
+    stream: I,
+    slot: Option<Slot>,
+    peer: &Peer,
+    service: S,
+    limits: Limits,
+    tasks: TaskTracker,
+    cancel: CancellationToken,
+) where
+    I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    S: Service<Request<Incoming>, Response = Response<B>> + Send + 'static,
+    S::Future: Send + 'static,
+    S::Error: Into<Box<dyn Error + Send + Sync>>,
+    B: Body + Send + 'static,
+    B::Data: Send,
+    B::Error: Into<Box<dyn Error + Send + Sync>>,
+{
     let mut builder = auto::Builder::new(Tracked(tasks));
+    if slot.is_some() {
+        builder.http1().max_buf_size(MAX_HEADER_BYTES);
+    }
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.idle);
     builder
         .http2()
@@ -270,8 +304,10 @@ pub async fn connection<I, S, B>(
             service.call(request)
         }
     });
-    let connection = builder
-        .serve_connection_with_upgrades(TokioIo::new(Guarded::new(stream, peer.guard.clone())), service);
+    let connection = builder.serve_connection_with_upgrades(
+        TokioIo::new(Guarded::new(stream, peer.guard.clone(), slot)),
+        service,
+    );
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
         // A request that has come is read before the connection counts as idle.
@@ -292,8 +328,20 @@ pub async fn connection<I, S, B>(
                 Err(_) => return,
             }
         }
-        // Makes room for others.
-        () = overstays(peer, limits.patience) => return,
+        () = overstays(peer, limits.patience) => {
+            connection.as_mut().graceful_shutdown();
+            let finished = async {
+                tokio::time::sleep(limits.drain).await;
+                // The request in progress may be the first with valid credentials.
+                if peer.welcome.load(Ordering::Relaxed) {
+                    cancel.cancelled().await;
+                }
+            };
+            tokio::select! {
+                ended = connection.as_mut() => ended,
+                () = finished => return,
+            }
+        }
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended");

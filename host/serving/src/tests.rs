@@ -43,7 +43,8 @@ async fn server(limits: Limits, known: bool) -> Server {
 
 #[tokio::test]
 async fn strangers_may_not_stay() {
-    let limits = Limits { patience: Some(Duration::from_millis(20)), ..Limits::default() };
+    let moment = Duration::from_millis(20);
+    let limits = Limits { patience: Some(moment), drain: moment, ..Limits::default() };
     let mut of_stranger = server(limits, false).await;
     let asked = of_stranger.sender.send_request(Request::new(Empty::new()));
     assert!(tokio::time::timeout(SOON, asked).await.unwrap().is_err(), "the connection ends");
@@ -97,4 +98,29 @@ async fn a_new_connection_gets_its_first_answer_from_a_server_that_ends() {
     let silent = server(Limits { drain: SOON * 2, ..Limits::default() }, true).await;
     silent.cancel.cancel();
     tokio::time::timeout(SOON, silent.served).await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn silence_and_incomplete_headers_end_the_connection() {
+    use tokio::io::AsyncWriteExt;
+    let moment = Duration::from_millis(20);
+    let limits = Limits { patience: Some(moment), drain: moment, ..Limits::default() };
+    for sent in ["", "PRI * HTTP/2.0\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "GET / HTTP/1.1\r\nhost: a"] {
+        let (mut ours, theirs) = tokio::io::duplex(4096);
+        ours.write_all(sent.as_bytes()).await.unwrap();
+        let service = service_fn(|_| async { Ok::<_, Infallible>(Response::new(Empty::<Bytes>::new())) });
+        let peer = Peer::default();
+        let served = connection(theirs, &peer, service, limits, TaskTracker::new(), CancellationToken::new());
+        tokio::time::timeout(SOON, served).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn eviction_closes_a_stream_that_has_outlived_its_http_connection() {
+    use tokio::io::AsyncReadExt;
+    let (connections, address) = (Connections::new(1), Ipv4Addr::LOCALHOST.into());
+    let (_ours, theirs) = tokio::io::duplex(16);
+    let mut stream = Guarded::new(theirs, Arc::default(), connections.admit(address));
+    let (read, newcomer) = tokio::join!(stream.read_u8(), async { connections.admit(address) });
+    assert_eq!((read.unwrap_err().kind(), newcomer.is_some()), (std::io::ErrorKind::ConnectionAborted, true));
 }
