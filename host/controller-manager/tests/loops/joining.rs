@@ -25,6 +25,18 @@ INM=
 -----END CERTIFICATE REQUEST-----
 ";
 
+/// For the same subject, with the names `joins` and `192.0.2.7`.
+const SERVING_REQUEST: &str = "\
+-----BEGIN CERTIFICATE REQUEST-----
+MIIBGDCBvgIBADAzMRUwEwYDVQQKDAxzeXN0ZW06bm9kZXMxGjAYBgNVBAMMEXN5
+c3RlbTpub2RlOmpvaW5zMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAEEvJKleRV
+Es0dv2BkWbSRFP/szR2qYZ11EVVivbgSONtGHYFqu6myhs4C4HfYnhSpy8HrbzdA
+HPb3Rupu5FEbGKApMCcGCSqGSIb3DQEJDjEaMBgwFgYDVR0RBA8wDYIFam9pbnOH
+BMAAAgcwCgYIKoZIzj0EAwIDSQAwRgIhALqpMfCBNrSfRpMOKxwRnwT7ItfeysDu
++NnJDBfLwWHfAiEA1R5BvwW6ZFyr3vb1oziJMv9wC/rBO/uvKrzoI0gBFWk=
+-----END CERTIFICATE REQUEST-----
+";
+
 #[tokio::test]
 async fn many_nodes_at_once_get_a_range_each() {
     let api = MemoryApi::new();
@@ -77,5 +89,33 @@ async fn a_token_is_for_a_new_node_and_not_for_one_that_exists() {
     cluster.api.put(&NODES, json!({"metadata": {"name": "joins"}})).unwrap();
     ask("again");
     cluster.until("nobody takes its place", || answer("again") == "Denied").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
+    let api = MemoryApi::new();
+    let info = json!({"metadata": {"namespace": "kube-public", "name": "cluster-info"}, "data": {"network": "vxlan"}});
+    api.put(&Gvr::new("", "v1", "configmaps"), info).unwrap();
+    let status = |address: &str| json!({"addresses": [{"type": "InternalIP", "address": address}]});
+    for name in ["joins", "other"] {
+        api.put(&NODES, json!({"metadata": {"name": name}, "status": status("192.0.2.7")})).unwrap();
+    }
+    let spec = json!({
+        "signerName": "kubernetes.io/kubelet-serving", "request": STANDARD.encode(SERVING_REQUEST),
+        "usages": ["digital signature", "server auth"], "username": "system:node:joins", "groups": ["system:nodes"],
+    });
+    api.put(&REQUESTS, json!({"metadata": {"name": "serving"}, "spec": spec})).unwrap();
+    let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
+    let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
+    let is_approved =
+        || value(cluster.api.peek(&REQUESTS, "", "serving"))["status"]["conditions"][0]["type"] == "Approved";
+    cluster.until("an Event says why it waits", || !cluster.events("NotApproved").is_empty()).await;
+    assert!(
+        !is_approved()
+            && format!("{:?}", cluster.events("NotApproved")).contains("also an address of node other")
+    );
+    cluster.api.modify(&NODES, "", "other", |node| node["status"] = status("192.0.2.8"));
+    cluster.until("it is approved", is_approved).await;
     cluster.stop().await;
 }

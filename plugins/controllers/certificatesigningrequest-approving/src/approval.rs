@@ -3,15 +3,16 @@
 //! | who asks | for | answer |
 //! |---|---|---|
 //! | a node | a client's certificate of its own name | approved: it renews |
-//! | a node | a server's certificate of its own names and addresses | approved |
+//! | a node | a server's certificate of its own name and addresses | approved, if nothing else has them: see `serving` |
 //! | who has a bootstrap token | a client's certificate of a node that does not exist | approved: it joins |
 //! | who has a bootstrap token | one of a node that exists | denied: nobody may take its place |
 
 use crate::pkcs10::{self, Request};
+use crate::serving;
 use orlop_sdk::controller::{Condition, Event, Item, Meta, Plan, Write, now_text};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 const CLIENT: &str = "kubernetes.io/kube-apiserver-client-kubelet";
 const SERVING: &str = "kubernetes.io/kubelet-serving";
@@ -46,26 +47,6 @@ struct Spec {
 struct Status {
     certificate: Option<String>,
     conditions: Option<Vec<Condition>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Node {
-    status: NodeStatus,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct NodeStatus {
-    addresses: Option<Vec<Address>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Address {
-    #[serde(rename = "type")]
-    kind: String,
-    address: String,
 }
 
 impl Spec {
@@ -133,22 +114,14 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         plan.look_again(1);
         return Ok(plan);
     }
-    let node: Option<Node> = item.first("node")?;
     if !is_serving {
-        return Ok(join(&csr, name, node.is_some(), now));
+        return Ok(join(&csr, name, item.first::<IgnoredAny>("node")?.is_some(), now));
     }
-    let why = match &node {
-        Some(node) => match foreign(&request, name, node) {
-            None => {
-                let message =
-                    "Auto approving kubelet serving certificate for the node's own names and addresses.";
-                return Ok(decide(&csr, "Approved", "AutoApproved", message, now));
-            }
-            Some(foreign) => format!("it asks for {foreign}, which is no name or address of node {name}"),
-        },
-        None => format!("there is no node {name}"),
-    };
-    Ok(wait(item, &csr, &why, now))
+    let message = "Auto approving kubelet serving certificate for the node's own name and addresses.";
+    Ok(match serving::objection(item, &request, name)? {
+        None => decide(&csr, "Approved", "AutoApproved", message, now),
+        Some(why) => wait(item, &csr, &why, now),
+    })
 }
 
 fn join(csr: &SigningRequest, name: &str, exists: bool, now: i64) -> Plan {
@@ -160,24 +133,6 @@ fn join(csr: &SigningRequest, name: &str, exists: bool, now: i64) -> Plan {
         "a node called {name} exists; choose another --node-name, or remove the old one by \"kubectl delete node {name}\""
     );
     decide(csr, "Denied", "NodeExists", &message, now)
-}
-
-/// The first thing that a request for a server asks for and that is not the node's own.
-fn foreign(request: &Request, name: &str, node: &Node) -> Option<String> {
-    let reported = |kind: &'static str| {
-        node.status.addresses.iter().flatten().filter(move |a| a.kind == kind).map(|a| a.address.as_str())
-    };
-    let is_own_name = |wanted: &&String| {
-        let mut own = reported("Hostname").chain([name, "localhost"]);
-        own.any(|own| own.eq_ignore_ascii_case(wanted))
-    };
-    let is_own_address = |wanted: &&IpAddr| {
-        let own = reported("InternalIP").filter_map(|text| text.parse::<IpAddr>().ok());
-        let mut own = own.chain([Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
-        own.any(|own| own.to_canonical() == wanted.to_canonical())
-    };
-    let name = request.dns_names.iter().find(|wanted| !is_own_name(wanted)).cloned();
-    name.or_else(|| request.addresses.iter().find(|wanted| !is_own_address(wanted)).map(IpAddr::to_string))
 }
 
 /// The node may report its addresses later. Whoever waits long is told why.

@@ -11,6 +11,7 @@
 
 mod approval;
 mod pkcs10;
+mod serving;
 
 use orlop_sdk::controller::{Controller, Item, Plan};
 

@@ -26,8 +26,20 @@ fn csr(signer: &str, purpose: &str, username: &str, group: &str, request: &str) 
 
 fn ask(csr: &Value, node: &Value, memo: &Value, seconds: i64) -> Value {
     let nodes = if node.is_null() { json!([]) } else { json!([node]) };
+    let info = json!({"service-cidr": "10.96.0.0/16,fd00:96::/112", "cluster-cidr": "10.244.0.0/16", "network": "vxlan",
+        "virtual-ip": "10.0.0.100", "cluster-domain": "corp.example"});
+    let peer = json!({"metadata": {"name": "n2"}, "status": {"addresses": [{"address": "10.0.0.8"}, {"address": "fd00::8"}]}});
+    let inputs = json!({
+        "node": nodes,
+        "peers": [peer],
+        "public": [{"metadata": {"name": "other"}}, {"metadata": {"name": "cluster-info"}, "data": info}],
+        "leases": [{"metadata": {"annotations": {"orlop.dev/address": "10.0.0.1"}}}],
+        "serviceCIDRs": [{"spec": {"cidrs": ["10.97.0.0/24"]}}],
+        "pools": [{"spec": {"addresses": ["10.0.0.240-10.0.0.250"]}}],
+        "loadBalancers": [{"status": {"loadBalancer": {"ingress": [{"ip": "10.0.0.200"}]}}}],
+    });
     let request = json!({"now": seconds * 1000,
-        "items": [{"key": {"name": "csr-1"}, "object": csr, "inputs": {"node": nodes}, "memo": memo}]});
+        "items": [{"key": {"name": "csr-1"}, "object": csr, "inputs": inputs, "memo": memo}]});
     let answer = serve(&Approver, request.to_string().as_bytes()).unwrap();
     serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
 }
@@ -130,15 +142,16 @@ fn servers_of_nodes_have_their_own_names() {
         let request = pkcs10("system:node:n1", NODES, names);
         csr(SERVING, "server auth", "system:node:n1", NODES, &request)
     };
-    let all =
-        vec![name("n1"), name("n1.example"), name("localhost"), address("10.0.0.7"), address("127.0.0.1")];
+    let all = vec![name("n1"), address("10.0.0.7")];
     assert_eq!(decision(&ask_for(all.clone()), &node).0, "Approved");
     let none = (String::new(), String::new());
     assert_eq!(decision(&ask_for(Vec::new()), &node), none);
     let mut foreign = all.clone();
     foreign.push(address("10.0.0.1"));
     assert_eq!(decision(&ask_for(foreign.clone()), &node), none);
-    assert_eq!(decision(&ask_for(vec![name("kubernetes.default")]), &node), none);
+    for other in ["kubernetes.default", "n1.example", "localhost", "n2"] {
+        assert_eq!(decision(&ask_for(vec![name(other)]), &node), none, "{other}");
+    }
     let mut of_another = ask_for(all.clone());
     of_another["spec"]["username"] = json!("system:node:n2");
     assert_eq!(decision(&of_another, &node), none);
@@ -152,8 +165,44 @@ fn servers_of_nodes_have_their_own_names() {
     assert_eq!(late["afterMilliseconds"], 12_000);
     assert_eq!(
         late["writes"][0]["event"]["message"],
-        "not approved: it asks for 10.0.0.1, which is no name or address of node n1; if it shall have this certificate: \
+        "not approved: it asks for 10.0.0.1, which is not an InternalIP of node n1; if it shall have this certificate: \
          kubectl certificate approve csr-1"
     );
     assert!(ask(&ask_for(foreign), &node, &late["memo"], 60)["writes"].is_null(), "told once");
+}
+
+/// Whether a node gets a certificate for its name and for an address that it reports as `reported`.
+fn is_approved(node_name: &str, reported: &str) -> bool {
+    let user = format!("system:node:{node_name}");
+    let request = pkcs10(&user, NODES, vec![name(node_name), address(reported)]);
+    let node = json!({"status": {"addresses": [{"type": "InternalIP", "address": reported}]}});
+    decision(&csr(SERVING, "server auth", &user, NODES, &request), &node).0 == "Approved"
+}
+
+#[test]
+fn reporting_an_address_of_something_else_does_not_get_a_certificate_for_it() {
+    for own in ["10.0.0.7", "192.0.2.7", "fd00::7"] {
+        assert!(is_approved("n1", own), "{own}");
+    }
+    let api = ["10.0.0.1", "::ffff:10.0.0.1", "10.0.0.100", "127.0.0.1", "::1", "0.0.0.0"];
+    let services = ["10.96.0.1", "10.96.3.4", "fd00:96::1", "10.97.0.9", "10.0.0.241", "10.0.0.200"];
+    for other in api.into_iter().chain(services).chain(["10.244.1.2", "10.0.0.8", "fd00::8", "fd00:0::9"]) {
+        assert!(!is_approved("n1", other), "{other}");
+    }
+}
+
+#[test]
+fn a_node_that_is_named_like_the_api_or_a_service_gets_no_certificate() {
+    for ordinary in ["n1", "n1.corp.example", "svc", "a.svc", "a.b.svc.other.example"] {
+        assert!(is_approved(ordinary, "10.0.0.7"), "{ordinary}");
+    }
+    for reserved in [
+        "localhost",
+        "kubernetes",
+        "kubernetes.default",
+        "kubernetes.default.svc",
+        "hook.team.svc.corp.example",
+    ] {
+        assert!(!is_approved(reserved, "10.0.0.7"), "{reserved}");
+    }
 }
