@@ -103,6 +103,10 @@ fn long_lists_errors_warnings_and_selectors_are_bounded() {
         let change = json!({"name": "c", "env": [{"name": "B"}]});
         let patch = json!({"spec": {"containers": vec![change; 1000]}});
         says(f.patch(&format!("{PODS}/p"), "strategic-merge-patch+json", &patch).await, 413, "split it");
+        let hard: Value = (0..20_000).map(|n| (format!("count/a{n}.b"), "1")).collect();
+        let quota =
+            json!({"metadata": {"name": "q"}, "spec": {"hard": hard, "scopes": vec!["Terminating"; 50_000]}});
+        f.post("/api/v1/namespaces/default/resourcequotas?dryRun=All", &quota).await.ok();
         let long_key = json!({"k".repeat(100_000): vec![0; 10_000]});
         says(f.post(MAPS, &long_key).await, 400, "use shorter keys");
         let yaml = [("content-type", "application/yaml")];

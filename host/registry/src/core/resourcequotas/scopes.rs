@@ -6,8 +6,9 @@ use crate::core::pod_spec::resources::qos_class;
 use crate::json::{items, text};
 use orlop_apimachinery::field::{Path, invalid, required};
 use orlop_apimachinery::selector::{Operator, Requirement};
-use orlop_apimachinery::status::Cause;
+use orlop_apimachinery::status::{Cause, MAX_CAUSES};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 const SCOPES: [&str; 6] = [
     "BestEffort",
@@ -91,13 +92,19 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
     let list = at(spec, &["scopes"]).cloned().unwrap_or_default();
     let here = path.child("scopes");
     let mut all = |path: &Path, name_path: &Path, scopes: &[&str], shown: &Value| {
-        for scope in scopes {
+        // Each error quotes the whole list, and each scope is compared with every resource.
+        let mut seen = BTreeSet::new();
+        for scope in scopes.iter().filter(|scope| seen.insert(**scope)) {
+            if faults.len() >= MAX_CAUSES {
+                break;
+            }
             if !SCOPES.contains(scope) {
                 let value = if path == name_path { shown.clone() } else { (*scope).into() };
                 faults.push(invalid(name_path, value, "unsupported scope"));
             }
             let fits = |name: &str| name == "pods" || (*scope != "BestEffort" && COMPUTE.contains(&name));
-            for _ in hard.keys().filter(|n| SCOPES.contains(scope) && super::is_standard(n) && !fits(n)) {
+            let unfit = hard.keys().filter(|n| SCOPES.contains(scope) && super::is_standard(n) && !fits(n));
+            for _ in unfit.take(MAX_CAUSES) {
                 faults.push(invalid(path, shown.clone(), "unsupported scope applied to resource"));
             }
         }
