@@ -13,10 +13,19 @@ const SLOW: Duration = Duration::from_mins(10);
 
 const INSTALL: &str = "
 apt-get update
-apt-get install -y --no-install-recommends ./orlop_*.deb systemd-sysv linux-image-cloud-amd64 zstd nfs-kernel-server
+apt-get install -y --no-install-recommends ./orlop_*.deb systemd-sysv linux-image-cloud-amd64 zstd nfs-kernel-server iproute2
 systemd-analyze verify --man=no orlop-server.service orlop-agent.service orlop-supervisor.service
 orlop image import busybox.tar
-systemctl enable orlop-agent
+cat >/etc/systemd/system/lan.service <<'UNIT'
+[Unit]
+Before=network.target network-online.target orlop-agent.service
+[Service]
+Type=oneshot
+ExecStart=sh -exc 'modprobe virtio_net; ip -brief link; ip link set eth0 up; ip address replace 10.214.0.1$$(echo %H | tr -d vm)/24 dev eth0; ip route replace default via 10.214.0.1'
+[Install]
+WantedBy=multi-user.target
+UNIT
+systemctl enable lan orlop-agent
 echo '/srv 10.214.0.0/24(rw,no_root_squash,no_subtree_check)' >/etc/exports
 rm /etc/hostname /etc/resolv.conf orlop*
 touch /etc/resolv.conf
@@ -32,7 +41,7 @@ fn boot(root: &Root, c: &Cluster, n: u8) -> Result<Running> {
     );
     let kernel = format!(
         "root=/dev/vda rw quiet console=ttyS0 mitigations=off net.ifnames=0 systemd.journald.forward_to_console \
-         systemd.hostname=vm{n} ip=10.214.0.1{n}::10.214.0.1:255.255.255.0::eth0:off"
+         systemd.hostname=vm{n}"
     );
     let mut qemu = c.command("qemu-system-x86_64");
     qemu.args(machine.split(' ')).arg(kernel).current_dir(root.0.path()).stdout(Stdio::null());
@@ -44,7 +53,7 @@ fn boot(root: &Root, c: &Cluster, n: u8) -> Result<Running> {
 fn workers_under_systemd_share_an_nfs_volume() -> Result<()> {
     let (root, c) = (Root::new()?, Cluster::start()?);
     root.install(INSTALL)?;
-    let flags = format!("--server {} --shutdown-grace-period 30s", c.server_url());
+    let flags = format!("--server {} --pod-max-pids 500 --shutdown-grace-period 30s", c.server_url());
     fs::write(
         root.path("etc/orlop/orlop.env"),
         format!("ORLOP_FLAGS=\"{flags}\"\nORLOP_TOKEN={}", c.orlop(&["token", "create"])?),
@@ -86,6 +95,20 @@ fn workers_under_systemd_share_an_nfs_volume() -> Result<()> {
     ensure!(checked.success && checked.stdout.contains("ok       kernel module vxlan"), "{checked:?}");
     let pid = || anyhow::Ok(on("vm2", "systemctl show -P MainPID orlop-agent")?.stdout);
     let before = pid()?;
+    let read =
+        |files: &str| anyhow::Ok(on("vm2", &format!("sh -c 'cat {files}'"))?.stdout.replace('\n', " "));
+    let scores = read(&format!("/proc/{}/oom_score_adj /proc/self/oom_score_adj", before.trim()))?;
+    ensure!(scores == "-999 1000 ", "of the agent and of a BestEffort pod: {scores}");
+    let limits =
+        read("/sys/fs/cgroup/*/*besteffort*/cpu.weight /sys/fs/cgroup/*/*besteffort*/*pod*/pids.max")?;
+    ensure!(
+        limits == "1 500 ",
+        "{limits}: {:?}",
+        on("vm2", "find /sys/fs/cgroup -type d -path '*kubepods*'")
+    );
+
+    // From here on, vm2 has the package's defaults for a shutdown.
+    on("vm2", "sed -i 's/--shutdown-grace-period 30s//' /etc/orlop/orlop.env")?;
     on("vm2", "systemctl restart --no-block orlop-agent")?;
     within(SLOW, "another agent", || Ok(Some(pid()?).filter(|now| !now.is_empty() && *now != before)))?;
     until("get pod vm2 -o jsonpath={..restartCount}{.status.phase}", "0Running")?;
@@ -93,5 +116,24 @@ fn workers_under_systemd_share_an_nfs_volume() -> Result<()> {
     on("vm1", "systemctl poweroff")?;
     until("get pod vm1 -o jsonpath={.status.reason}", "Terminated")?;
     // The server of its volume is gone.
-    c.kubectl(&["delete", "pod", "vm2", "--timeout=300s"]).map(drop)
+    c.kubectl(&["delete", "pod", "vm2", "--timeout=300s"])?;
+
+    // Priority 0 reaches the console.
+    let script = "trap 'sleep 10; echo \"<0>database flushed\" >/proc/1/root/dev/kmsg; exit' TERM; touch /up; sleep 3600 & wait";
+    let container = json!({
+        "name": "c", "image": "busybox", "imagePullPolicy": "Never", "securityContext": {"privileged": true},
+        "command": ["sh", "-c", script],
+    });
+    let spec = json!({"nodeName": "vm2", "hostPID": true, "containers": [container]});
+    c.apply(
+        &json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}, "spec": spec}).to_string(),
+    )?;
+    until("exec db -- ls /up", "/up")?;
+    on("db", "systemctl poweroff")?;
+    let console = within(SLOW, "vm2 to power off", || {
+        let console = String::from_utf8_lossy(&fs::read(root.0.path().join("console2"))?).into_owned();
+        Ok(console.contains("reboot: Power down").then_some(console))
+    })?;
+    ensure!(console.contains("database flushed"), "{console}");
+    Ok(())
 }
