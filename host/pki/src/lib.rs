@@ -9,6 +9,7 @@ mod describe;
 mod files;
 mod front_proxy;
 mod issue;
+pub mod jwt;
 mod keyring;
 mod masters;
 mod node;

@@ -158,7 +158,7 @@ impl Issuer {
         validation.set_audience(&[&self.client_id]);
         validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
         let key = DecodingKey::from_jwk(key.context("no key of the issuer has signed the token")?)?;
-        Ok(jsonwebtoken::decode(token, &key, &validation).context("the token does not count")?.claims)
+        Ok(orlop_pki::jwt::decode(token, &key, &validation).context("the token does not count")?.claims)
     }
 
     fn judge(&self, claims: &Value) -> Result<(String, bool)> {

@@ -105,7 +105,7 @@ impl Issuer {
         validation.validate_exp = false;
         validation.validate_aud = false;
         let signed = |key: &DecodingKey| {
-            let decoded = jsonwebtoken::decode::<Map<String, Value>>(token, key, &validation);
+            let decoded = orlop_pki::jwt::decode::<Map<String, Value>>(token, key, &validation);
             decoded.ok().map(|decoded| decoded.claims)
         };
         let claims = self.keys.find(header.kid.as_deref(), signed).await?;
