@@ -5,11 +5,17 @@ use std::borrow::Cow;
 
 /// The text without its byte-order mark.
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
-    match bytes {
+    let text = match bytes {
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         _ => utf8(bytes),
+    }?;
+    match text.split_once(|c: char| c < ' ' && !matches!(c, '\t' | '\n' | '\r')) {
+        Some((before, _)) => {
+            Err(Error::new(before.split('\n').count() as u64, "control characters are not allowed"))
+        }
+        None => Ok(text),
     }
 }
 

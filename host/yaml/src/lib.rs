@@ -4,6 +4,10 @@
 //! the command line. So `0400` is 256, `yes` is true and `<<` merges for all of them. Source of the meaning:
 //! `sigs.k8s.io/yaml` over go-yaml v2.
 //!
+//! The grammar is go-yaml's too, which accepts much that the specification forbids, such as a quoted string that continues
+//! without indentation. Rendered charts rely on that, so a conforming parser will not do. Where go-yaml refuses what
+//! YAML 1.2 allows (tabs as separators, `%YAML 1.2`, `\/`, `[::1]`), this one accepts it.
+//!
 //! Invariants:
 //! - A document is bounded in depth and in what its aliases stand for before a value is built ([`MAX_DEPTH`],
 //!   [`MAX_COPIED`]). What remains is linear in the size of the text, which the caller bounds.
@@ -11,9 +15,12 @@
 
 #![forbid(unsafe_code)]
 
+mod cursor;
 mod encoding;
 mod number;
+mod parser;
 mod scalar;
+mod scanner;
 mod tree;
 mod typed;
 mod value;
@@ -60,7 +67,7 @@ impl Error {
 ///
 /// The text may begin with a byte-order mark, be UTF-16, and have the line ends of Windows.
 pub fn documents(text: &[u8]) -> impl Iterator<Item = Result<Document, Error>> {
-    tree::read(text, usize::MAX).into_iter()
+    parser::all(text).into_iter()
 }
 
 /// The first of the [`documents`]; what is behind it is not even looked at. `None` for an empty text.
@@ -68,7 +75,7 @@ pub fn documents(text: &[u8]) -> impl Iterator<Item = Result<Document, Error>> {
 /// # Errors
 /// [`Error`]
 pub fn first(text: &[u8]) -> Result<Option<Document>, Error> {
-    tree::read(text, 1).pop().transpose()
+    parser::first(text)
 }
 
 /// The only document of a file, as a type. Numbers and booleans without quotes are taken for text where text is wanted.

@@ -87,7 +87,7 @@ fn what_json_does_not_have_is_refused() {
         ("? [a]\n: b", "yaml: line 1: invalid map key: a list or map is no text"),
         ("~: b", "yaml: line 1: invalid map key: null is no text"),
         ("a: !!int x", "yaml: line 1: cannot decode `x` as a !!int"),
-        ("a: *b", "yaml: line 1: while parsing node, found unknown anchor"),
+        ("a: *b", "yaml: line 1: an alias names an unknown anchor"),
         ("a: &a [*a]", "yaml: line 1: the value of an anchor contains itself"),
         ("x: 1\na: b: c", "yaml: line 2: mapping values are not allowed in this context"),
     ] {
@@ -341,3 +341,5 @@ fn yaml_is_laid_out_as_kubectl_does() {
     let text = "data:\n  a: |\n    x\n    y\n  b: \"yes\"\n  c: 80:80\n  d: \"1:30\"\n  e: 'a: b'\nlist:\n- k: 1\n  l: []\nm: {}\n";
     assert_eq!(to_string(&value), text);
 }
+
+mod grammar;

@@ -1,8 +1,6 @@
-//! Documents as flat lists of nodes, from the events of a parser. Here everything is bounded.
+//! Documents as flat lists of nodes, within the limits on depth and aliases.
 
-use crate::encoding::decode;
 use crate::{Error, MAX_COPIED, MAX_DEPTH};
-use granit_parser::{ErrorKind, Event, Options, Parser, ScalarStyle, StrInput, Tag};
 use std::collections::HashMap;
 
 /// What a node costs beside its text.
@@ -48,59 +46,10 @@ pub struct Document {
     pub(crate) nodes: Vec<Node>,
 }
 
-/// Reads up to `most` documents that are not empty; ends after the first error.
-pub(crate) fn read(text: &[u8], most: usize) -> Vec<Result<Document, Error>> {
-    let text = match decode(text) {
-        Ok(text) => text,
-        Err(error) => return vec![Err(error)],
-    };
-    let mut options = Options::default();
-    options.set_emit_comments(false);
-    options.flow_nesting_limit = MAX_DEPTH;
-    options.block_nesting_limit = MAX_DEPTH;
-    let mut events = Parser::new_from_str_with_options(&text, options);
-    let mut documents = Vec::new();
-    while documents.len() < most {
-        match document(&mut events) {
-            Ok(None) => break,
-            Ok(Some(document)) if document.is_null() => {}
-            Ok(Some(document)) => documents.push(Ok(document)),
-            Err(error) => {
-                documents.push(Err(error));
-                break;
-            }
-        }
-    }
-    documents
-}
-
-type Events<'t> = Parser<'t, StrInput<'t>>;
-
-fn next<'t>(events: &mut Events<'t>) -> Result<Option<(Event<'t>, u64)>, Error> {
-    match events.next() {
-        None => Ok(None),
-        Some(Ok((event, span))) => Ok(Some((event, span.start.line() as u64))),
-        Some(Err(fault)) if *fault.kind() == ErrorKind::RecursionLimitExceeded => {
-            Err(too_deep(fault.marker().line() as u64))
-        }
-        Some(Err(fault)) => Err(Error::new(fault.marker().line() as u64, fault.info())),
-    }
-}
-
-fn document(events: &mut Events<'_>) -> Result<Option<Document>, Error> {
-    while let Some((event, _)) = next(events)? {
-        if matches!(event, Event::DocumentStart(..)) {
-            return Builder::default().document(events).map(Some);
-        }
-    }
-    Ok(None)
-}
-
 /// A list or map that has not ended.
-struct Open {
+struct Open<'t> {
     at: usize,
-    /// 0 for none.
-    anchor: usize,
+    anchor: Option<&'t str>,
     /// Of the document when it began.
     size: usize,
     /// How many lists and maps are inside one another here, itself included.
@@ -116,39 +65,35 @@ struct Anchor {
 }
 
 #[derive(Default)]
-struct Builder {
+pub(crate) struct Builder<'t> {
     nodes: Vec<Node>,
-    open: Vec<Open>,
-    anchors: HashMap<usize, Anchor>,
+    open: Vec<Open<'t>>,
+    anchors: HashMap<&'t str, Anchor>,
     /// Bytes of the document, about, aliases written out.
     size: usize,
     /// The part of it that aliases stand for.
     copied: usize,
 }
 
-impl Builder {
-    fn document(mut self, events: &mut Events<'_>) -> Result<Document, Error> {
-        while let Some((event, line)) = next(events)? {
-            match event {
-                Event::Scalar(text, style, anchor, tag) => {
-                    let size = text.len() + NODE;
-                    let form = form(tag.as_deref(), style);
-                    let at = self.push(Kind::Scalar(text.into(), form), line)?;
-                    self.size += size;
-                    if anchor != 0 {
-                        self.anchors.insert(anchor, Anchor { at, size, height: 0, complete: true });
-                    }
-                }
-                Event::SequenceStart(_, anchor, _) => self.begin(Kind::List(0), anchor, line)?,
-                Event::MappingStart(_, anchor, _) => self.begin(Kind::Map(0), anchor, line)?,
-                Event::SequenceEnd | Event::MappingEnd => self.end(line)?,
-                Event::Alias(anchor) => self.alias(anchor, line)?,
-                Event::DocumentEnd => return Ok(Document { nodes: self.nodes }),
-                // Comments and the like: nothing that has a value.
-                _ => {}
-            }
+impl<'t> Builder<'t> {
+    pub(crate) fn finish(self) -> Document {
+        Document { nodes: self.nodes }
+    }
+
+    pub(crate) fn scalar(
+        &mut self,
+        text: &str,
+        form: Form,
+        anchor: Option<&'t str>,
+        line: u64,
+    ) -> Result<(), Error> {
+        let size = text.len() + NODE;
+        let at = self.push(Kind::Scalar(text.into(), form), line)?;
+        self.size += size;
+        if let Some(anchor) = anchor {
+            self.anchors.insert(anchor, Anchor { at, size, height: 0, complete: true });
         }
-        Err(Error::new(0, "the document breaks off"))
+        Ok(())
     }
 
     fn push(&mut self, kind: Kind, line: u64) -> Result<usize, Error> {
@@ -160,12 +105,12 @@ impl Builder {
         Ok(at)
     }
 
-    fn begin(&mut self, kind: Kind, anchor: usize, line: u64) -> Result<(), Error> {
+    pub(crate) fn begin(&mut self, kind: Kind, anchor: Option<&'t str>, line: u64) -> Result<(), Error> {
         if self.open.len() >= MAX_DEPTH {
             return Err(too_deep(line));
         }
         let at = self.push(kind, line)?;
-        if anchor != 0 {
+        if let Some(anchor) = anchor {
             self.anchors.insert(anchor, Anchor { at, size: 0, height: 0, complete: false });
         }
         self.open.push(Open { at, anchor, size: self.size, height: 1 });
@@ -173,13 +118,16 @@ impl Builder {
         Ok(())
     }
 
-    fn end(&mut self, line: u64) -> Result<(), Error> {
+    pub(crate) fn end(&mut self, line: u64) -> Result<(), Error> {
         let Some(open) = self.open.pop() else { return Err(Error::new(line, "nothing is open")) };
         let behind = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
         if let Some(Node { kind: Kind::List(end) | Kind::Map(end), .. }) = self.nodes.get_mut(open.at) {
             *end = behind;
         }
-        if let Some(anchor) = self.anchors.get_mut(&open.anchor) {
+        // A node inside may have taken over the name.
+        if let Some(anchor) = open.anchor.and_then(|name| self.anchors.get_mut(name))
+            && anchor.at == open.at
+        {
             (anchor.size, anchor.height, anchor.complete) = (self.size - open.size, open.height, true);
         }
         self.contains(open.height);
@@ -193,9 +141,10 @@ impl Builder {
         }
     }
 
-    fn alias(&mut self, anchor: usize, line: u64) -> Result<(), Error> {
-        let known = self.anchors.get(&anchor);
-        let Some(&Anchor { at, size, height, complete: true }) = known else {
+    pub(crate) fn alias(&mut self, anchor: &str, line: u64) -> Result<(), Error> {
+        let known =
+            self.anchors.get(anchor).ok_or_else(|| Error::new(line, "an alias names an unknown anchor"))?;
+        let &Anchor { at, size, height, complete: true } = known else {
             return Err(Error::new(line, "the value of an anchor contains itself"));
         };
         if self.open.len() + height > MAX_DEPTH {
@@ -212,21 +161,6 @@ impl Builder {
     }
 }
 
-fn too_deep(line: u64) -> Error {
+pub(crate) fn too_deep(line: u64) -> Error {
     Error::new(line, format!("exceeded max depth of {MAX_DEPTH}"))
-}
-
-fn form(tag: Option<&Tag>, style: ScalarStyle) -> Form {
-    let Some(tag) = tag else {
-        return if style == ScalarStyle::Plain { Form::Plain } else { Form::Text };
-    };
-    let name = format!("{}{}", tag.handle(), tag.suffix());
-    match name.strip_prefix("tag:yaml.org,2002:") {
-        Some("null") => Form::Null,
-        Some("bool") => Form::Bool,
-        Some("int") => Form::Int,
-        Some("float") => Form::Float,
-        Some("binary") => Form::Binary,
-        _ => Form::Text,
-    }
 }
