@@ -3,6 +3,7 @@
 //! Source: `cel-go/checker/cost.go`. The figures decide which rules a definition may have, so they are upstream's.
 
 mod calls;
+mod path;
 
 use crate::ast::{Binding, Expr, Fold, Form, Goal, NodeId};
 use crate::cost::{NEW_LIST, NEW_MAP, NEW_OBJECT};
@@ -10,6 +11,7 @@ use crate::declared::Decl;
 use crate::program::Program;
 use crate::types::Type;
 use crate::value::Value;
+use path::{Path, Step};
 
 /// The least and the most of something.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,7 +72,16 @@ struct Estimator<'p> {
     program: &'p Program,
     /// By node.
     known: Vec<Known<'p>>,
-    locals: Vec<Known<'p>>,
+    locals: Vec<Local<'p>>,
+    /// By node.
+    paths: Vec<Path<'p>>,
+}
+
+/// A variable that a macro binds.
+#[derive(Clone, Copy, Debug, Default)]
+struct Local<'p> {
+    known: Known<'p>,
+    path: Path<'p>,
 }
 
 impl Program {
@@ -78,7 +89,8 @@ impl Program {
     #[must_use]
     pub fn estimate(&self) -> u64 {
         let known = vec![Known::default(); self.ast.len()];
-        let mut estimator = Estimator { program: self, known, locals: Vec::new() };
+        let paths = vec![Path::None; self.ast.len()];
+        let mut estimator = Estimator { program: self, known, locals: Vec::new(), paths };
         estimator.cost(self.root).max
     }
 }
@@ -113,7 +125,8 @@ impl<'p> Estimator<'p> {
         };
         let declared = known.decl.map(|decl| Range { min: 0, max: decl.most });
         let scalar = self.type_of(id).is_scalar().then(|| Range::exactly(1));
-        literal.map(Range::exactly).or(known.size).or(declared).or(scalar)
+        let tracked = known.size.or(declared).or(scalar);
+        literal.map(Range::exactly).or_else(|| self.path(id).limit(tracked))
     }
 
     fn size_or_all(&self, id: NodeId) -> Range {
@@ -127,11 +140,13 @@ impl<'p> Estimator<'p> {
             Expr::Variable(at) => {
                 let decl = program.variables.get(*at).map(|variable| &variable.decl);
                 self.learn(id, Known { decl, ..Known::default() });
+                self.set_path(id, self.root());
                 Range::exactly(1)
             }
             Expr::Local(at) => {
-                let known = self.locals.get(*at).copied().unwrap_or_default();
-                self.learn(id, known);
+                let local = self.locals.get(*at).copied().unwrap_or_default();
+                self.learn(id, local.known);
+                self.set_path(id, local.path);
                 Range::exactly(1)
             }
             Expr::Composed(_) => Range::exactly(1),
@@ -145,6 +160,9 @@ impl<'p> Estimator<'p> {
                     _ => decl.field(field),
                 });
                 self.learn(id, Known { decl, ..Known::default() });
+                if *form == Form::Plain {
+                    self.set_path(id, self.step(*of, Step::Field(field)));
+                }
                 let is_free =
                     *form == Form::Plain && !matches!(self.type_of(*of), Type::Map(_) | Type::Object(_));
                 if is_free { inner } else { inner.plus(Range::exactly(1)) }
@@ -200,7 +218,7 @@ impl<'p> Estimator<'p> {
                 if bind.binding == Binding::SortBy {
                     return self.sort_by(id, bind, value);
                 }
-                self.locals.push(known);
+                self.locals.push(Local { known, path: Path::None });
                 let body = self.cost(bind.body);
                 self.locals.pop();
                 let (size, entries) = (self.size(bind.body), self.known(bind.body).entries);
@@ -214,7 +232,7 @@ impl<'p> Estimator<'p> {
     }
 
     /// What macros bind when they go over a value.
-    fn bound(&self, range: NodeId, has_two: bool) -> Vec<Known<'p>> {
+    fn bound(&self, range: NodeId, has_two: bool) -> Vec<Local<'p>> {
         let known = self.known(range);
         let is_map = matches!(self.type_of(range), Type::Map(_));
         let entries = known.entries;
@@ -228,6 +246,8 @@ impl<'p> Estimator<'p> {
             decl: known.decl.and_then(|decl| decl.items.as_deref()),
             entries: None,
         };
+        let key = Local { known: key, path: self.step(range, Step::Keys) };
+        let value = Local { known: value, path: self.step(range, Step::Items) };
         match (has_two, is_map) {
             (true, _) => vec![key, value],
             (false, true) => vec![key],
@@ -272,7 +292,9 @@ impl<'p> Estimator<'p> {
                     _ => self
                         .locals
                         .get(mark)
-                        .and_then(|local| local.size.or(local.decl.map(of_decl)))
+                        .and_then(|local| {
+                            local.path.limit(local.known.size.or(local.known.decl.map(of_decl)))
+                        })
                         .unwrap_or(Range::UNKNOWN),
                 };
                 let entries = Entries { keys: Range::exactly(1), values: Range { min: 0, max: item.max } };

@@ -2,6 +2,7 @@
 //!
 //! Source: `apiserver/pkg/cel/library/cost.go`, `cel-go/ext/lists.go`.
 
+use super::path::{Path, Step};
 use super::{Entries, Estimator, Known, Range};
 use crate::ast::{Call, Expr, NodeId};
 use crate::cost::{NEW_LIST, NEW_OBJECT, Price};
@@ -36,6 +37,9 @@ impl<'p> Estimator<'p> {
         let (cost, size) = own.unwrap_or_default();
         let known = self.result(call, size);
         self.learn(id, known);
+        if let ("_[_]", [of, _]) = (&*call.name, call.args.as_slice()) {
+            self.set_path(id, self.step(*of, Step::Items));
+        }
         sum.plus(cost)
     }
 
@@ -71,7 +75,12 @@ impl<'p> Estimator<'p> {
         let known = self.known(list);
         let declared = known.decl.and_then(|decl| decl.items.as_deref());
         let declared = declared.map(|items| Range { min: 0, max: items.most });
-        declared.or(known.entries.map(|entries| entries.values)).unwrap_or(Range::UNKNOWN)
+        let tracked = declared.or(known.entries.map(|entries| entries.values));
+        match self.path(list) {
+            Path::None => tracked,
+            _ => self.step(list, Step::Items).limit(tracked),
+        }
+        .unwrap_or(Range::UNKNOWN)
     }
 
     /// The cost of the function alone, and the size of its result.

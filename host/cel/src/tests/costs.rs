@@ -60,3 +60,24 @@ fn an_evaluation_costs_no_more_than_was_estimated() {
         );
     }
 }
+
+#[test]
+fn values_without_a_path_are_as_large_as_self() {
+    let names = json!({"type": "array", "maxItems": 200, "items": {"type": "string", "maxLength": 60}});
+    let schema = json!({"type": "object", "properties": {"names": names, "more": names,
+        "inner": {"type": "object", "properties": {"names": names}},
+        "open": {"type": "array", "items": {"type": "string"}}}});
+    // An object has the size 0, so `contains` is free.
+    costs(&schema, "(has(self.names) ? self.names : []).all(n, !n.contains('@'))", 11 + 1 + 200 * 5);
+    for source in [
+        "(self.names + self.more).all(n, n.matches('^[a-z]+$'))",
+        "self.names.filter(n, n != '').all(n, n.lowerAscii().contains('x'))",
+        "self.names.all(n, n.split('.').all(part, part.matches('^[a-z]+$')))",
+        "(has(self.inner) ? self.inner : self.inner).names.all(n, n.contains('x'))",
+        "(has(self.names) ? self.names : self.more)[0].contains('x')",
+    ] {
+        assert!(compile(&schema, source).estimate() < 1_000_000, "{source}");
+    }
+    let nested = "(has(self.open) ? self.open : []).all(a, self.open.all(b, a != b))";
+    assert!(compile(&schema, nested).estimate() > 1_000_000_000);
+}

@@ -1,0 +1,73 @@
+//! Sizes by schema path, as kube-apiserver finds them.
+//!
+//! cel-go gives a path only to variables and to what is selected from them. Any step from a value without a path, such as the
+//! result of `? :`, `+` or `split`, starts a new path, and kube-apiserver takes the first element of every path for `self`.
+//! So the items of such a list count as being as large as `self`, which for an object is 0. Published definitions depend on
+//! this. The cost limit of an evaluation still applies to them.
+
+use super::{Estimator, KEY, Range, of_decl};
+use crate::ast::NodeId;
+use crate::declared::Decl;
+use crate::types::Type;
+
+/// Where the path of a value leads in the schema.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Path<'p> {
+    /// The value has no path.
+    #[default]
+    None,
+    /// The schema has nothing there.
+    Undeclared,
+    To(&'p Decl),
+}
+
+/// One element of a path.
+#[derive(Clone, Copy)]
+pub(super) enum Step<'f> {
+    Field(&'f str),
+    Keys,
+    /// The items of a list or the values of a map.
+    Items,
+}
+
+impl Path<'_> {
+    /// The smaller of `size` and the size at this path.
+    pub(super) fn limit(self, size: Option<Range>) -> Option<Range> {
+        match self {
+            Self::To(decl) if size.is_none_or(|size| decl.most < size.max) => Some(of_decl(decl)),
+            _ => size,
+        }
+    }
+}
+
+impl<'p> Estimator<'p> {
+    pub(super) fn path(&self, id: NodeId) -> Path<'p> {
+        self.paths.get(id).copied().unwrap_or_default()
+    }
+
+    pub(super) fn set_path(&mut self, id: NodeId, path: Path<'p>) {
+        if let Some(place) = self.paths.get_mut(id) {
+            *place = path;
+        }
+    }
+
+    /// The path of `self`, which is the first variable.
+    pub(super) fn root(&self) -> Path<'p> {
+        self.program.variables.first().map_or(Path::Undeclared, |variable| Path::To(&variable.decl))
+    }
+
+    /// The path one step below the node `from`.
+    pub(super) fn step(&self, from: NodeId, step: Step<'_>) -> Path<'p> {
+        let decl = match self.path(from) {
+            Path::None => return self.root(),
+            Path::Undeclared => return Path::Undeclared,
+            Path::To(decl) => decl,
+        };
+        let below = match step {
+            Step::Field(name) => decl.field(name),
+            Step::Keys => matches!(decl.of, Type::Map(_)).then_some(&KEY),
+            Step::Items => decl.items.as_deref(),
+        };
+        below.map_or(Path::Undeclared, Path::To)
+    }
+}
