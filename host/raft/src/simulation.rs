@@ -3,6 +3,7 @@
 //! | | |
 //! |---|---|
 //! | `ORLOP_SEED=17` | runs that schedule again, and tells what happens |
+//! | `ORLOP_SCHEDULES=5000` | runs so many, from the first on |
 //! | `ORLOP_SIMULATE=3600` | runs new ones for so many seconds |
 //!
 //! Each schedule has a process of its own, since tokio's random choices follow from those of the process.
@@ -20,9 +21,10 @@ use std::time::{Duration, Instant};
 
 const SEED: &str = "ORLOP_SEED";
 const SECONDS: &str = "ORLOP_SIMULATE";
+const COUNT: &str = "ORLOP_SCHEDULES";
 /// Set for the processes of a run, which tell nothing but their end.
 const QUIET: &str = "ORLOP_SIMULATE_QUIETLY";
-const SCHEDULES: u64 = 2000;
+const SCHEDULES: u64 = 300;
 
 fn number(variable: &str) -> Option<u64> {
     Some(std::env::var(variable).ok()?.parse().unwrap_or_else(|e| panic!("{variable}: {e}")))
@@ -62,11 +64,12 @@ fn schedules() {
         return println!("history {}", chance::seeded(seed, move || world::run(seed)));
     }
     let until = number(SECONDS).map(|seconds| Instant::now() + Duration::from_secs(seconds));
+    let count = number(COUNT).unwrap_or(SCHEDULES);
     let first = until.map_or(0, |_| u64::from(rand::random::<u32>()) << 24);
     let next = AtomicU64::new(first);
     let some = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        let seeds = seeds.take_while(|seed| until.map_or(*seed < SCHEDULES, |until| Instant::now() < until));
+        let seeds = seeds.take_while(|seed| until.map_or(*seed < count, |until| Instant::now() < until));
         seeds.filter_map(|seed| run(seed).err()).take(5).collect::<Vec<_>>()
     };
     let failures: Vec<String> = std::thread::scope(|scope| {

@@ -3,6 +3,7 @@
 //! Light on dependencies, because it is compiled before anything else is.
 #![forbid(unsafe_code)]
 
+mod acceptance;
 mod api_support;
 mod artifacts;
 mod bindings;
@@ -17,6 +18,7 @@ mod progress;
 mod shell;
 mod suite;
 mod tidy;
+mod timings;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
@@ -40,11 +42,21 @@ enum Command {
     },
     /// Stop the cluster of `up` and remove everything that it made
     Down,
-    /// Set up this machine, then run every check and every test
+    /// Set up this machine, then run every check and the main tier of tests
     Test {
         /// All of it, by the shortest way for a machine that will not build this again, such as one of a CI
         #[arg(long, conflicts_with = "filter")]
         once: bool,
+        /// Passed on to the test runner, such as the name of a test
+        filter: Vec<String>,
+    },
+    /// Run the slow tests: third-party software, booted guests, the comparison with kube-apiserver, long simulations
+    Acceptance {
+        /// Print the names of the parts
+        #[arg(long, conflicts_with = "part")]
+        list: bool,
+        /// The part to run; all of them by default
+        part: Option<String>,
         /// Passed on to the test runner, such as the name of a test
         filter: Vec<String>,
     },
@@ -87,8 +99,10 @@ fn run(command: Command) -> Result<()> {
     match command {
         Command::Up { size } => cluster::up(size),
         Command::Down => cluster::down(),
-        Command::Test { once: true, .. } => suite::test_once(),
-        Command::Test { filter, .. } => suite::test(&filter),
+        Command::Test { once: true, .. } => timings::reported(suite::test_once),
+        Command::Test { filter, .. } => timings::reported(|| suite::test(&filter)),
+        Command::Acceptance { list: true, .. } => acceptance::list(),
+        Command::Acceptance { part, filter, .. } => timings::reported(|| acceptance::run(part, &filter)),
         Command::Verify => suite::verify(),
         Command::Fix => suite::fix(),
         Command::Package(args) => package::make(args),

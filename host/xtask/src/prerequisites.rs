@@ -36,7 +36,6 @@ const TO_TEST: &[Need] = &[
     Need { program: "curl", package: "curl" },
     Need { program: "nsenter", package: "util-linux" },
     Need { program: "ssh", package: "openssh-client" },
-    Need { program: "/usr/sbin/sshd", package: "openssh-server" },
     Need { program: "chromium", package: "chromium" },
     Need { program: "promtool", package: "prometheus" },
     Need { program: "sudo", package: "sudo" },
@@ -44,12 +43,17 @@ const TO_TEST: &[Need] = &[
     Need { program: "oathtool", package: "oathtool" },
     Need { program: "openssl", package: "openssl" },
     Need { program: "mkfs.ext4", package: "e2fsprogs" },
-    // Compilers of plugins in C, Go, Python and JavaScript, and what fetches them.
-    Need { program: "clang", package: "clang" },
-    Need { program: "wasm-ld", package: "lld" },
     Need { program: "pip3", package: "python3-pip" },
     Need { program: "node", package: "nodejs" },
     Need { program: "npm", package: "npm" },
+];
+
+/// What the acceptance tier needs on top of that. Its parts install their large programs themselves.
+const TO_ACCEPT: &[Need] = &[
+    Need { program: "/usr/sbin/sshd", package: "openssh-server" },
+    // Compilers of plugins in other languages.
+    Need { program: "clang", package: "clang" },
+    Need { program: "wasm-ld", package: "lld" },
 ];
 
 /// What the benches need on top of that.
@@ -64,6 +68,11 @@ pub(crate) fn packages_to_run() -> Result<()> {
 /// Installs the packages that `test` needs; as a user without rights, says how.
 pub(crate) fn packages_to_test() -> Result<()> {
     install(&[TO_RUN, TO_TEST])
+}
+
+/// Installs the packages that `acceptance` needs; as a user without rights, says how.
+pub(crate) fn packages_to_accept() -> Result<()> {
+    install(&[TO_ACCEPT])
 }
 
 /// Installs the packages that `bench` needs; as a user without rights, says how.

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 
 /// Announces a step that may take a while.
 pub(crate) fn step(what: &str) {
+    crate::timings::begin(what);
     eprintln!("\x1b[1m==>\x1b[0m {what}");
 }
 

@@ -4,24 +4,26 @@ use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, root, run, step, which};
 use crate::{api_support, artifacts, bindings, dependencies, lints, prerequisites, tidy};
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
 
-/// Sets up the machine, then runs every check and every test, those on real containers and a
-/// real kernel included; or, with a `filter`, only the tests that it names.
+/// Sets up the machine, then runs every check and the main tier of tests; or, with a `filter`, only the tests that it names.
 pub(crate) fn test(filter: &[String]) -> Result<()> {
-    prerequisites::packages_to_test()?;
-    prerequisites::wasm_target()?;
-    artifacts::embedded()?;
-    artifacts::for_tests()?;
-    if !prerequisites::is_root()? {
-        bail!("{ROOT}");
-    }
+    prepare()?;
     if filter.is_empty() {
         verify()?;
     }
     tests(filter, None)
+}
+
+/// Installs and builds what the tests of both tiers need.
+pub(crate) fn prepare() -> Result<()> {
+    ensure!(prerequisites::is_root()?, "{ROOT}");
+    prerequisites::packages_to_test()?;
+    prerequisites::wasm_target()?;
+    artifacts::embedded()?;
+    artifacts::for_tests()
 }
 
 /// As [`test`] without a filter, on a machine that will not build the workspace again.
@@ -40,25 +42,38 @@ pub(crate) fn test_once() -> Result<()> {
 
 const ROOT: &str = "the tests make containers and networks, which takes root: run them with sudo -E";
 
-fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
-    step("running the tests");
+/// The test runner, with the paths of the artifacts. Plain `cargo test` has no use for a nextest `profile`.
+pub(crate) fn runner(profile: &str, threads: usize) -> Command {
     let mut command = cargo();
     if which("cargo-nextest").is_some() {
-        // Most tests wait for a server or a kubelet half of their time.
-        let threads = thread::available_parallelism().map_or(2, |n| n.get() + n.get().div_ceil(2).min(4));
-        command.args(["nextest", "run"]).env("NEXTEST_TEST_THREADS", threads.to_string());
+        command
+            .args(["nextest", "run", "--profile", profile])
+            .env("NEXTEST_TEST_THREADS", threads.to_string());
     } else {
-        command.arg("test");
+        command.arg("test").env("RUST_TEST_THREADS", threads.to_string());
     }
-    command.args(["--workspace", "--no-fail-fast", "--lib", "--bins", "--tests"]);
-    if let Some(lints) = lints {
-        lints.tell(&mut command);
-    }
-    command.args(filter);
+    // With the features of the whole workspace, no dependency is compiled twice.
+    command.args(["--workspace", "--no-fail-fast"]);
     command.env("ORLOP_BIN", artifacts::binary(Profile::Dev));
     command.env("ORLOP_SHIM", artifacts::folder().join("orlop-shim"));
     command.env("ORLOP_PLUGINS", artifacts::folder().join("plugins"));
     command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
+    command
+}
+
+pub(crate) fn processors() -> usize {
+    thread::available_parallelism().map_or(1, usize::from)
+}
+
+fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
+    step("running the tests");
+    // Most tests wait for a server or a kubelet half of their time.
+    let mut command = runner("default", processors() + processors().div_ceil(2).min(4));
+    command.args(["--exclude=orlop-acceptance", "--lib", "--bins", "--tests"]);
+    if let Some(lints) = lints {
+        lints.tell(&mut command);
+    }
+    command.args(filter);
     run(&mut command)?;
     if !filter.is_empty() {
         return Ok(());

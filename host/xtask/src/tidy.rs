@@ -5,6 +5,7 @@ use crate::shell::{cargo, output, root};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::fs;
+use std::path::Path;
 
 /// Layers of host crates, lowest first. A crate depends on lower layers only.
 const LAYERS: &[&[&str]] = &[
@@ -20,7 +21,8 @@ const LAYERS: &[&[&str]] = &[
         "orlop-yaml",
     ],
     &["orlop-cel", "orlop-grpc", "orlop-record", "orlop-spdy"],
-    &["orlop-registry", "orlop-store", "orlop-client", "orlop-pki", "orlop-plugin", "orlop-container"],
+    &["orlop-pki"],
+    &["orlop-registry", "orlop-store", "orlop-client", "orlop-plugin", "orlop-container"],
     &[
         "orlop-apiserver",
         "orlop-join",
@@ -46,9 +48,7 @@ const WRAPPED: &[(&str, &str)] = &[
     ("wasmtime", "orlop-plugin"),
     ("openraft", "orlop-raft"),
     ("fjall", "orlop-raft"),
-    ("oci-client", "orlop-container"),
     ("rtnetlink", "orlop-network"),
-    ("granit-parser", "orlop-yaml"),
     ("tonic", "orlop-grpc"),
 ];
 
@@ -64,6 +64,7 @@ pub(crate) fn check() -> Result<()> {
         if !text.contains("[lints]\nworkspace = true") {
             breaches.push(format!("{name}: Cargo.toml lacks `[lints] workspace = true`"));
         }
+        breaches.extend(unit_test_breach(package)?);
         let normal = package["dependencies"].as_array().into_iter().flatten().filter(|d| d["kind"].is_null());
         for dependency in normal.filter_map(|d| d["name"].as_str()) {
             if let Some((_, owner)) = WRAPPED.iter().find(|(library, _)| *library == dependency)
@@ -84,6 +85,24 @@ pub(crate) fn check() -> Result<()> {
         return Ok(());
     }
     bail!("the rules of the tree are broken:\n  {}", breaches.join("\n  "));
+}
+
+/// `test = false` saves an executable without tests, but would hide the tests that the crate gets later.
+fn unit_test_breach(package: &Value) -> Result<Option<String>> {
+    let is_library =
+        |target: &&Value| target["src_path"].as_str().is_some_and(|path| path.ends_with("src/lib.rs"));
+    let library = package["targets"].as_array().into_iter().flatten().find(is_library);
+    let Some(library) = library.filter(|library| library["test"] == false) else { return Ok(None) };
+    let sources = Path::new(library["src_path"].as_str().unwrap_or_default()).with_file_name("");
+    let breach = format!("{} has unit tests: remove `test = false` from its Cargo.toml", sources.display());
+    Ok(has_tests(&sources)?.then_some(breach))
+}
+
+fn has_tests(path: &Path) -> Result<bool> {
+    if !path.is_dir() {
+        return Ok(String::from_utf8_lossy(&fs::read(path)?).contains("#[cfg(test)]"));
+    }
+    fs::read_dir(path)?.try_fold(false, |found, entry| Ok(found || has_tests(&entry?.path())?))
 }
 
 fn layer(name: &str) -> Option<usize> {

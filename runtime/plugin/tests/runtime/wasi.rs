@@ -1,5 +1,4 @@
 //! Programs that insist on WASI run, and find nothing behind it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::{Observer, PluginError, PluginOptions, Runtime, RuntimeOptions, Slot};

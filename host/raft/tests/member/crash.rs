@@ -1,8 +1,6 @@
 //! `kill -9` at any instant loses no acknowledged write: a child process writes and reports each
 //! acknowledgement, is killed in the middle, and the store is opened again and checked.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-
 use bytes::Bytes;
 use orlop_raft::{Options, RaftStore};
 use orlop_store::{Compare, Op, OpResult, Range, Store, Txn};
@@ -96,7 +94,7 @@ async fn no_acknowledged_write_is_lost() {
     let mut total = 0;
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "writes_until_it_is_killed", "--nocapture", "--test-threads=1"])
+            .args(["--exact", "crash::writes_until_it_is_killed", "--nocapture", "--test-threads=1"])
             .env(FOLDER, &folder)
             .stdout(Stdio::piped())
             .spawn()

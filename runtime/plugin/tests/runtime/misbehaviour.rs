@@ -1,5 +1,4 @@
 //! Plugins that misbehave are refused or contained, each within its deadline.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::{Compiled, Plugin, PluginError, PluginOptions, Runtime, RuntimeOptions, Slot};

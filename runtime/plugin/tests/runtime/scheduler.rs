@@ -1,5 +1,4 @@
 //! Answers of scheduler plugins are checked, each against all that its interface says.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use orlop_plugin::scheduler::{Change, Delta, Placement, Pods, SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError, PluginOptions, Runtime, RuntimeOptions};

@@ -1,7 +1,5 @@
 //! The suite over the replicated store.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-
 use orlop_raft::{Options, RaftStore};
 use orlop_store_suite::{Opened, store_suite};
 use tokio_util::sync::{CancellationToken, DropGuard};

@@ -1,5 +1,4 @@
 //! The manifest parser: strict, and its faults name the field.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use orlop_plugin::{Kind, Manifest, WorldRef};
 use orlop_plugin_fixtures::admission;

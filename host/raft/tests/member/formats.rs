@@ -3,8 +3,6 @@
 //! `fixtures/format-1` was written by `writes_a_fixture` below, from the first version on. A later
 //! format gets a folder of its own beside it, and the older ones stay.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-
 use bytes::Bytes;
 use orlop_raft::{Options, RaftStore};
 use orlop_store::{EventKind, Op, Range, Store, StoreError, Txn};

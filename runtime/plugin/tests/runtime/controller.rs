@@ -1,5 +1,4 @@
 //! Controllers that misbehave are refused or contained, each within its deadline.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{PluginOptions, Runtime, RuntimeOptions, Slot};

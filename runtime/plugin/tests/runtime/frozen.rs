@@ -1,5 +1,4 @@
 //! Plugins that were built for the first version of each interface go on running, as they are.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 use flate2::read::GzDecoder;
 use orlop_plugin::admission::{AdmissionWorld, Request};

@@ -1,8 +1,6 @@
 //! Torn writes, flipped bits and cut files: a store has all that it acknowledged, or says that it has not. And
 //! snapshots, which help then.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
-
 use orlop_raft::{OpenError, Options, RaftStore, SnapshotError, inspect, restore, save_folder};
 use orlop_store::{KeyValue, Op, Span, Store, StoreError, Txn};
 use std::fs;

@@ -1,0 +1,55 @@
+//! `acceptance`: the slow tier of tests. Each directory of `tests/acceptance/tests` is a part, and so is the long simulation.
+
+use crate::shell::{self, root, step};
+use crate::{prerequisites, suite};
+use anyhow::{Result, ensure};
+use std::fs;
+
+const SIMULATION: &str = "simulation";
+/// Parts whose tests are light enough to run side by side.
+const PARALLEL: [&str; 2] = ["fleet", "languages"];
+
+fn parts() -> Result<Vec<String>> {
+    let mut parts = vec![SIMULATION.to_owned()];
+    for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
+        let entry = entry?;
+        if entry.path().join("main.rs").is_file() {
+            parts.push(entry.file_name().to_string_lossy().into_owned());
+        }
+    }
+    parts.sort();
+    Ok(parts)
+}
+
+pub(crate) fn list() -> Result<()> {
+    println!("{}", parts()?.join("\n"));
+    Ok(())
+}
+
+/// Runs one part, or all of them. A part that fails does not stop the others.
+pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
+    let mut parts = parts()?;
+    if let Some(part) = part {
+        ensure!(parts.contains(&part), "there is no part `{part}`; choose one of: {}", parts.join(", "));
+        parts = vec![part];
+    }
+    suite::prepare()?;
+    prerequisites::packages_to_accept()?;
+    let mut failed = Vec::new();
+    for part in parts {
+        step(&format!("acceptance: {part}"));
+        let threads = if PARALLEL.contains(&part.as_str()) { suite::processors() } else { 1 };
+        let mut runner = suite::runner("acceptance", threads);
+        if part == SIMULATION {
+            runner.args(["--lib", "simulation::schedules"]).env("ORLOP_SCHEDULES", "5000");
+        } else {
+            runner.args(["--test", &part]);
+        }
+        if let Err(error) = shell::run(runner.args(filter)) {
+            eprintln!("{error:#}");
+            failed.push(part);
+        }
+    }
+    ensure!(failed.is_empty(), "these parts failed: {}", failed.join(", "));
+    Ok(())
+}

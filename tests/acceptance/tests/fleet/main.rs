@@ -1,0 +1,6 @@
+//! Clusters that are built, changed and upgraded as an administrator would: over SSH, from another machine.
+
+mod apply;
+mod hosts;
+mod load;
+mod upgrade;
