@@ -1,0 +1,8 @@
+//! One member and its data directory.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod crash;
+mod damage;
+mod folder;
+mod formats;
+mod store;

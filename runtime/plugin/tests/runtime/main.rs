@@ -1,0 +1,9 @@
+//! The plugin runtime, through its public interface.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod controller;
+mod frozen;
+mod manifest;
+mod misbehaviour;
+mod scheduler;
+mod wasi;
