@@ -15,7 +15,7 @@ mod program;
 pub use conntrack::{ConntrackError, UdpTargets, forget_stale};
 pub use embedding::{Embedding, Spelling};
 pub use netlink::rules_generation;
-pub use owned::{Jump, OwnedRules, Owner, Place};
+pub use owned::{Jump, OwnedRules, Owner, Place, new_mark};
 pub use program::{NetfilterError, run};
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};

@@ -69,7 +69,8 @@ enum Backend {
 }
 
 /// A mark that no other write has left, of this process or any other.
-fn new_mark() -> String {
+#[must_use]
+pub fn new_mark() -> String {
     static COUNT: AtomicU64 = AtomicU64::new(0);
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_nanos());
     format!("{now:x}-{:x}-{:x}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
@@ -80,16 +81,24 @@ fn tables(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter_map(|line| line.strip_prefix('*'))
 }
 
-/// Adds the canary with its mark to each table of a restore text.
-fn marked(text: &str, canary: &str, mark: &str) -> String {
+/// Adds the canary with its mark to each table of a restore text. The transaction of a table in `expected` deletes that
+/// mark, and so fails if the table has another one.
+fn marked(text: &str, canary: &str, mark: &str, expected: &[(String, String)]) -> String {
     let mut out = String::with_capacity(text.len() + 256);
+    let mut previous: Option<&(String, String)> = None;
     for line in text.split_inclusive('\n') {
         if line.trim_end() == "COMMIT" {
+            if let Some((_, previous)) = previous.take() {
+                out.push_str(&format!("-D {canary} -m comment --comment {previous}\n"));
+            }
             out.push_str(&format!("-A {canary} -m comment --comment {mark}\n"));
         }
         out.push_str(line);
-        if line.starts_with('*') {
-            out.push_str(&format!(":{canary} - [0:0]\n"));
+        if let Some(table) = line.strip_prefix('*') {
+            previous = expected.iter().find(|(name, _)| name == table.trim_end());
+            if previous.is_none() {
+                out.push_str(&format!(":{canary} - [0:0]\n"));
+            }
         }
     }
     out
@@ -208,22 +217,32 @@ impl OwnedRules {
     /// # Errors
     /// [`NetfilterError`]; what is there is not known then.
     pub async fn restore(&mut self, text: &str) -> Result<(), NetfilterError> {
-        self.update(text).await?;
+        self.replace(text).await?;
         self.ensure_jumps().await
     }
 
+    /// Like [`Self::restore`], but leaves the rules that lead to our chains to [`Self::intact`].
+    ///
+    /// # Errors
+    /// [`NetfilterError`]; the state of the rules is then unknown.
+    pub async fn replace(&mut self, text: &str) -> Result<(), NetfilterError> {
+        self.marks.clear();
+        self.update(text).await
+    }
+
     /// Executes the input of `iptables-restore`: per table all of it or nothing. Chains that it does
-    /// not declare stay as they are.
+    /// not declare stay as they are. Fails if the rules were flushed, or replaced by a saved copy, since the last write:
+    /// a new mark would hide that the other chains are out of date.
     ///
     /// # Errors
     /// [`NetfilterError`]; what is there is not known then.
     pub async fn update(&mut self, text: &str) -> Result<(), NetfilterError> {
         let mark = new_mark();
+        let input = marked(text, self.owner.canary, &mark, &self.marks);
         for table in tables(text) {
             self.marks.retain(|(t, _)| t != table);
             self.marks.push((table.to_owned(), mark.clone()));
         }
-        let input = marked(text, self.owner.canary, &mark);
         let args = [&WAIT[..], &["--noflush"]].concat();
         run(&self.family.program("-restore"), &args, Some(&input)).await.map(|_| ())
     }
@@ -365,9 +384,14 @@ mod tests {
     fn each_table_gets_the_mark() {
         let text = "*nat\n:A - [0:0]\n-A A -j B\nCOMMIT\n*filter\nCOMMIT\n";
         assert_eq!(
-            marked(text, "C", "7"),
+            marked(text, "C", "7", &[]),
             "*nat\n:C - [0:0]\n:A - [0:0]\n-A A -j B\n-A C -m comment --comment 7\nCOMMIT\n\
              *filter\n:C - [0:0]\n-A C -m comment --comment 7\nCOMMIT\n"
+        );
+        assert_eq!(
+            marked(text, "C", "8", &[("nat".to_owned(), "7".to_owned())]),
+            "*nat\n:A - [0:0]\n-A A -j B\n-D C -m comment --comment 7\n-A C -m comment --comment 8\nCOMMIT\n\
+             *filter\n:C - [0:0]\n-A C -m comment --comment 8\nCOMMIT\n"
         );
         assert_eq!(tables(text).collect::<Vec<_>>(), ["nat", "filter"]);
         assert_ne!(new_mark(), new_mark());

@@ -10,7 +10,7 @@ use orlop_netfilter::{Family, NetfilterError, OwnedRules};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 /// How long a change waits for others that come with it.
@@ -81,6 +81,9 @@ async fn work(shared: &Shared, watches: &mut Watches) {
     let family = shared.state.lock().rules.spelling.family();
     let mut applied = Applied { rules: ruleset::owned(family), is_known: false, is_used: true };
     let mut failures = 0u32;
+    // Outside the loop, so that a stream of changes cannot postpone the check.
+    let mut check = tokio::time::interval_at(Instant::now() + CHECK, CHECK);
+    check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let started = Instant::now();
         match sync(shared, watches, &mut applied).await {
@@ -105,7 +108,7 @@ async fn work(shared: &Shared, watches: &mut Watches) {
                     tokio::time::sleep(DEBOUNCE).await;
                     break;
                 }
-                () = tokio::time::sleep(CHECK), if applied.is_used => {
+                _ = check.tick(), if applied.is_used => {
                     match applied.rules.intact().await {
                         Ok(true) => {}
                         Ok(false) => {

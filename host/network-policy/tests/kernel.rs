@@ -176,6 +176,17 @@ fn changes_open_no_gap_and_break_no_connection() {
 }
 
 #[test]
+fn flushed_rules_return_while_policies_keep_changing() {
+    let world = World::new();
+    world.host.netns.command("iptables -t mangle -F FORWARD");
+    let mut ports = 1000..;
+    wait_until("the policy is enforced again", || {
+        world.allow("Ingress", &json!([{"ports": [{"port": ports.next()}]}]));
+        world.closed() == "ba80 ba81 ca80 ca81"
+    });
+}
+
+#[test]
 fn a_pod_does_not_start_without_its_rules() {
     let world = World::new();
     let starts = |namespace: &'static str, name: &'static str| {

@@ -249,7 +249,7 @@ impl Worker {
             if all {
                 owned.restore(&rules).await?;
             } else {
-                owned.update(&rules).await?;
+                owned.replace(&rules).await?;
             }
         }
         self.written = true;

@@ -2,7 +2,7 @@
 
 use crate::model::{Family, Protocol};
 use crate::rule::{Chains, Match, Rule, Table, Target};
-use orlop_netfilter::{NetfilterError, rules_generation, run};
+use orlop_netfilter::{NetfilterError, new_mark, rules_generation, run};
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
@@ -38,8 +38,8 @@ pub(crate) struct Nftables {
     family: Family,
     /// Chains that remember clients, in a set of their name.
     sets: BTreeSet<String>,
-    /// Counts what was written. A chain holds it, so that an older copy of the table is noticed.
-    writes: u64,
+    /// An empty chain whose name changes with each write, so that an older copy of the table is noticed.
+    mark: String,
     /// The kernel's count of changes when all was last found intact.
     seen: Option<u32>,
 }
@@ -50,7 +50,7 @@ async fn nft(text: &str) -> Result<String, NetfilterError> {
 
 impl Nftables {
     pub(crate) const fn new(family: Family) -> Self {
-        Self { family, sets: BTreeSet::new(), writes: 0, seen: None }
+        Self { family, sets: BTreeSet::new(), mark: String::new(), seen: None }
     }
 
     const fn ip(&self) -> &'static str {
@@ -82,11 +82,16 @@ impl Nftables {
         if generation.is_some() && generation == self.seen {
             return Ok(true);
         }
-        self.seen = generation;
-        match run("nft", &["list", "chain", self.ip(), TABLE, "canary"], None).await {
-            Err(NetfilterError::Failed { .. }) => Ok(false),
-            listed => Ok(listed?.contains(&format!("\"{}\"", self.writes))),
+        // `flush table` keeps the chains, but empties the canary.
+        for (chain, wanted) in [("canary", "return"), (self.mark.as_str(), "chain")] {
+            match run("nft", &["list", "chain", self.ip(), TABLE, chain], None).await {
+                Ok(listed) if listed.contains(wanted) => {}
+                Ok(_) | Err(NetfilterError::Failed { .. }) => return Ok(false),
+                Err(error) => return Err(error),
+            }
         }
+        self.seen = generation;
+        Ok(true)
     }
 
     fn spell(&mut self, out: &mut String, chains: &Chains, whole: bool) -> fmt::Result {
@@ -94,7 +99,7 @@ impl Nftables {
             (format!("{} {TABLE}", self.ip()), String::new(), String::new());
         if whole {
             self.sets.clear();
-            writeln!(out, "add table {table}\nadd chain {table} canary")?;
+            writeln!(out, "add table {table}\nadd chain {table} canary\nadd rule {table} canary return")?;
             for (name, hook, rules) in FIXED {
                 let hook = if hook.is_empty() { String::new() } else { format!("{{ type {hook}; }}") };
                 writeln!(out, "add chain {table} {name} {hook}")?;
@@ -103,13 +108,12 @@ impl Nftables {
             if self.family == Family::V4 {
                 writeln!(lines, "add rule {table} filter-input {LOCALNET}")?;
             }
+        } else {
+            // Fails the transaction if a saved copy has replaced the table: its other chains are out of date.
+            writeln!(out, "delete chain {table} {}", self.mark)?;
         }
-        self.writes += 1;
-        writeln!(
-            out,
-            "flush chain {table} canary\nadd rule {table} canary return comment \"{}\"",
-            self.writes
-        )?;
+        self.mark = format!("canary-{}", new_mark());
+        writeln!(out, "add chain {table} {}", self.mark)?;
         for ((of, name), rules) in chains {
             let prefix = if *of == Table::Filter { "filter-" } else { "" };
             let chain = format!("{table} {prefix}{name}");

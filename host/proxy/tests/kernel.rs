@@ -19,6 +19,7 @@ const NODES: Gvr = Gvr::new("", "v1", "nodes");
 /// A host with three pods, a machine outside, and a proxy.
 struct World {
     mode: Mode,
+    canary: Duration,
     host: Host,
     pods: BTreeMap<&'static str, Netns>,
     outside: Netns,
@@ -40,14 +41,22 @@ impl World {
         }
         let api = MemoryApi::new();
         api.put(&NODES, json!({"metadata": {"name": "here"}, "spec": {"podCIDR": "10.88.0.0/16"}})).unwrap();
-        Self { mode, host, pods, outside, api, cancel: CancellationToken::new() }
+        Self {
+            mode,
+            canary: Duration::from_millis(300),
+            host,
+            pods,
+            outside,
+            api,
+            cancel: CancellationToken::new(),
+        }
     }
 
     fn start(&mut self) {
         self.cancel = CancellationToken::new();
         let (cancel, client) = (self.cancel.clone(), self.api.client());
         let config = Config {
-            canary: Duration::from_millis(300),
+            canary: self.canary,
             mode: Some(self.mode),
             service_cidr: "10.96.0.0/16".into(),
             ..Config::new("here", None)
@@ -428,6 +437,31 @@ fn load_balancers(mode: Mode) {
     }
 }
 
+/// As `netfilter-persistent reload` does. An update that came before the next check used to hide it.
+fn saved_rules_are_loaded_again(mode: Mode) {
+    let mut world = World::new(mode);
+    world.canary = Duration::from_secs(3600);
+    for (name, ip) in [("web", "10.96.0.10"), ("other", "10.96.0.11")] {
+        world.service(name, json!({"clusterIP": ip}));
+        world.endpoints(name, "TCP", &[("a", "")]);
+    }
+    world.start();
+    let saved = world.rules();
+    world.endpoints("web", "TCP", &[("b", "")]);
+    world.wait_for_rule("10.88.1.2:8080");
+    let (load, saved) = match mode {
+        Mode::Iptables => ("iptables-restore", saved),
+        Mode::Nftables => ("nft -f -", format!("flush ruleset\n{saved}")),
+    };
+    world.host.netns.run(move || {
+        let script = format!("printf %s \"$0\" | {load}");
+        assert!(std::process::Command::new("sh").args(["-c", &script, &saved]).status().unwrap().success());
+    });
+    world.endpoints("other", "TCP", &[("c", "")]);
+    world.wait_for_rule("10.88.2.2:8080");
+    world.wait_for_rule("10.88.1.2:8080");
+}
+
 macro_rules! in_both_modes {
     ($($test:ident),*) => {$(
         mod $test {
@@ -448,6 +482,7 @@ in_both_modes!(
     udp_clients_follow_the_endpoints,
     many_services_and_none,
     external_ips_shadow_nothing,
+    saved_rules_are_loaded_again,
     load_balancers
 );
 
@@ -470,8 +505,10 @@ fn modes_take_over_from_each_other() {
     world.cancel.cancel();
     world.mode = Mode::Nftables;
     world.start();
-    world.host.netns.command("nft flush ruleset");
-    world.wait_for_rule("10.88.0.2:8080");
+    for damage in ["nft flush ruleset", "nft flush table ip orlop-proxy"] {
+        world.host.netns.command(damage);
+        world.wait_for_rule("10.88.0.2:8080");
+    }
     world.endpoints("web", "TCP", &[("b", "")]);
     world.wait_for_no_rule("10.88.0.2:8080");
     assert_eq!(world.rules().matches("set KUBE-SEP-").count(), 1);
