@@ -1,5 +1,6 @@
 //! Types that are defined at run time: one row per served version, like those that are built in.
 
+pub(crate) mod correlation;
 pub(crate) mod json_path;
 pub mod openapi;
 pub(crate) mod patterns;

@@ -70,17 +70,6 @@ impl Instances {
         }
     }
 
-    /// Faults that the change brought: what was wrong before does not keep the rest from changing.
-    fn new_faults(&self, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = validate::object(&self.custom, new);
-        if !faults.is_empty() {
-            let before = validate::object(&self.custom, old);
-            faults.retain(|f| !before.contains(f));
-        }
-        self.check_rules(&mut faults, new, Some(old));
-        faults
-    }
-
     /// Adds the faults by the rules of the schema.
     fn check_rules(&self, faults: &mut Vec<Cause>, new: &Value, old: Option<&Value>) {
         let Some(rules) = self.rules.get_or_init(|| Validator::new(&self.custom.schema)) else { return };
@@ -129,11 +118,25 @@ impl Strategy for Instances {
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        self.new_faults(new, old)
+        let mut faults =
+            validate::update(&self.custom.patterns, &self.custom.schema, new, Some(old), &Path::root());
+        self.check_rules(&mut faults, new, Some(old));
+        faults
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        self.new_faults(new, old)
+        let mut faults = match (at(&self.custom.schema, &["properties", "status"]), new.get("status")) {
+            (Some(schema), Some(status)) => validate::update(
+                &self.custom.patterns,
+                schema,
+                status,
+                old.get("status"),
+                &Path::new("status"),
+            ),
+            _ => Vec::new(),
+        };
+        self.check_rules(&mut faults, new, Some(old));
+        faults
     }
 
     fn allow_unconditional_update(&self) -> bool {

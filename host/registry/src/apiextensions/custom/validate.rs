@@ -1,6 +1,9 @@
 //! Instances against their schema, in upstream's words.
+//!
+//! An update is ratcheted: a value that it leaves unchanged is not checked, because the schema may be newer than the value.
 
 use super::Custom;
+use super::correlation::{OldItems, is_equivalent};
 use super::patterns::Patterns;
 use crate::json::{items, text};
 use orlop_apimachinery::extent::Extent;
@@ -25,6 +28,28 @@ pub(crate) fn object(custom: &Custom, value: &Value) -> Vec<Cause> {
     Validation::new(&custom.patterns).errors(&custom.schema, value, &Path::root())
 }
 
+/// Faults of the values that an update changes. `schema` is that of the values at `path`.
+pub(super) fn update(
+    patterns: &Patterns,
+    schema: &Value,
+    new: &Value,
+    old: Option<&Value>,
+    path: &Path,
+) -> Vec<Cause> {
+    let run = |value, old, finds_duplicates| {
+        Validation::new(patterns).run(schema, value, old, path, finds_duplicates)
+    };
+    let has_duplicates = |faults: &[Cause]| faults.iter().any(|fault| fault.reason == "FieldValueDuplicate");
+    let faults = run(new, old, true);
+    // As upstream: an object that has a duplicate list item anywhere may get more.
+    match old {
+        Some(before) if has_duplicates(&faults) && has_duplicates(&run(before, None, true)) => {
+            run(new, old, false)
+        }
+        _ => faults,
+    }
+}
+
 /// Validates values against schemas, all within one budget of [`MAX_STEPS`].
 pub(crate) struct Validation<'a> {
     pub(crate) patterns: &'a Patterns,
@@ -37,8 +62,20 @@ impl<'a> Validation<'a> {
     }
 
     pub(crate) fn errors(&self, schema: &Value, value: &Value, path: &Path) -> Vec<Cause> {
-        let mut check = Check { validation: self, faults: Vec::new(), max_faults: MAX_CAUSES };
-        check.at(schema, value, path);
+        self.run(schema, value, None, path, true)
+    }
+
+    fn run(
+        &self,
+        schema: &Value,
+        value: &Value,
+        old: Option<&Value>,
+        path: &Path,
+        finds_duplicates: bool,
+    ) -> Vec<Cause> {
+        let mut check =
+            Check { validation: self, faults: Vec::new(), max_faults: MAX_CAUSES, finds_duplicates };
+        check.changed(schema, value, old, path);
         if self.steps.get() <= MAX_STEPS {
             return check.faults;
         }
@@ -59,6 +96,7 @@ struct Check<'a> {
     validation: &'a Validation<'a>,
     faults: Vec<Cause>,
     max_faults: usize,
+    finds_duplicates: bool,
 }
 
 /// What a schema calls the value.
@@ -108,7 +146,19 @@ impl Check<'_> {
         self.put(field::invalid(path, value.clone(), detail.trim_start()));
     }
 
-    fn at(&mut self, schema: &Value, value: &Value, path: &Path) {
+    /// Checks a value unless it is what it was before.
+    fn changed(&mut self, schema: &Value, value: &Value, old: Option<&Value>, path: &Path) {
+        if old == Some(value) {
+            return;
+        }
+        let before = self.faults.len();
+        self.at(schema, value, old, path);
+        if self.faults.len() > before && old.is_some_and(|old| is_equivalent(schema, value, old)) {
+            self.faults.truncate(before);
+        }
+    }
+
+    fn at(&mut self, schema: &Value, value: &Value, old: Option<&Value>, path: &Path) {
         let listed = items(schema, &["enum"]).len() + items(schema, &["required"]).len();
         let bytes = path.as_str().len() / 16 + value.as_str().map_or(0, str::len);
         let steps = 1 + listed / ITEMS_PER_STEP + bytes / BYTES_PER_STEP;
@@ -134,11 +184,11 @@ impl Check<'_> {
         match value {
             Value::String(s) => self.string(schema, s, value, path),
             Value::Number(n) => self.number(schema, n, value, path),
-            Value::Array(items) => self.array(schema, items, value, path),
-            Value::Object(map) => self.map(schema, map, value, path),
+            Value::Array(items) => self.array(schema, items, value, old, path),
+            Value::Object(map) => self.map(schema, map, value, old, path),
             Value::Null | Value::Bool(_) => {}
         }
-        self.junctors(schema, value, path);
+        self.junctors(schema, value, old, path);
     }
 
     fn typed(&mut self, schema: &Value, value: &Value, path: &Path) -> bool {
@@ -220,7 +270,7 @@ impl Check<'_> {
         }
     }
 
-    fn array(&mut self, schema: &Value, items: &[Value], value: &Value, path: &Path) {
+    fn array(&mut self, schema: &Value, items: &[Value], value: &Value, old: Option<&Value>, path: &Path) {
         if let Some(most) = size(schema, "maxItems")
             && items.len() > most
         {
@@ -244,6 +294,7 @@ impl Check<'_> {
             _ if is(schema, "uniqueItems") => Some(Value::to_string as fn(&Value) -> String),
             _ => None,
         };
+        let old_items = OldItems::new(schema, old);
         let mut seen = std::collections::HashSet::new();
         for (index, item) in items.iter().enumerate() {
             let is_compared = identity.is_some() || !keys.is_empty();
@@ -255,7 +306,7 @@ impl Check<'_> {
             }
             let here = path.index(index);
             if let Some(inner) = schema.get("items") {
-                self.at(inner, item, &here);
+                self.changed(inner, item, old_items.of(item), &here);
             }
             let (id, shown) = match identity {
                 Some(identity) => (identity(item), item.clone()),
@@ -267,13 +318,20 @@ impl Check<'_> {
                 }
                 None => continue,
             };
-            if !seen.insert(id) {
+            if self.finds_duplicates && !seen.insert(id) {
                 self.put(field::duplicate(&here, shown));
             }
         }
     }
 
-    fn map(&mut self, schema: &Value, map: &Map<String, Value>, value: &Value, path: &Path) {
+    fn map(
+        &mut self,
+        schema: &Value,
+        map: &Map<String, Value>,
+        value: &Value,
+        old: Option<&Value>,
+        path: &Path,
+    ) {
         let child = |key: &str| if path.as_str().is_empty() { Path::new(key) } else { path.child(key) };
         if let Some(most) = size(schema, "maxProperties")
             && map.len() > most
@@ -306,40 +364,45 @@ impl Check<'_> {
             return;
         }
         for (key, inner) in map {
-            if let Some(known) = properties.and_then(|p| p.get(key)) {
-                self.at(known, inner, &child(key));
-            } else if let Some(known) = additional {
-                self.at(known, inner, &child(key));
+            if let Some(known) = properties.and_then(|p| p.get(key)).or(additional) {
+                self.changed(known, inner, old.and_then(|old| old.get(key)), &child(key));
             }
         }
     }
 
     /// Whether the value has no fault by `schema`.
-    fn passes(&self, schema: &Value, value: &Value) -> bool {
-        let mut other = Check { validation: self.validation, faults: Vec::new(), max_faults: 1 };
-        other.at(schema, value, &Path::root());
+    fn passes(&self, schema: &Value, value: &Value, old: Option<&Value>) -> bool {
+        let mut other = Check { faults: Vec::new(), max_faults: 1, ..*self };
+        other.again(schema, value, old, &Path::root());
         other.faults.is_empty()
     }
 
-    fn junctors(&mut self, schema: &Value, value: &Value, path: &Path) {
+    /// Checks a value against one more schema, and pays for comparing it with the old one again.
+    fn again(&mut self, schema: &Value, value: &Value, old: Option<&Value>, path: &Path) {
+        if old.is_none_or(|old| self.spend_on(old)) {
+            self.at(schema, value, old, path);
+        }
+    }
+
+    fn junctors(&mut self, schema: &Value, value: &Value, old: Option<&Value>, path: &Path) {
         let list = |key: &str| schema.get(key).and_then(Value::as_array);
         for inner in list("allOf").into_iter().flatten() {
-            self.at(inner, value, path);
+            self.again(inner, value, old, path);
         }
         if let Some(any) = list("anyOf")
             && !any.is_empty()
-            && !any.iter().any(|s| self.passes(s, value))
+            && !any.iter().any(|s| self.passes(s, value, old))
         {
             self.invalid(path, value, "must validate at least one schema (anyOf)");
         }
         if let Some(one) = list("oneOf")
             && !one.is_empty()
-            && one.iter().filter(|s| self.passes(s, value)).count() != 1
+            && one.iter().filter(|s| self.passes(s, value, old)).count() != 1
         {
             self.invalid(path, value, "must validate one and only one schema (oneOf)");
         }
         if let Some(not) = schema.get("not").filter(|n| n.is_object())
-            && self.passes(not, value)
+            && self.passes(not, value, None)
         {
             self.invalid(path, value, "must not validate the schema (not)");
         }
