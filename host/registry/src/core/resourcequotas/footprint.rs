@@ -3,13 +3,16 @@
 use super::scopes::Facts;
 use super::{Amounts, amounts, pods};
 use crate::at;
-use crate::json::{items, text};
+use crate::json::{items, number, text};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::quantity::{Format, Quantity};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const CLASS: &str = ".storageclass.storage.k8s.io/";
+const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
+/// The most devices that one claim can be allocated, which a request for all of them is charged.
+const MAX_DEVICES: i64 = 32;
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 /// Types of the core group that quotas count under their own name, too.
 const ALIASED: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
@@ -20,7 +23,7 @@ pub struct Footprint {
     pub(super) group: String,
     pub(super) resource: String,
     pub(super) amounts: Amounts,
-    /// Of pods alone.
+    /// Of pods and PersistentVolumeClaims alone.
     pub(super) facts: Option<Facts>,
     /// Resources that containers of a pod do not specify, with their names.
     pub(super) unspecified: Vec<(&'static str, BTreeSet<String>)>,
@@ -41,14 +44,18 @@ impl Footprint {
             unspecified: Vec::new(),
         };
         match &*gvr.resource {
+            _ if is_resource_claim(gvr) => all.extend(devices(object)),
             _ if !gvr.group.is_empty() => {}
             "pods" => {
                 all.extend(pods::usage(object, now));
-                out.facts = Some(Facts::of(object));
+                out.facts = Some(Facts::of_pod(object));
                 out.unspecified = pods::unspecified(object);
             }
             "services" => all.extend(service(object)),
-            "persistentvolumeclaims" => all.extend(claim(object)),
+            "persistentvolumeclaims" => {
+                all.extend(claim(object));
+                out.facts = Some(Facts::of_claim(object));
+            }
             name if ALIASED.contains(&name) => {
                 all.insert(name.to_owned(), one());
             }
@@ -61,8 +68,33 @@ impl Footprint {
     /// Whether what an object of this resource takes depends on more than that it is there.
     #[must_use]
     pub fn varies(gvr: &Gvr) -> bool {
-        gvr.group.is_empty() && matches!(&*gvr.resource, "pods" | "services" | "persistentvolumeclaims")
+        is_resource_claim(gvr)
+            || (gvr.group.is_empty()
+                && matches!(&*gvr.resource, "pods" | "services" | "persistentvolumeclaims"))
     }
+}
+
+fn is_resource_claim(gvr: &Gvr) -> bool {
+    gvr.group == "resource.k8s.io" && gvr.resource == "resourceclaims"
+}
+
+/// The devices that a ResourceClaim may get, by class. Of alternatives, each class counts with its largest.
+fn devices(claim: &Value) -> Amounts {
+    let mut total = Amounts::new();
+    for request in items(claim, &["spec", "devices", "requests"]) {
+        let mut largest = BTreeMap::new();
+        for option in items(request, &["firstAvailable"]).iter().chain(request.get("exactly")) {
+            let is_all = text(option, &["allocationMode"]) == "All";
+            let count = if is_all { MAX_DEVICES } else { number(option, &["count"]) };
+            let most = largest.entry(text(option, &["deviceClassName"])).or_default();
+            *most = count.max(*most);
+        }
+        for (class, count) in largest {
+            let sum = total.entry(format!("{class}{DEVICES}")).or_default();
+            *sum = sum.add(Quantity::new(count, Format::DecimalSi));
+        }
+    }
+    total
 }
 
 fn whole(count: usize) -> Quantity {
@@ -124,6 +156,9 @@ pub(super) fn counted(name: &str) -> Option<(&str, &str)> {
     if let Some(counted) = name.strip_prefix("count/") {
         let (resource, group) = counted.split_once('.').unwrap_or((counted, ""));
         return Some((group, resource));
+    }
+    if name.ends_with(DEVICES) {
+        return Some(("resource.k8s.io", "resourceclaims"));
     }
     let claims = ["persistentvolumeclaims", "requests.storage"];
     if claims.contains(&name) || name.split_once(CLASS).is_some_and(|(_, rest)| claims.contains(&rest)) {

@@ -1,4 +1,4 @@
-//! Scopes: which pods a quota counts.
+//! Scopes: which pods or PersistentVolumeClaims a quota counts.
 
 use super::amounts;
 use crate::at;
@@ -10,29 +10,74 @@ use orlop_apimachinery::status::{Cause, MAX_CAUSES};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const SCOPES: [&str; 6] = [
+const SCOPES: [&str; 7] = [
     "BestEffort",
     "CrossNamespacePodAffinity",
     "NotBestEffort",
     "NotTerminating",
     "PriorityClass",
     "Terminating",
+    "VolumeAttributesClass",
 ];
 const OPPOSITES: [[&str; 2]; 2] = [["BestEffort", "NotBestEffort"], ["Terminating", "NotTerminating"]];
 const COMPUTE: [&str; 6] =
     ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
-/// What scopes ask about a pod.
+/// What scopes ask about an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Facts {
+    Pod(PodFacts),
+    /// The VolumeAttributesClasses that a PersistentVolumeClaim has, asks for or is changing to.
+    Claim(BTreeSet<String>),
+}
+
+impl Facts {
+    pub(super) fn of_pod(pod: &Value) -> Self {
+        Self::Pod(PodFacts::of(pod))
+    }
+
+    pub(super) fn of_claim(claim: &Value) -> Self {
+        let classes = [
+            text(claim, &["spec", "volumeAttributesClassName"]),
+            text(claim, &["status", "currentVolumeAttributesClassName"]),
+            text(claim, &["status", "modifyVolumeStatus", "targetVolumeAttributesClassName"]),
+        ];
+        Self::Claim(classes.into_iter().filter(|class| !class.is_empty()).map(str::to_owned).collect())
+    }
+
+    fn match_scope(&self, scope: &str, operator: &str, values: &[Value]) -> bool {
+        match self {
+            Self::Pod(pod) => pod.match_scope(scope, operator, values),
+            Self::Claim(_) if scope != "VolumeAttributesClass" => false,
+            Self::Claim(classes) if classes.is_empty() => selects(scope, operator, values, ""),
+            Self::Claim(classes) => classes.iter().any(|class| selects(scope, operator, values, class)),
+        }
+    }
+}
+
+/// Whether a scope selector matches the name of a class, which is empty for none.
+fn selects(scope: &str, operator: &str, values: &[Value], class: &str) -> bool {
+    let operator = match operator {
+        "In" => Operator::In,
+        "NotIn" => Operator::NotIn,
+        "DoesNotExist" => Operator::DoesNotExist,
+        _ => Operator::Exists,
+    };
+    let values = values.iter().filter_map(Value::as_str).map(str::to_owned).collect();
+    let class = Some(class).filter(|class| !class.is_empty());
+    Requirement::new(scope, operator, values).is_ok_and(|requirement| requirement.matches(class))
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Facts {
+pub(super) struct PodFacts {
     is_terminating: bool,
     is_best_effort: bool,
     has_cross_namespace_affinity: bool,
     priority_class: String,
 }
 
-impl Facts {
-    pub(super) fn of(pod: &Value) -> Self {
+impl PodFacts {
+    fn of(pod: &Value) -> Self {
         let spec = pod.get("spec").unwrap_or(&Value::Null);
         let terms = ["podAffinity", "podAntiAffinity"].into_iter().flat_map(|kind| {
             let list = |when| items(spec, &["affinity", kind, when]).iter();
@@ -60,23 +105,13 @@ impl Facts {
             "BestEffort" => self.is_best_effort,
             "NotBestEffort" => !self.is_best_effort,
             "CrossNamespacePodAffinity" => self.has_cross_namespace_affinity,
-            "PriorityClass" => {
-                let operator = match operator {
-                    "In" => Operator::In,
-                    "NotIn" => Operator::NotIn,
-                    "DoesNotExist" => Operator::DoesNotExist,
-                    _ => Operator::Exists,
-                };
-                let values = values.iter().filter_map(Value::as_str).map(str::to_owned).collect();
-                let class = Some(self.priority_class.as_str()).filter(|class| !class.is_empty());
-                Requirement::new(scope, operator, values).is_ok_and(|r| r.matches(class))
-            }
+            "PriorityClass" => selects(scope, operator, values, &self.priority_class),
             _ => false,
         }
     }
 }
 
-/// Whether the scopes of a quota take in an object; those without `facts` are no pods, and in no scope.
+/// Whether the scopes of a quota take in an object; those without `facts` are in no scope.
 pub(super) fn match_all(quota: &Value, facts: Option<&Facts>) -> bool {
     let matches = |scope: &str, operator: &str, values: &[Value]| {
         facts.is_some_and(|facts| facts.match_scope(scope, operator, values))
@@ -102,7 +137,11 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
                 let value = if path == name_path { shown.clone() } else { (*scope).into() };
                 faults.push(invalid(name_path, value, "unsupported scope"));
             }
-            let fits = |name: &str| name == "pods" || (*scope != "BestEffort" && COMPUTE.contains(&name));
+            let fits = |name: &str| match *scope {
+                "VolumeAttributesClass" => matches!(name, "persistentvolumeclaims" | "requests.storage"),
+                "BestEffort" => name == "pods",
+                _ => name == "pods" || COMPUTE.contains(&name),
+            };
             let unfit = hard.keys().filter(|n| SCOPES.contains(scope) && super::is_standard(n) && !fits(n));
             for _ in unfit.take(MAX_CAUSES) {
                 faults.push(invalid(path, shown.clone(), "unsupported scope applied to resource"));
@@ -121,7 +160,10 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
     all(&here, &here.child("scopeName"), &scopes, selector);
     for one in expressions {
         let (scope, operator) = (text(one, &["scopeName"]), text(one, &["operator"]));
-        if scope != "PriorityClass" && SCOPES.contains(&scope) && operator != "Exists" {
+        if !matches!(scope, "PriorityClass" | "VolumeAttributesClass")
+            && SCOPES.contains(&scope)
+            && operator != "Exists"
+        {
             let why = "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
             faults.push(invalid(&here.child("operator"), operator, why));
         }

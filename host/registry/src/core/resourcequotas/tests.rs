@@ -185,3 +185,40 @@ fn faults_are_named_in_upstreams_words() {
         ],
     );
 }
+
+#[test]
+fn devices_are_counted_by_class() {
+    let option =
+        |class, count| json!({"deviceClassName": class, "allocationMode": "ExactCount", "count": count});
+    let claim = json!({"spec": {"devices": {"requests": [
+        {"exactly": option("gpu", 2)},
+        {"firstAvailable": [option("gpu", 1), option("gpu", 3), {"deviceClassName": "nic", "allocationMode": "All"}]}]}}});
+    let gvr = Gvr::new("resource.k8s.io", "v1", "resourceclaims");
+    let claim = new(Footprint::of(&gvr, &claim, jiff::Timestamp::UNIX_EPOCH));
+    let devices = |gpu: &str, nic: &str| json!({"gpu.deviceclass.resource.k8s.io/devices": gpu, "nic.deviceclass.resource.k8s.io/devices": nic});
+    let with_used = |used| quota(json!({}), devices("5", "40"), used);
+    assert_eq!(charge(&with_used(devices("0", "1")), &claim), Ok(Some(devices("5", "33"))));
+    assert!(charge(&with_used(devices("1", "0")), &claim).is_err());
+    assert_eq!(tracked(&with_used(json!({}))), [("resource.k8s.io".into(), "resourceclaims".into())].into());
+}
+
+#[test]
+fn a_claim_counts_for_each_attributes_class_that_it_refers_to() {
+    let claim = |wanted: &str, current: &str| {
+        let claim = json!({"spec": {"volumeAttributesClassName": wanted},
+            "status": {"currentVolumeAttributesClassName": current}});
+        footprint("persistentvolumeclaims", &claim)
+    };
+    let scope = json!({"scopeName": "VolumeAttributesClass", "operator": "In", "values": ["gold"]});
+    let spec =
+        json!({"hard": {"persistentvolumeclaims": "1"}, "scopeSelector": {"matchExpressions": [scope]}});
+    let mut faults = Vec::new();
+    scopes::faults(&spec, &Path::new("spec"), &mut faults);
+    assert_eq!(faults, []);
+
+    let full = quota(spec.clone(), spec["hard"].clone(), spec["hard"].clone());
+    let claims = [claim("gold", ""), claim("silver", "gold"), claim("silver", "silver"), claim("", "")];
+    assert_eq!(count(&full, claims.into_iter()), json!({"persistentvolumeclaims": "2"}));
+    let change = Consumption { old: Some(claim("silver", "silver")), ..new(claim("gold", "silver")) };
+    assert!(charge(&full, &change).is_err());
+}
