@@ -1,6 +1,6 @@
-//! One question to one name server: by UDP, and by TCP where the answer is too long for that.
+//! One query to one name server: by UDP, and by TCP if the response is truncated or damaged.
 
-use crate::wire::{Message, Name, UDP_SIZE, flag, question};
+use crate::wire::{Code, Message, Name, flag, kind, question};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -8,8 +8,17 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// How long a server may take. Clients ask again after five seconds, and some after less.
-const PATIENCE: Duration = Duration::from_millis(1500);
+/// How long the retry by TCP may take. Firewalls often drop it, and the truncated response may then still be of use.
+const TCP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How a query is sent. A server that does not respond to one is tried with the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Udp,
+    /// Without EDNS and the AD flag, which old servers and some firewalls reject or drop.
+    PlainUdp,
+    Tcp,
+}
 
 /// What is asked. Answers to equal questions are equal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -23,57 +32,102 @@ pub(crate) struct Question {
     pub(crate) dnssec: Option<bool>,
 }
 
+/// The response code, if a message begins like a response to the query `id`.
+fn response_code(message: &[u8], id: u16) -> Option<Code> {
+    let [id_high, id_low, flags_high, flags_low] = *message.first_chunk::<4>()?;
+    let flags = u16::from_be_bytes([flags_high, flags_low]);
+    (u16::from_be_bytes([id_high, id_low]) == id && flags & flag::RESPONSE != 0).then_some(Code::of(flags))
+}
+
 impl Question {
-    fn bytes(&self, id: u16) -> Vec<u8> {
-        let mut flags = flag::RECURSION_DESIRED | flag::AUTHENTIC;
+    fn bytes(&self, id: u16, is_plain: bool) -> Vec<u8> {
+        let mut flags = flag::RECURSION_DESIRED;
+        if !is_plain {
+            flags |= flag::AUTHENTIC;
+        }
         if self.unchecked {
             flags |= flag::CHECKING_DISABLED;
         }
-        question(id, flags, &self.name, self.kind, self.dnssec)
+        question(id, flags, &self.name, self.kind, self.dnssec.filter(|_| !is_plain))
     }
 
-    /// Asks a server.
+    /// Reads a message from the server; `None` unless it is a response to the query `id`.
+    fn read(&self, message: &[u8], id: u16) -> Option<Message> {
+        let code = response_code(message, id)?;
+        if let Some(response) = Message::read(message) {
+            return response.answers(id, &self.name, self.kind).then_some(response);
+        }
+        // Errors often come without the question. Any other response that cannot be read is worth a retry by TCP.
+        let flags = if code.is_answer() { flag::TRUNCATED } else { code as u16 };
+        Some(Message::empty(id, flag::RESPONSE | flags, &self.name, self.kind))
+    }
+
+    /// Asks a server, and waits until the caller gives up. The response is truncated only if TCP failed.
     ///
     /// # Errors
-    /// Where it does not answer in time, or what comes is no answer.
-    pub(crate) async fn ask(&self, server: SocketAddr) -> io::Result<Message> {
-        let answer = timeout(PATIENCE, self.ask_udp(server)).await??;
-        if answer.flags & flag::TRUNCATED == 0 {
-            return Ok(answer);
+    /// The server is unreachable, or sent nothing usable.
+    pub(crate) async fn ask(&self, server: SocketAddr, mode: Mode) -> io::Result<Message> {
+        let (by_tcp, is_plain) = (mode == Mode::Tcp, mode == Mode::PlainUdp);
+        let response = self.ask_once(server, by_tcp, is_plain).await?;
+        // RFC 6891, section 7.
+        if !is_plain && matches!(Code::of(response.flags), Code::FormatError | Code::NotImplemented) {
+            return self.ask_once(server, by_tcp, true).await;
         }
-        match timeout(PATIENCE, self.ask_tcp(server)).await {
-            Ok(Ok(whole)) => Ok(whole),
-            // A part is better than nothing.
-            _ => Ok(answer),
-        }
+        Ok(response)
     }
 
-    async fn ask_udp(&self, server: SocketAddr) -> io::Result<Message> {
+    async fn ask_once(&self, server: SocketAddr, by_tcp: bool, is_plain: bool) -> io::Result<Message> {
+        let mut response = if by_tcp {
+            self.ask_tcp(server, is_plain).await?
+        } else {
+            self.ask_udp(server, is_plain).await?
+        };
+        if response.is_truncated()
+            && !by_tcp
+            && let Ok(Ok(whole)) = timeout(TCP_TIMEOUT, self.ask_tcp(server, is_plain)).await
+            && Code::of(whole.flags).is_answer()
+        {
+            response = whole;
+        }
+        // Without a record of the requested type, a truncated response would read as proof that there is none.
+        let has_records =
+            response.answers.iter().any(|record| record.kind == self.kind || self.kind == kind::ANY);
+        if response.is_truncated() && Code::of(response.flags) == Code::NoError && !has_records {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the response is truncated or damaged"));
+        }
+        Ok(response)
+    }
+
+    async fn ask_udp(&self, server: SocketAddr, is_plain: bool) -> io::Result<Message> {
         let any: IpAddr =
             if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         // A port of its own for each question: whoever wants to forge an answer must guess that, too.
         let socket = UdpSocket::bind((any, 0)).await?;
         socket.connect(server).await?;
         let id = rand::random();
-        socket.send(&self.bytes(id)).await?;
-        let mut buffer = [0; UDP_SIZE as usize];
+        socket.send(&self.bytes(id, is_plain)).await?;
+        // Some servers ignore the size that a query allows. Memory that is not written to costs nothing.
+        let mut buffer = Vec::with_capacity(u16::MAX.into());
         loop {
-            let length = socket.recv(&mut buffer).await?;
-            let answer = buffer.get(..length).and_then(Message::read);
-            if let Some(answer) = answer.filter(|answer| answer.answers(id, &self.name, self.kind)) {
-                return Ok(answer);
+            buffer.clear();
+            socket.recv_buf(&mut buffer).await?;
+            if let Some(response) = self.read(&buffer, id) {
+                return Ok(response);
             }
         }
     }
 
-    async fn ask_tcp(&self, server: SocketAddr) -> io::Result<Message> {
+    async fn ask_tcp(&self, server: SocketAddr, is_plain: bool) -> io::Result<Message> {
         let mut stream = TcpStream::connect(server).await?;
         let id = rand::random();
-        let question = self.bytes(id);
+        let question = self.bytes(id, is_plain);
         stream.write_all(&[&(question.len() as u16).to_be_bytes(), &question[..]].concat()).await?;
-        let mut answer = vec![0; stream.read_u16().await?.into()];
-        stream.read_exact(&mut answer).await?;
-        let answer = Message::read(&answer).filter(|answer| answer.answers(id, &self.name, self.kind));
-        answer.ok_or_else(|| io::ErrorKind::InvalidData.into())
+        loop {
+            let mut message = vec![0; stream.read_u16().await?.into()];
+            stream.read_exact(&mut message).await?;
+            if let Some(response) = self.read(&message, id) {
+                return Ok(response);
+            }
+        }
     }
 }

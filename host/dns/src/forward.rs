@@ -4,7 +4,7 @@
 //! Where a name server of the node asks us in turn, its question waits for the one that is under way, and both end in time.
 
 use crate::answers::Answers;
-use crate::exchange::Question;
+use crate::exchange::{Mode, Question};
 use crate::limits::Limits;
 use crate::upstream::Upstream;
 use crate::wire::{Code, Message, Name, Query, Record, Reply, flag};
@@ -14,13 +14,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
 
-/// How long all servers together may take.
-const PATIENCE: Duration = Duration::from_millis(4500);
+/// How long all servers together may take. Clients retry after five seconds.
+const TIMEOUT: Duration = Duration::from_millis(4500);
+/// After this time without a response the next attempt starts. Earlier ones go on, so a slow server can still respond.
+const NEXT_ATTEMPT: Duration = Duration::from_secs(1);
+/// The same after a server that did not respond last time.
+const NEXT_ATTEMPT_AFTER_SILENT: Duration = Duration::from_millis(100);
 /// Questions at once, of all pods and of one.
-const MOST_QUESTIONS: (usize, usize) = (256, 128);
-/// A server that gave no answer is asked last for so long.
+const MAX_QUESTIONS: (usize, usize) = (256, 128);
+/// A server that did not respond is asked last for so long.
 const SILENCE: Duration = Duration::from_secs(10);
+/// When the record of a silent server is dropped.
+const SILENCE_EXPIRY: Duration = Duration::from_mins(10);
 
 /// `None` where no server had an answer.
 type Answer = Option<Arc<Message>>;
@@ -39,7 +46,7 @@ impl Forwarder {
     pub(crate) fn new(upstream: Upstream) -> Self {
         Self {
             upstream,
-            limits: Limits::new(MOST_QUESTIONS.0, MOST_QUESTIONS.1),
+            limits: Limits::new(MAX_QUESTIONS.0, MAX_QUESTIONS.1),
             under_way: Mutex::default(),
             kept: Mutex::default(),
             silent: Mutex::default(),
@@ -86,7 +93,7 @@ impl Forwarder {
             let record = |record: &Record| {
                 let mut record = record.clone();
                 record.ttl = record.ttl.saturating_sub(age);
-                if record.name == question.name {
+                if record.name.wire().eq_ignore_ascii_case(question.name.wire()) {
                     // As the client wrote it.
                     record.name = name.clone();
                 }
@@ -116,37 +123,77 @@ impl Forwarder {
         answer
     }
 
-    /// Asks one server after the other, and those who were silent once more.
+    /// The attempts for a question in their order, each with how long the next one waits for it.
+    fn attempts(&self, question: &Question) -> Vec<(SocketAddr, Mode, Duration)> {
+        let (mut servers, silent) = (self.upstream.servers(&question.name), self.silent.lock());
+        servers.sort_by_key(|server| silent.get(server).is_some_and(|at| at.elapsed() < SILENCE));
+        // A client that wants signatures has no use for a response without EDNS.
+        let second = if question.dnssec == Some(true) { Mode::Udp } else { Mode::PlainUdp };
+        let wait = |server: &SocketAddr| {
+            if silent.contains_key(server) { NEXT_ATTEMPT_AFTER_SILENT } else { NEXT_ATTEMPT }
+        };
+        let round = |mode| servers.iter().map(move |server| (*server, mode, wait(server)));
+        [Mode::Udp, second, Mode::Tcp].into_iter().flat_map(round).collect()
+    }
+
+    fn mark_silent(&self, server: SocketAddr) {
+        let mut silent = self.silent.lock();
+        silent.retain(|_, at| at.elapsed() < SILENCE_EXPIRY);
+        silent.insert(server, Instant::now());
+    }
+
+    /// Returns the first complete answer of any server; failing that a truncated one, or an error such as REFUSED.
     async fn ask_all(&self, question: &Question) -> Answer {
-        let mut servers = self.upstream.servers(&question.name);
-        {
-            let silent = self.silent.lock();
-            servers.sort_by_key(|server| silent.get(server).is_some_and(|at| at.elapsed() < SILENCE));
-        }
-        let asked = async {
-            let mut refusal = None;
-            for _ in 0..2 {
-                for server in std::mem::take(&mut servers) {
-                    match question.ask(server).await {
-                        Ok(answer) if matches!(Code::of(answer.flags), Code::NoError | Code::NameError) => {
+        let (mut attempts, mut running) = (self.attempts(question).into_iter(), JoinSet::new());
+        let (mut responded, mut fallback) = (Vec::new(), None::<Message>);
+        let mut deadline = tokio::time::Instant::now() + TIMEOUT;
+        let response = 'asking: loop {
+            let started = attempts.find(|(server, ..)| !responded.contains(server));
+            let mut next = deadline;
+            if let Some((server, mode, wait)) = started {
+                let question = question.clone();
+                running.spawn(async move { (server, mode, question.ask(server, mode).await) });
+                next = next.min(tokio::time::Instant::now() + wait);
+            }
+            // Until the attempt that was just started has failed or is overdue.
+            loop {
+                let (server, mode, result) = match tokio::time::timeout_at(next, running.join_next()).await {
+                    Ok(Some(Ok(finished))) => finished,
+                    Ok(Some(Err(_))) => break,
+                    Ok(None) => break 'asking fallback,
+                    Err(_) if next >= deadline => break 'asking fallback,
+                    Err(_) => {
+                        started.into_iter().for_each(|(server, ..)| self.mark_silent(server));
+                        break;
+                    }
+                };
+                match result {
+                    Ok(response) => {
+                        // A server that needs another mode stays marked, so that the next query gets there sooner.
+                        if mode == Mode::Udp {
                             self.silent.lock().remove(&server);
-                            return Some(answer);
                         }
-                        // Another may know more.
-                        Ok(answer) => refusal = Some(answer),
-                        Err(error) => {
-                            tracing::debug!(%server, %error, "a name server gave no answer");
-                            let mut silent = self.silent.lock();
-                            silent.retain(|_, at| at.elapsed() < SILENCE);
-                            silent.insert(server, Instant::now());
-                            servers.push(server);
+                        let is_answer = Code::of(response.flags).is_answer();
+                        if is_answer && !response.is_truncated() {
+                            break 'asking Some(response);
                         }
+                        // Another server may know more, but a dead one must not hold this response back for long.
+                        responded.push(server);
+                        fallback = if is_answer { Some(response) } else { fallback.or(Some(response)) };
+                        deadline = deadline.min(tokio::time::Instant::now() + 2 * NEXT_ATTEMPT);
+                        next = next.min(deadline);
+                    }
+                    Err(error) => {
+                        tracing::debug!(%server, %error, "a name server gave no answer");
+                        self.mark_silent(server);
                     }
                 }
+                if started.is_some_and(|(latest, ..)| latest == server) {
+                    break;
+                }
             }
-            refusal
         };
-        let answer = Arc::new(tokio::time::timeout(PATIENCE, asked).await.ok().flatten()?);
+        let answer = Arc::new(response?);
         self.kept.lock().keep(question, &answer);
         Some(answer)
     }

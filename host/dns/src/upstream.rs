@@ -7,7 +7,7 @@ use crate::wire::Name;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::io::Read;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,8 +29,17 @@ pub(crate) struct Settings {
     others: Vec<SocketAddr>,
 }
 
+/// An address with or without a port. A link-local one has a zone: `fe80::1%eth0`, or `[fe80::1%2]:53`.
 fn server(text: &str) -> Option<SocketAddr> {
-    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, PORT)))
+    let Some((address, zone)) = text.split_once('%') else {
+        return text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, PORT)));
+    };
+    let (address, zone, port) = match address.strip_prefix('[').zip(zone.split_once("]:")) {
+        Some((address, (zone, port))) => (address, zone, port.parse().ok()?),
+        None => (address, zone, PORT),
+    };
+    let index = zone.parse().ok().or_else(|| nix::net::if_::if_nametoindex(zone).ok())?;
+    Some(SocketAddrV6::new(address.parse().ok()?, port, 0, index).into())
 }
 
 fn servers(texts: &[String]) -> Result<Vec<SocketAddr>, String> {
@@ -73,10 +82,9 @@ fn parse(text: &str) -> Vec<SocketAddr> {
     let address = |line: &str| {
         let mut words = line.split_whitespace();
         words.next().filter(|word| *word == "nameserver")?;
-        words.next()?.parse::<IpAddr>().ok()
+        server(words.next()?.split(['#', ';']).next()?)
     };
-    let mut found: Vec<SocketAddr> =
-        text.lines().filter_map(address).map(|ip| SocketAddr::new(ip, PORT)).take(MOST_SERVERS).collect();
+    let mut found: Vec<SocketAddr> = text.lines().filter_map(address).take(MOST_SERVERS).collect();
     if found.is_empty() {
         found.push(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), PORT));
     }
@@ -189,6 +197,13 @@ mod tests {
             let error = settings(&[(key, value)]).unwrap_err();
             assert!(error.starts_with(why), "{error}");
         }
+    }
+
+    #[test]
+    fn link_local_servers_keep_their_zone() {
+        let text = "nameserver fe80::1%lo\nnameserver fe80::2%7;router\nnameserver fe80::3%missing0\nnameserver [fe80::4%lo]:54";
+        let found: Vec<String> = parse(text).iter().map(ToString::to_string).collect();
+        assert_eq!(found, ["[fe80::1%1]:53", "[fe80::2%7]:53", "[fe80::4%1]:54"]);
     }
 
     #[test]

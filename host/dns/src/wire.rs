@@ -34,6 +34,8 @@ pub(crate) mod kind {
     pub(crate) const AAAA: u16 = 28;
     /// A port of a service.
     pub(crate) const SRV: u16 = 33;
+    /// A rule for rewriting a name.
+    pub(crate) const NAPTR: u16 = 35;
     /// What EDNS adds to a message.
     pub(crate) const OPT: u16 = 41;
     /// A whole zone; all types from here on are questions only.
@@ -71,6 +73,11 @@ pub(crate) enum Code {
 }
 
 impl Code {
+    /// Whether the server knows: the name exists, or it does not.
+    pub(crate) const fn is_answer(self) -> bool {
+        matches!(self, Self::NoError | Self::NameError)
+    }
+
     pub(crate) const fn of(flags: u16) -> Self {
         match flags & flag::CODE {
             0 => Self::NoError,
@@ -109,9 +116,18 @@ pub(crate) struct Record {
 /// The names in the data of a type, of which each may be compressed: bytes before them, and how many there are.
 const fn names_in(kind: u16) -> Option<(usize, usize)> {
     match kind {
-        kind::NS | kind::CNAME | kind::PTR | 39 => Some((0, 1)),
-        kind::SOA | 17 => Some((0, 2)),
-        kind::MX | 18 | 36 => Some((2, 1)),
+        // MD, MF, MB, MG, MR, NXT, DNAME, NSEC
+        kind::NS | kind::CNAME | kind::PTR | 3 | 4 | 7..=9 | 30 | 39 | 47 => Some((0, 1)),
+        // MINFO, RP
+        kind::SOA | 14 | 17 => Some((0, 2)),
+        // AFSDB, RT, KX, SVCB, HTTPS
+        kind::MX | 18 | 21 | 36 | 64 | 65 => Some((2, 1)),
+        // PX
+        26 => Some((2, 2)),
+        // SIG, RRSIG
+        24 | 46 => Some((18, 1)),
+        // Three strings lie between these bytes and the name.
+        kind::NAPTR => Some((4, 1)),
         kind::SRV => Some((6, 1)),
         _ => None,
     }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::upstream::Settings;
-use crate::wire::{IN, kind, reply};
+use crate::wire::{Edns, IN, kind, reply};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -115,4 +115,99 @@ async fn a_dead_server_is_asked_last() {
     assert_eq!(count.load(Ordering::Relaxed), 2);
     assert_eq!(ask(&self::forwarder(&[dead.to_string()]), "a.example.org").await.code, Code::ServerFailure);
     assert_eq!(ask(&self::forwarder(&[]), "a.example.org").await.code, Code::ServerFailure);
+}
+
+/// Changes the correct response to a query by UDP; an empty one is not sent.
+type Quirk = fn(&Query, &mut Vec<u8>);
+
+/// A server with 100 addresses for every name, which ignores size limits. Without `has_tcp`, it closes connections at once.
+async fn quirky(quirk: Quirk, has_tcp: bool) -> String {
+    let (socket, listener) = loop {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        if let Ok(listener) = TcpListener::bind(socket.local_addr().unwrap()).await {
+            break (socket, listener);
+        }
+    };
+    let at = socket.local_addr().unwrap().to_string();
+    let answer = |query: &Query| {
+        let answers = (0..100).map(|n| address(&query.name.to_string(), n)).collect();
+        reply(query, &Reply { answers, ..Reply::default() }, 65_535)
+    };
+    tokio::spawn(async move {
+        let mut buffer = [0; 512];
+        while let Ok((length, client)) = socket.recv_from(&mut buffer).await {
+            let query = Query::read(&buffer[..length]).unwrap();
+            let mut response = answer(&query);
+            quirk(&query, &mut response);
+            if !response.is_empty() {
+                _ = socket.send_to(&response, client).await;
+            }
+        }
+    });
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            if has_tcp {
+                let mut message = vec![0; stream.read_u16().await.unwrap().into()];
+                stream.read_exact(&mut message).await.unwrap();
+                let response = answer(&Query::read(&message).unwrap());
+                stream.write_u16(response.len() as u16).await.unwrap();
+                stream.write_all(&response).await.unwrap();
+            }
+        }
+    });
+    at
+}
+
+fn only_header(response: &mut Vec<u8>, flags: u16) {
+    response.truncate(2);
+    response.extend((flag::RESPONSE | flags).to_be_bytes());
+    response.extend([0; 8]);
+}
+
+async fn ask_with_edns(servers: &[String]) -> (Code, usize) {
+    let query =
+        Query { edns: Some(Edns { size: 1232, version: 0, dnssec: false }), ..query("a.example.org") };
+    let reply = forwarder(servers).answer(&query, Vec::new(), &query.name, CLIENT).await;
+    (reply.code, reply.answers.iter().filter(|record| record.name == query.name).count())
+}
+
+#[tokio::test]
+async fn servers_that_bend_the_rules_are_understood() {
+    let quirks: [(&str, Quirk, bool); 10] = [
+        ("oversized", |_, _| {}, false),
+        ("uppercase", |_, bytes| bytes[12..27].make_ascii_uppercase(), false),
+        ("counts an OPT record that is missing", |_, bytes| bytes.truncate(31 + 100 * 16), false),
+        ("FORMERR for EDNS", |query, bytes| query.edns.iter().for_each(|_| only_header(bytes, 1)), false),
+        ("BADVERS", |query, bytes| query.edns.iter().for_each(|_| bytes[31 + 100 * 16 + 5] = 1), false),
+        ("drops EDNS", |query, bytes| query.edns.iter().for_each(|_| bytes.clear()), false),
+        ("cut without TC", |_, bytes| bytes.truncate(512), true),
+        ("TC without a question", |_, bytes| only_header(bytes, flag::TRUNCATED), true),
+        ("success without a question", |_, bytes| only_header(bytes, 0), true),
+        ("drops UDP", |_, bytes| bytes.clear(), true),
+    ];
+    futures::future::join_all(quirks.map(|(what, quirk, has_tcp)| async move {
+        assert_eq!(ask_with_edns(&[quirky(quirk, has_tcp).await]).await, (Code::NoError, 100), "{what}");
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn the_next_server_is_asked_after_a_failure() {
+    let quirks: [(Quirk, (Code, usize)); 4] = [
+        (|_, bytes| only_header(bytes, Code::Refused as u16), (Code::Refused, 0)),
+        (|_, bytes| only_header(bytes, Code::ServerFailure as u16), (Code::ServerFailure, 0)),
+        // Not NOERROR without records, which clients would cache.
+        (|_, bytes| only_header(bytes, flag::TRUNCATED), (Code::ServerFailure, 0)),
+        (|_, bytes| bytes.truncate(512), (Code::NoError, 30)),
+    ];
+    let good = quirky(|_, _| {}, false).await;
+    for (quirk, alone) in quirks {
+        let bad = quirky(quirk, false).await;
+        assert_eq!(ask_with_edns(std::slice::from_ref(&bad)).await, alone);
+        assert_eq!(ask_with_edns(&[bad, good.clone()]).await, (Code::NoError, 100));
+    }
+    assert_eq!(
+        ask_with_edns(&[quirky(|_, bytes| bytes.clear(), false).await, good]).await,
+        (Code::NoError, 100)
+    );
 }

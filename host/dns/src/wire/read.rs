@@ -1,6 +1,9 @@
 //! Messages that somebody sent. Nothing here trusts a byte, and all work is bounded by the length of the message.
 
-use super::{Code, Edns, Name, Record, flag, kind, names_in};
+use super::{Code, Edns, IN, Name, Record, flag, kind, names_in};
+
+/// Compression pointers in one name: one for each label that it can have.
+const MAX_POINTERS: usize = 127;
 
 /// A place in a message.
 struct Reader<'a> {
@@ -23,10 +26,10 @@ impl<'a> Reader<'a> {
         self.bytes(4)?.try_into().ok().map(u32::from_be_bytes)
     }
 
-    /// A name, with what its pointers lead to. Each pointer must lead further back than the one before, so that it ends.
+    /// A name, with what its pointers lead to. They should point backwards, but CoreDNS accepts any.
     fn name(&mut self) -> Option<Name> {
         let mut wire = Vec::with_capacity(64);
-        let (mut at, mut earliest, mut after) = (self.at, self.at, None);
+        let (mut at, mut pointers, mut after) = (self.at, 0, None);
         loop {
             let length = usize::from(*self.message.get(at)?);
             match length {
@@ -43,10 +46,10 @@ impl<'a> Reader<'a> {
                     let low = usize::from(*self.message.get(at + 1)?);
                     after = after.or(Some(at + 2));
                     at = (length & 0x3f) << 8 | low;
-                    if at >= earliest {
+                    pointers += 1;
+                    if pointers > MAX_POINTERS {
                         return None;
                     }
-                    earliest = at;
                 }
                 _ => return None,
             }
@@ -64,6 +67,11 @@ impl<'a> Reader<'a> {
         let data = match names_in(kind) {
             Some((before, names)) if length > 0 => {
                 let mut data = self.bytes(before)?.to_vec();
+                let strings = if kind == kind::NAPTR { 3 } else { 0 };
+                for _ in 0..strings {
+                    let length = usize::from(*self.message.get(self.at)?);
+                    data.extend_from_slice(self.bytes(1 + length)?);
+                }
                 for _ in 0..names {
                     data.extend_from_slice(self.name()?.wire());
                 }
@@ -153,23 +161,43 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// Reads an answer; `None` where it is none, or damaged. One that was truncated ends where it is cut off.
+    /// A response without records.
+    pub(crate) fn empty(id: u16, flags: u16, name: &Name, kind: u16) -> Self {
+        let question = (name.clone(), kind, IN);
+        Self { id, flags, question, answers: Vec::new(), authority: Vec::new(), additional: Vec::new() }
+    }
+
+    pub(crate) const fn is_truncated(&self) -> bool {
+        self.flags & flag::TRUNCATED != 0
+    }
+
+    /// Reads an answer; `None` if it is none, or its question cannot be read. It counts as truncated if an answer or
+    /// authority record is missing or damaged.
     pub(crate) fn read(message: &[u8]) -> Option<Self> {
         let mut reader = Reader { message, at: 0 };
-        let (id, flags) = (reader.u16()?, reader.u16()?);
+        let (id, mut flags) = (reader.u16()?, reader.u16()?);
         if flags & flag::RESPONSE == 0 || reader.u16()? != 1 {
             return None;
         }
         let counts = [reader.u16()?, reader.u16()?, reader.u16()?];
         let question = (reader.name()?, reader.u16()?, reader.u16()?);
         let mut sections = [Vec::new(), Vec::new(), Vec::new()];
-        'all: for (section, count) in sections.iter_mut().zip(counts) {
+        'all: for (index, (section, count)) in sections.iter_mut().zip(counts).enumerate() {
             for _ in 0..count {
                 match reader.record() {
+                    // The extended response codes, such as BADVERS, are all about EDNS.
+                    Some(record) if record.kind == kind::OPT && record.ttl >> 24 != 0 => {
+                        flags = (flags & !flag::CODE) | Code::FormatError as u16;
+                    }
                     Some(record) if record.kind == kind::OPT => {}
                     Some(record) => section.push(record),
-                    None if flags & flag::TRUNCATED != 0 => break 'all,
-                    None => return None,
+                    None => {
+                        // Servers that do not know EDNS often copy the query's count of additional records.
+                        if index < 2 {
+                            flags |= flag::TRUNCATED;
+                        }
+                        break 'all;
+                    }
                 }
             }
         }

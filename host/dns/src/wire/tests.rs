@@ -58,8 +58,8 @@ fn questions_are_read() {
 #[test]
 fn pointers_end() {
     let header = [0, 7, 0x80, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    // To itself, forwards, in a circle, and a kind of label that does not exist.
-    for tail in [&[0xc0, 12][..], &[0xc0, 14, 0], &[1, b'a', 0xc0, 12], &[0x40, 0], &[63, 1]] {
+    // To itself, past the end, in a circle, and a kind of label that does not exist.
+    for tail in [&[0xc0, 12][..], &[0xc0, 99], &[1, b'a', 0xc0, 12], &[0x40, 0], &[63, 1]] {
         let message = [&header[..], tail, &[0, 1, 0, 1]].concat();
         assert_eq!(Message::read(&message), None, "{tail:?}");
     }
@@ -102,4 +102,39 @@ fn what_does_not_fit_is_left_out() {
     let helpful = Reply { answers: answers[..1].to_vec(), additional: answers, ..Reply::default() };
     let read = Message::read(&reply(&query, &helpful, 512)).unwrap();
     assert_eq!((read.answers.len(), read.additional.len(), read.flags & flag::TRUNCATED), (1, 28, 0));
+}
+
+#[test]
+fn compressed_names_in_record_data_are_expanded() {
+    let (head, target) = (asked("example.org", kind::ANY, None), name("example.org"));
+    let naptr = b"\0\x01\0\x02\x01S\x03SIP\0";
+    for (kind, before, is_name) in
+        [(kind::NAPTR, &naptr[..], true), (65, &[0, 1][..], true), (65280, &[][..], false)]
+    {
+        let data = [before, &[0xc0, 12]].concat();
+        let record =
+            [&[0xc0, 12][..], &kind.to_be_bytes(), &[0, 1, 0, 0, 0, 9, 0, data.len() as u8], &data].concat();
+        let mut message = [&head[..], &record].concat();
+        (message[2], message[7]) = (0x80, 1);
+        let expected = if is_name { [before, target.wire()].concat() } else { data };
+        assert_eq!(*Message::read(&message).unwrap().answers[0].data, *expected, "{kind}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_damaged_response_is_rejected_or_can_be_passed_on(
+        damage in proptest::collection::vec((0..90usize, proptest::sample::select(vec![0, 1, 5, 12, 35, 46, 0xc0, 0xff])), 0..6),
+        length in 0..120usize,
+    ) {
+        let query = Query::read(&asked("www.example.org", kind::A, Some(false))).unwrap();
+        let answers = vec![a("www.example.org", 1), a("a.example.org", 2), a("b.example.org", 3)];
+        let mut bytes = reply(&query, &Reply { answers, ..Reply::default() }, 512);
+        damage.into_iter().for_each(|(at, byte)| bytes[at] = byte);
+        bytes.truncate(length);
+        if let Some(Message { answers, .. }) = Message::read(&bytes) {
+            let again = reply(&query, &Reply { answers: answers.clone(), ..Reply::default() }, 65_535);
+            assert_eq!(Message::read(&again).unwrap().answers, answers);
+        }
+    }
 }
