@@ -10,13 +10,36 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
+/// How a backend is spoken to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Protocol {
+    pub(crate) is_http2: bool,
+    pub(crate) is_tls: bool,
+}
+
 /// One port of a Service.
 pub(crate) struct Backend {
+    service_uid: String,
     name: String,
     family: Value,
-    pub(crate) is_http2: bool,
+    pub(crate) protocol: Protocol,
     pub(crate) endpoints: ArcSwap<Vec<Arc<Endpoint>>>,
     pub(crate) turn: AtomicUsize,
+}
+
+impl Backend {
+    /// One that belongs to no Service.
+    pub(crate) fn detached(protocol: Protocol) -> Self {
+        let (endpoints, turn) = (ArcSwap::default(), AtomicUsize::new(0));
+        Self {
+            service_uid: String::new(),
+            name: String::new(),
+            family: Value::Null,
+            protocol,
+            endpoints,
+            turn,
+        }
+    }
 }
 
 /// Those that routes lead to.
@@ -31,8 +54,13 @@ impl Backends {
         Self { services, slices, known: HashMap::new() }
     }
 
-    /// The port with this name or number, or why there is none.
-    pub(crate) fn get(&mut self, key: Key, wanted: &Value) -> Result<Arc<Backend>, String> {
+    /// The port with this name or number, or why there is none. `protocol` overrides its `appProtocol`.
+    pub(crate) fn get(
+        &mut self,
+        key: Key,
+        wanted: &Value,
+        protocol: Option<Protocol>,
+    ) -> Result<Arc<Backend>, String> {
         let fault = |what: &str| format!("the Service {}/{} {what}", key.0, key.1);
         let service = self.services.get(&key.0, &key.1).ok_or_else(|| fault("does not exist"))?.to_value();
         if service["spec"]["type"] == "ExternalName" {
@@ -41,26 +69,21 @@ impl Backends {
         let found = items(&service["spec"]["ports"])
             .find(|one| one["protocol"] == "TCP" && (one["name"] == *wanted || one["port"] == *wanted));
         let found = found.ok_or_else(|| fault(&format!("has no TCP port {wanted}")))?;
-        let is_http2 = match &*text(&found["appProtocol"]).to_lowercase() {
-            "https" | "kubernetes.io/wss" => {
-                return Err(fault("wants TLS, which is not supported towards pods"));
-            }
-            said => matches!(said, "kubernetes.io/h2c" | "h2c" | "grpc"),
-        };
+        let declared = text(&found["appProtocol"]).to_lowercase();
+        let protocol = protocol.unwrap_or(Protocol {
+            is_http2: matches!(&*declared, "kubernetes.io/h2c" | "h2c" | "grpc" | "grpcs"),
+            is_tls: matches!(&*declared, "https" | "kubernetes.io/wss" | "grpcs"),
+        });
         let (name, family) = (text(&found["name"]).to_owned(), service["spec"]["ipFamilies"][0].clone());
+        let service_uid = text(&service["metadata"]["uid"]).to_owned();
         let ports = self.known.entry(key.clone()).or_default();
-        if let Some(same) =
-            ports.iter().find(|b| b.name == name && b.family == family && b.is_http2 == is_http2)
-        {
+        let is_same = |it: &&Arc<Backend>| {
+            it.service_uid == service_uid && it.name == name && it.family == family && it.protocol == protocol
+        };
+        if let Some(same) = ports.iter().find(is_same) {
             return Ok(same.clone());
         }
-        let backend = Arc::new(Backend {
-            name,
-            family,
-            is_http2,
-            endpoints: ArcSwap::default(),
-            turn: AtomicUsize::new(0),
-        });
+        let backend = Arc::new(Backend { service_uid, name, family, ..Backend::detached(protocol) });
         ports.push(backend.clone());
         self.refresh(&key);
         Ok(backend)
@@ -98,9 +121,14 @@ impl Backends {
             let kept =
                 |at| old.get(old.binary_search_by_key(&at, |endpoint| endpoint.address).ok()?).cloned();
             let all = if ready.is_empty() { ending } else { ready }.into_iter();
-            backend.endpoints.store(Arc::new(
-                all.map(|at| kept(at).unwrap_or_else(|| Arc::new(Endpoint::new(at)))).collect(),
-            ));
+            let new = |at: SocketAddr| {
+                Arc::new(Endpoint::new(
+                    at,
+                    &backend.service_uid,
+                    backend.protocol.is_tls.then(|| at.ip().into()),
+                ))
+            };
+            backend.endpoints.store(Arc::new(all.map(|at| kept(at).unwrap_or_else(|| new(at))).collect()));
         }
     }
 

@@ -1,18 +1,15 @@
-//! Certificates in Secrets, each watched by its name.
+//! Certificates in Secrets.
 
-use crate::watches::{SECRETS, Watcher};
-use crate::{Key, text};
+use crate::secrets::Content;
+use crate::text;
 use arc_swap::ArcSwapOption;
 use base64::Engine as _;
 use orlop_apimachinery::Object;
-use orlop_client::Cache;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio_util::sync::DropGuard;
 
 #[derive(Default)]
 pub(crate) struct Certificate {
@@ -43,47 +40,19 @@ fn read(secret: &Object) -> Result<CertifiedKey, &'static str> {
     })
 }
 
-struct Followed {
-    certificate: Arc<Certificate>,
-    cache: Cache,
-    is_used: bool,
-    _ends: DropGuard,
+impl Certificate {
+    /// What is wrong with the current version of the Secret.
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.fault.lock().map(str::to_owned)
+    }
 }
 
-#[derive(Default)]
-pub(crate) struct Certificates(BTreeMap<Key, Followed>);
-
-impl Certificates {
-    /// The certificate of a Secret, and what is known to be wrong with it.
-    pub(crate) fn get(&mut self, watcher: &Watcher, key: &Key) -> (Arc<Certificate>, Option<String>) {
-        let followed = self.0.entry(key.clone()).or_insert_with(|| {
-            let ((watcher, ends), certificate) = (watcher.part(), Arc::new(Certificate::default()));
-            let own = certificate.clone();
-            let cache = watcher.watch_with(&SECRETS, &key.0, &key.1, move |delta| {
-                let found = delta.new.as_deref().map(read).transpose();
-                *own.fault.lock() = found.map(|key| own.key.store(key.map(Arc::new))).err();
-                true
-            });
-            Followed { certificate, cache, is_used: true, _ends: ends }
-        });
-        followed.is_used = true;
-        let is_missing = followed.cache.resource_version() > 0 && followed.cache.is_empty();
-        let fault = if is_missing { Some("does not exist") } else { *followed.certificate.fault.lock() };
-        (followed.certificate.clone(), fault.map(|fault| format!("the Secret {}/{} {fault}", key.0, key.1)))
+impl Content for Certificate {
+    fn update(&self, secret: Option<&Object>) {
+        *self.fault.lock() = secret.map(read).transpose().map(|key| self.key.store(key.map(Arc::new))).err();
     }
 
-    /// Forgets those that were not asked for since the last call.
-    pub(crate) fn sweep(&mut self) {
-        self.0.retain(|_, followed| std::mem::take(&mut followed.is_used));
-    }
-
-    /// Whether all have been looked for.
-    pub(crate) fn are_known(&self) -> bool {
-        self.0.values().all(|followed| followed.cache.resource_version() > 0)
-    }
-
-    /// The Secrets that hold a certificate.
-    pub(crate) fn usable(&self) -> impl Iterator<Item = &Key> {
-        self.0.iter().filter(|(_, it)| it.certificate.key.load().is_some()).map(|(key, _)| key)
+    fn is_needed(&self) -> bool {
+        self.key.load().is_some()
     }
 }

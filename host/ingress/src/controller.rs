@@ -1,10 +1,11 @@
 //! Keeps the table and the open ports as the objects want them.
 
 use crate::backends::Backends;
-use crate::certificates::Certificates;
 use crate::metrics::{self, Counts};
+use crate::pattern::Patterns;
 use crate::report::{self, Findings, Reporter};
 use crate::routes::Builder;
+use crate::secrets::Secrets;
 use crate::server::{self, Served};
 use crate::settings::{CLASS, FRONT, Settings};
 use crate::table::Table;
@@ -15,7 +16,7 @@ use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, SetOnce};
 use tokio::time::Instant;
@@ -40,6 +41,7 @@ pub struct Ingress(Arc<Shared>);
 struct Shared {
     client: Arc<dyn ApiClient>,
     node: String,
+    cluster_domain: OnceLock<String>,
     leads: Option<Leads>,
     served: Arc<Served>,
     counts: Mutex<BTreeMap<String, Arc<Counts>>>,
@@ -55,6 +57,7 @@ impl Ingress {
         Self(Arc::new(Shared {
             client,
             node: node.to_owned(),
+            cluster_domain: OnceLock::new(),
             leads,
             served: Arc::default(),
             counts: Mutex::default(),
@@ -62,6 +65,11 @@ impl Ingress {
             named: Mutex::default(),
             changed: Arc::default(),
         }))
+    }
+
+    /// Sets the DNS domain by which an `auth-url` names a Service, before [`run`](Self::run). The default is `cluster.local`.
+    pub fn set_cluster_domain(&self, domain: &str) {
+        _ = self.0.cluster_domain.set(domain.trim_matches('.').to_ascii_lowercase());
     }
 
     /// A Service has changed.
@@ -116,7 +124,8 @@ impl Ingress {
                 watches,
                 watcher,
                 events,
-                certificates: Certificates::default(),
+                secrets: Secrets::default(),
+                patterns: Patterns::default(),
                 ports: BTreeMap::new(),
                 reporter: None,
             }
@@ -134,7 +143,8 @@ struct Controller<'a> {
     watcher: Watcher,
     watches: Watches,
     events: EventRecorder,
-    certificates: Certificates,
+    secrets: Secrets,
+    patterns: Patterns,
     /// `None` for one that could not be opened.
     ports: BTreeMap<u16, Option<DropGuard>>,
     reporter: Option<Reporter>,
@@ -172,7 +182,7 @@ impl Controller<'_> {
 
     /// Returns whether nothing is left to write.
     async fn report(&mut self, findings: Findings) -> bool {
-        let Some(reporter) = self.reporter.as_mut().filter(|_| self.certificates.are_known()) else {
+        let Some(reporter) = self.reporter.as_mut().filter(|_| self.secrets.are_known()) else {
             return true;
         };
         let written = reporter.publish(self.shared.client.as_ref(), &self.events, findings).await;
@@ -211,7 +221,9 @@ impl Controller<'_> {
             Builder {
                 watcher: &self.watcher,
                 backends: &mut self.backends.lock(),
-                certificates: &mut self.certificates,
+                secrets: &mut self.secrets,
+                patterns: &mut self.patterns,
+                cluster_domain: shared.cluster_domain.get().map_or("cluster.local", String::as_str),
                 counts: &mut shared.counts.lock(),
                 named: &shared.named,
                 addresses,
@@ -220,10 +232,14 @@ impl Controller<'_> {
             }
             .build(&self.watches);
         }
-        self.certificates.sweep();
-        findings.share(self.certificates.usable(), (!table.settings.nodes.is_everything()).then_some(&nodes));
+        self.secrets.sweep();
+        findings.share(
+            self.secrets.needed().into_iter(),
+            (!table.settings.nodes.is_everything()).then_some(&nodes),
+        );
         table.ports.retain(|_, _| serves);
         shared.served.table.store(Arc::new(table));
+        self.patterns.sweep();
         shared.counts.lock().retain(|_, counts| Arc::strong_count(counts) > 1);
         findings
     }

@@ -74,15 +74,9 @@ impl Filters {
         Ok(all)
     }
 
-    pub(crate) fn to_https() -> Self {
-        Self {
-            redirect: Some(Redirect {
-                status: StatusCode::PERMANENT_REDIRECT,
-                is_tls: Some(true),
-                port: None,
-            }),
-            ..Self::default()
-        }
+    /// Only sets the `Host` header.
+    pub(crate) fn with_host(host: Option<String>) -> Self {
+        Self { host, ..Self::default() }
     }
 
     fn lead_to(&mut self, to: &Value) {

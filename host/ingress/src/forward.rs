@@ -1,25 +1,32 @@
-//! One request: from its route to an endpoint, and the answer back.
+//! One request: from its route to an endpoint, and the response back.
 
 pub(crate) mod body;
-mod headers;
+pub(crate) mod headers;
+pub(crate) mod origin;
 
-use crate::backends::Backend;
-use crate::pool::Connection;
+use crate::access::Verdict;
+use crate::backends::{Backend, Protocol};
+use crate::balance;
+use crate::policy::ACME_CHALLENGE;
+use crate::pool::{Connection, Endpoint};
+use crate::request_line::{Original, percent_encoded};
 use crate::server::Client;
-use crate::table::{Action, Route, normal};
+use crate::table::{Route, Table, normal};
+use crate::template::Context;
 use body::{Download, Upload};
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST, LOCATION};
+use http::header::{CONTENT_TYPE, HOST, LOCATION, SET_COOKIE, UPGRADE};
 use http::request::Parts;
 use http::uri::Authority;
-use http::{HeaderValue, Request, Response, StatusCode, Uri, Version};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
+use origin::Origin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Connections that one request is tried on.
@@ -27,15 +34,17 @@ const TRIES: usize = 3;
 
 type Answer = Response<Either<Download, Full<Bytes>>>;
 
-/// An answer of our own.
-struct Refusal(StatusCode, &'static str);
+/// A response of our own.
+#[derive(Clone, Copy)]
+pub(crate) struct Refusal(pub(crate) StatusCode, pub(crate) &'static str);
 
-const MALFORMED: Refusal = Refusal(StatusCode::BAD_REQUEST, "the host or the path is malformed\n");
-const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no route has this host and path\n");
+pub(crate) const MALFORMED: Refusal = Refusal(StatusCode::BAD_REQUEST, "the host or the path is malformed\n");
+pub(crate) const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no route has this host and path\n");
 const CLOSED: Refusal = Refusal(
     StatusCode::FORBIDDEN,
-    "the route asks for access control that this ingress does not implement\n",
+    "the route has a setting that this ingress cannot enforce; see its Events\n",
 );
+const TOO_LARGE: Refusal = Refusal(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large\n");
 const NO_BACKEND: Refusal = Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the route leads to no Service\n");
 const NO_ENDPOINT: Refusal = Refusal(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint\n");
 const BROKEN: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the endpoint gave no answer\n");
@@ -50,15 +59,28 @@ impl From<Refusal> for Answer {
     }
 }
 
-/// A request with its route.
-struct Routed {
-    action: Arc<Action>,
-    authority: Authority,
-    /// Path and query for the backend.
-    target: String,
+fn redirect(status: StatusCode, location: &str) -> Result<Answer, Refusal> {
+    let mut answer = Answer::from(Refusal(status, ""));
+    answer.headers_mut().insert(LOCATION, percent_encoded(location).parse().map_err(|_| MALFORMED)?);
+    Ok(answer)
 }
 
-fn route(client: &Client, request: &Parts) -> Result<Routed, Refusal> {
+/// A request's route, and what it was found by.
+struct Routed<'a> {
+    client: &'a Arc<Client>,
+    route: &'a Route,
+    origin: &'a Origin,
+    authority: Authority,
+    /// As [`normal`] makes it.
+    path: String,
+    begun: Instant,
+}
+
+fn route<'a>(
+    table: &'a Table,
+    client: &Client,
+    request: &Parts,
+) -> Result<(&'a Route, Authority, String), Refusal> {
     let mut hosts = request.headers.get_all(HOST).iter();
     let authority = match (request.uri.authority(), hosts.next(), hosts.next()) {
         (Some(authority), _, None) => Some(authority.clone()),
@@ -71,176 +93,260 @@ fn route(client: &Client, request: &Parts) -> Result<Routed, Refusal> {
     let path = normal(request.uri.path())
         .filter(|path| path.starts_with('/') && request.method != "CONNECT")
         .ok_or(MALFORMED)?;
-    let (table, host) =
-        (client.served.table.load(), authority.host().trim_end_matches('.').to_ascii_lowercase());
+    let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
     let port = table.ports.get(&client.port).filter(|port| port.is_tls == client.is_tls);
-    let Route { when, action, .. } =
-        port.and_then(|port| port.find(&host, &path, request)).ok_or(NO_ROUTE)?;
-    Ok(Routed {
-        target: action.filters.target(&path, &when.path, request.uri.query()),
-        action: action.clone(),
-        authority,
-    })
+    let route = port.and_then(|port| port.find(&host, &path, request)).ok_or(NO_ROUTE)?;
+    Ok((route, authority, path.into_owned()))
 }
 
 pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Answer {
     let (begun, (request, body)) = (Instant::now(), request.into_parts());
+    let (body, table) = (Upload::new(&request, body), client.served.table.load_full());
+    let origin = Origin::direct(client.address, client.is_tls, client.port)
+        .forwarded(&request.headers, &table.settings.trusted_proxies);
     // Without the query, which may hold secrets.
-    let logged = client
-        .served
-        .table
-        .load()
+    let logged = table
         .settings
         .logs
-        .then(|| (request.method.clone(), request.uri.path().to_owned()));
-    let (answer, routed) = match route(&client, &request) {
-        Ok(routed) => {
-            (pass(&client, &routed, request, body, begun).await.unwrap_or_else(Into::into), Some(routed))
+        .then(|| (request.method.clone(), percent_encoded(request.uri.path()).into_owned()));
+    // The route is copied, so that a request that waits for long does not keep an old table in memory.
+    let found =
+        route(&table, &client, &request).map(|(route, authority, path)| (route.clone(), authority, path));
+    drop(table);
+    let (answer, counts, host) = match found {
+        Ok((route, authority, path)) => {
+            let routed = Routed { client: &client, route: &route, origin: &origin, authority, path, begun };
+            (routed.respond(request, body).await, route.action.counts.clone(), Some(routed.authority))
         }
-        Err(refusal) => (refusal.into(), None),
+        Err(refusal) => (refusal.into(), client.served.unrouted.clone(), None),
     };
-    let counts = routed.as_ref().map_or(&client.served.unrouted, |routed| &routed.action.counts);
     let (status, took) = (answer.status().as_u16(), begun.elapsed());
     counts.add(status, took);
     if let Some((method, path)) = logged {
-        let host = routed.as_ref().map(|routed| routed.authority.as_str());
-        tracing::info!(target: "access", client = ?client.address, %method, host, path, status, ?took, route = counts.route);
+        let host = host.as_ref().map(Authority::as_str);
+        tracing::info!(target: "access", client = ?origin.address.to_string(), %method, host, path, status, ?took, route = counts.route);
     }
     answer
 }
 
-async fn pass(
-    client: &Arc<Client>,
-    routed: &Routed,
-    mut request: Parts,
-    body: Incoming,
-    begun: Instant,
-) -> Result<Answer, Refusal> {
-    let (action, filters) = (&routed.action, &routed.action.filters);
-    if action.closed.is_some() {
-        return Err(CLOSED);
+impl Routed<'_> {
+    fn context<'a>(&'a self, request: &'a Parts) -> Context<'a> {
+        Context { request, origin: self.origin, authority: &self.authority }
     }
-    if let Some(redirect) = &filters.redirect {
-        let host = filters.host.as_deref().unwrap_or(routed.authority.host());
-        let mut answer = Answer::from(Refusal(redirect.status, ""));
+
+    async fn respond(&self, request: Parts, body: Upload) -> Answer {
+        let (action, policy) = (&self.route.action, &self.route.action.policy);
+        let allowed_origin = policy.cors.as_ref().and_then(|cors| cors.allowed_origin(&request.headers));
+        let mut answer = match self.immediate(&request, allowed_origin.is_some()).transpose() {
+            Some(answer) => answer.unwrap_or_else(Into::into),
+            None if policy.access.is_open() => {
+                self.pass(request, body, Vec::new()).await.unwrap_or_else(Into::into)
+            }
+            None => {
+                let Verdict { refusal, request: granted, response, cookies } =
+                    Box::pin(policy.access.check(action, &self.client.served, &self.context(&request))).await;
+                let mut answer = match refusal {
+                    Some(refusal) => refusal.into(),
+                    None => Box::pin(self.pass(request, body, granted)).await.unwrap_or_else(Into::into),
+                };
+                let is_error = answer.status().as_u16() >= 400;
+                let cookies = cookies.into_iter().filter(|_| !is_error).map(|cookie| (SET_COOKIE, cookie));
+                for (name, value) in response.into_iter().chain(cookies) {
+                    answer.headers_mut().append(name, value);
+                }
+                answer
+            }
+        };
+        if let Some(cors) = &policy.cors {
+            cors.apply(allowed_origin, answer.headers_mut());
+        }
         answer
-            .headers_mut()
-            .insert(LOCATION, value(&redirect.location(client.is_tls, client.port, host, &routed.target))?);
-        filters.response.apply(answer.headers_mut());
-        return Ok(answer);
     }
-    let backend = choose(action).ok_or(NO_BACKEND)?;
-    let upgrade =
-        request.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&request.headers));
-    address(&mut request, client, routed, backend, upgrade.is_some())?;
-    let moved = (!body.is_end_stream()).then(|| Arc::new(Mutex::new(begun)));
-    let request = Request::from_parts(request, Upload(moved.clone().map(|moved| (body, moved))));
-    let deadline = action.deadline.map(|deadline| begun + deadline);
-    let end =
-        || deadline.or_else(|| Some(moved.as_ref().map_or(begun, |moved| *moved.lock()) + action.silence?));
-    let (mut answer, connection) = tokio::select! {
-        biased;
-        answered = exchange(backend, request) => answered?,
-        () = until(end) => return Err(LATE),
-    };
-    headers::strip(answer.headers_mut());
-    *answer.version_mut() = Version::HTTP_11;
-    if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        headers::upgrade(answer.headers_mut());
-        tokio::spawn(tunnel(client.clone(), upgrade.ok_or(BROKEN)?, hyper::upgrade::on(&mut answer)));
+
+    /// The response to a request that never reaches a backend, and that nginx answers before access control too.
+    fn immediate(&self, request: &Parts, is_cors: bool) -> Result<Option<Answer>, Refusal> {
+        let (action, context) = (&self.route.action, self.context(request));
+        if action.is_closed {
+            return Err(CLOSED);
+        }
+        let host = context.public_authority().host();
+        if action.requires_https && !self.origin.is_https && !self.path.starts_with(ACME_CHALLENGE) {
+            return redirect(
+                StatusCode::PERMANENT_REDIRECT,
+                &format!("https://{host}{}", context.request_uri()),
+            )
+            .map(Some);
+        }
+        if is_cors && request.method == Method::OPTIONS {
+            return Ok(Some(Refusal(StatusCode::NO_CONTENT, "").into()));
+        }
+        if let Some((status, location)) = &action.policy.redirect {
+            return redirect(*status, &location.expand(&context)).map(Some);
+        }
+        let Some(to) = &action.filters.redirect else { return Ok(None) };
+        let target = self.route.target(&context, &self.path, request.uri.query())?;
+        let host = action.filters.host.as_deref().unwrap_or(host);
+        let mut answer =
+            redirect(to.status, &to.location(self.origin.is_https, self.origin.port, host, &target))?;
+        action.filters.response.apply(answer.headers_mut());
+        Ok(Some(answer))
     }
-    filters.response.apply(answer.headers_mut());
-    let deadline = deadline.map(|deadline| Box::pin(tokio::time::sleep_until(deadline)));
-    Ok(answer.map(|body| Either::Left(Download { body, connection: Some(connection), deadline })))
+
+    /// Sends the request to a backend, with the `granted` headers of the authentication service.
+    async fn pass(
+        &self,
+        mut request: Parts,
+        mut body: Upload,
+        granted: Vec<(http::HeaderName, HeaderValue)>,
+    ) -> Result<Answer, Refusal> {
+        let (action, policy) = (&self.route.action, &self.route.action.policy);
+        let target = self.route.target(&self.context(&request), &self.path, request.uri.query())?;
+        if !target.starts_with('/') {
+            return redirect(StatusCode::FOUND, &target);
+        }
+        if policy.max_body_bytes.is_some_and(|max| !body.limit(max)) {
+            return Err(TOO_LARGE);
+        }
+        let pinned = policy.affinity.as_ref().and_then(|affinity| affinity.endpoint_id(&request.headers));
+        let (backend, preferred) =
+            balance::choose(action, &self.context(&request), pinned).ok_or(NO_BACKEND)?;
+        let upgrade =
+            request.extensions.remove::<OnUpgrade>().zip(headers::requested_upgrade(&request.headers));
+        self.address(&mut request, backend, &target, upgrade.as_ref().map(|(_, protocols)| protocols))?;
+        request.headers.extend(granted);
+
+        let (progress, begun) = (body.progress(), Instant::now());
+        let deadline = action.deadline.map(|deadline| self.begun + deadline);
+        let end = || {
+            deadline.or_else(|| match progress.as_ref().map(|progress| *progress.lock()) {
+                Some(upload) if !upload.is_complete => {
+                    Some(upload.at.max(begun) + policy.send_timeout.or(action.silence)?)
+                }
+                upload => Some(upload.map_or(begun, |upload| upload.at) + action.silence?),
+            })
+        };
+        let destination = Destination { backend, preferred, connect_timeout: policy.connect_timeout };
+        let exchanged = tokio::select! {
+            biased;
+            exchanged = exchange(destination, Request::from_parts(request, body)) => exchanged,
+            () = until(end) => Err(LATE),
+        };
+        if progress.is_some_and(|progress| progress.lock().is_too_large) {
+            return Err(TOO_LARGE);
+        }
+        let (mut answer, connection) = exchanged?;
+
+        let accepted = answer.headers().get(UPGRADE).cloned();
+        headers::strip(answer.headers_mut());
+        *answer.version_mut() = Version::HTTP_11;
+        if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let (front, requested) = upgrade.ok_or(BROKEN)?;
+            headers::upgrade(answer.headers_mut(), accepted.unwrap_or(requested));
+            tokio::spawn(tunnel(self.client.clone(), front, hyper::upgrade::on(&mut answer)));
+        }
+        action.filters.response.apply(answer.headers_mut());
+        if let Some(affinity) = policy.affinity.as_ref().filter(|_| pinned != Some(connection.endpoint.id))
+            && let Some(cookie) = affinity.cookie(&connection.endpoint, &action.path, self.origin.is_https)
+        {
+            answer.headers_mut().append(SET_COOKIE, cookie);
+        }
+        let deadline = deadline.map(|deadline| Box::pin(tokio::time::sleep_until(deadline)));
+        let (connection, read_timeout) = (Some(connection), policy.read_timeout);
+        Ok(answer
+            .map(|body| Either::Left(Download { body, connection, deadline, read_timeout, pause: None })))
+    }
+
+    /// Turns a client's request into one for the backend.
+    fn address(
+        &self,
+        request: &mut Parts,
+        backend: &Backend,
+        target: &str,
+        upgrade: Option<&HeaderValue>,
+    ) -> Result<(), Refusal> {
+        let (action, policy) = (&self.route.action, &self.route.action.policy);
+        headers::prepare(&mut request.headers, self.origin, &self.authority);
+        policy.access.strip(&mut request.headers);
+        let kind = request
+            .headers
+            .get(CONTENT_TYPE)
+            .and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+        let is_http2 =
+            upgrade.is_none() && (backend.protocol.is_http2 || matches!(kind, Some([] | [b'+' | b';', ..])));
+        let host = action.filters.host.as_deref().unwrap_or(self.authority.as_str());
+        headers::address(request, Protocol { is_http2, ..backend.protocol }, host, target)
+            .ok_or(MALFORMED)?;
+        if let Some(protocols) = upgrade {
+            headers::upgrade(&mut request.headers, protocols.clone());
+        }
+        if let Some(prefix) = &policy.forwarded_prefix {
+            request.headers.insert("x-forwarded-prefix", prefix.clone());
+        }
+        if policy.adds_request_id && !request.headers.contains_key("x-request-id") {
+            let id = format!("{:032x}", rand::random::<u128>());
+            request.headers.insert("x-request-id", id.parse().map_err(|_| MALFORMED)?);
+        }
+        action.filters.request.apply(&mut request.headers);
+        Ok(())
+    }
 }
 
-fn value(text: &str) -> Result<HeaderValue, Refusal> {
-    text.parse().map_err(|_| MALFORMED)
-}
-
-/// One backend, by chance and weight.
-fn choose(action: &Action) -> Option<&Backend> {
-    if let [(1.., only)] = &action.backends[..] {
-        return only.as_deref();
-    }
-    rand::seq::IndexedRandom::choose_weighted(&action.backends[..], &mut rand::rng(), |(weight, _)| *weight)
-        .ok()?
-        .1
-        .as_deref()
-}
-
-/// Makes of a request one for the backend.
-fn address(
-    request: &mut Parts,
-    client: &Client,
-    Routed { action, authority, target }: &Routed,
-    backend: &Backend,
-    upgrades: bool,
-) -> Result<(), Refusal> {
-    let asked = value(authority.as_str())?;
-    headers::prepare(&mut request.headers, client, asked.clone());
-    let kind =
-        request.headers.get(CONTENT_TYPE).and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
-    let uri = if !upgrades && (backend.is_http2 || matches!(kind, Some([] | [b'+' | b';', ..]))) {
-        request.version = Version::HTTP_2;
-        request.headers.remove(HOST);
-        Uri::try_from(format!(
-            "http://{}{target}",
-            action.filters.host.as_deref().unwrap_or(authority.as_str())
-        ))
-    } else {
-        request.version = Version::HTTP_11;
-        request.headers.insert(HOST, action.filters.host.as_deref().map_or(Ok(asked), value)?);
-        Uri::try_from(target)
-    };
-    request.uri = uri.map_err(|_| MALFORMED)?;
-    if upgrades {
-        headers::upgrade(&mut request.headers);
-    }
-    action.filters.request.apply(&mut request.headers);
-    Ok(())
-}
-
-/// Waits for a time that may move on, or for ever where there is none.
+/// Waits for a time that may move, or forever if there is none.
 async fn until(end: impl Fn() -> Option<Instant>) {
+    /// The end can also move closer: when an upload is complete, the read timeout replaces the send timeout.
+    const RECHECK: Duration = Duration::from_secs(1);
     loop {
-        let Some(at) = end() else { return std::future::pending().await };
-        tokio::time::sleep_until(at).await;
-        if end() == Some(at) {
-            return;
+        let now = Instant::now();
+        match end() {
+            Some(at) if at <= now => return,
+            at => tokio::time::sleep_until(at.map_or(now + RECHECK, |at| at.min(now + RECHECK))).await,
         }
     }
 }
 
-/// Asks the next endpoint. A request is sent again only where none of it was sent, or it has no body and changes nothing.
-async fn exchange(
-    backend: &Backend,
+/// Where a request is sent.
+pub(crate) struct Destination<'a> {
+    pub(crate) backend: &'a Backend,
+    /// Tried first; otherwise the endpoints take turns.
+    pub(crate) preferred: Option<Arc<Endpoint>>,
+    pub(crate) connect_timeout: Option<Duration>,
+}
+
+fn next_endpoint(backend: &Backend) -> Option<Arc<Endpoint>> {
+    let endpoints = backend.endpoints.load();
+    let (before, after) =
+        endpoints.split_at(backend.turn.fetch_add(1, Ordering::Relaxed).checked_rem(endpoints.len())?);
+    after.iter().chain(before).find(|endpoint| !endpoint.is_shunned()).or(after.first()).cloned()
+}
+
+/// Sends a request to an endpoint. It is sent again only if none of it was sent, or it has no body and changes nothing.
+pub(crate) async fn exchange(
+    Destination { backend, mut preferred, connect_timeout }: Destination<'_>,
     mut request: Request<Upload>,
 ) -> Result<(Response<Incoming>, Connection), Refusal> {
-    let (endpoints, is_http2) = (backend.endpoints.load_full(), request.version() == Version::HTTP_2);
+    let is_http2 = request.version() == Version::HTTP_2;
+    let original =
+        request.uri().path_and_query().and_then(|target| Original::of(request.method(), target.as_str()));
     for attempt in 0..TRIES {
-        let (before, after) = endpoints.split_at(
-            backend.turn.fetch_add(1, Ordering::Relaxed).checked_rem(endpoints.len()).ok_or(NO_ENDPOINT)?,
-        );
-        let endpoint = after
-            .iter()
-            .chain(before)
-            .find(|endpoint| !endpoint.is_shunned())
-            .or(after.first())
-            .ok_or(NO_ENDPOINT)?;
-        let mut connection = match (attempt == 0).then(|| endpoint.reuse(is_http2)).flatten() {
-            Some(kept) => kept,
-            None => match Box::pin(endpoint.connect(is_http2)).await {
-                Ok(new) => new,
-                Err(error) => {
-                    tracing::debug!(%error, endpoint = %endpoint.address, "no connection");
-                    continue;
+        // A pooled connection that the endpoint has just closed is no reason to move a client to another one.
+        let endpoint = preferred.clone().or_else(|| next_endpoint(backend)).ok_or(NO_ENDPOINT)?;
+        let mut connection =
+            match (attempt == 0 && original.is_none()).then(|| endpoint.reuse(is_http2)).flatten() {
+                Some(kept) => kept,
+                None => {
+                    preferred = None;
+                    match Box::pin(endpoint.connect(is_http2, connect_timeout, original.as_ref())).await {
+                        Ok(new) => new,
+                        Err(error) => {
+                            tracing::debug!(%error, endpoint = %endpoint.address, "no connection");
+                            continue;
+                        }
+                    }
                 }
-            },
-        };
+            };
         let (head, body) = request.into_parts();
-        let again = (body.0.is_none() && head.method.is_safe())
-            .then(|| Request::from_parts(head.clone(), Upload(None)));
+        let again = (body.is_end_stream() && head.method.is_safe())
+            .then(|| Request::from_parts(head.clone(), Upload::empty()));
         match connection.send(Request::from_parts(head, body)).await {
             Ok(answer) => return Ok((answer, connection)),
             Err(mut error) => request = error.take_message().or(again).ok_or(BROKEN)?,

@@ -7,19 +7,30 @@
 //! No port is opened before a route needs it.
 #![forbid(unsafe_code)]
 
+mod access;
 mod backends;
+mod balance;
 mod certificates;
 mod controller;
+mod cors;
 mod filters;
 mod forward;
 mod metrics;
+mod pattern;
+mod policy;
 mod pool;
 mod proxy_protocol;
 mod report;
+mod request_line;
 mod routes;
+mod secrets;
 mod server;
 mod settings;
 mod table;
+mod template;
+#[cfg(test)]
+mod tests;
+mod tls;
 mod watches;
 
 pub use controller::{Ingress, Leads};
@@ -39,4 +50,10 @@ fn text(value: &Value) -> &str {
 
 fn port(value: &Value) -> Option<u16> {
     value.as_u64()?.try_into().ok()
+}
+
+/// Whether an annotation's value has only the characters of an object's name. It goes into a field selector.
+fn is_name(text: &str) -> bool {
+    (1..=253).contains(&text.len())
+        && text.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))
 }

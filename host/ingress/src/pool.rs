@@ -1,28 +1,42 @@
 //! Connections to one endpoint, kept for further requests.
 
+use crate::balance::stable_hash;
 use crate::forward::body::Upload;
+use crate::request_line::{Original, restoring};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
+use rustls::pki_types::ServerName;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
-const CONNECT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an endpoint that took no connection is asked last.
 const SHUNNED: Duration = Duration::from_secs(10);
 /// How long, and how many, connections wait for another request.
 const IDLE: Duration = Duration::from_secs(60);
-const MOST_IDLE: usize = 512;
+const MAX_IDLE: usize = 512;
 /// Requests on one connection of HTTP/2: what servers allow at least, as RFC 9113 recommends.
 const STREAMS: usize = 100;
 
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
+    /// Stands for the address in affinity cookies.
+    pub(crate) id: u64,
+    /// `None` without TLS.
+    server_name: Option<ServerName<'static>>,
     state: Mutex<State>,
 }
 
@@ -46,8 +60,18 @@ pub(crate) struct Connection {
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: SocketAddr) -> Self {
-        Self { address, state: Mutex::default() }
+    /// `service_uid` keeps clients from deriving the address from the ID.
+    pub(crate) fn new(
+        address: SocketAddr,
+        service_uid: &str,
+        server_name: Option<ServerName<'static>>,
+    ) -> Self {
+        Self {
+            address,
+            id: stable_hash(&format!("{service_uid} {address}")),
+            server_name,
+            state: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_shunned(&self) -> bool {
@@ -72,22 +96,41 @@ impl Endpoint {
         Some(Connection { endpoint: self.clone(), sender })
     }
 
-    pub(crate) async fn connect(self: &Arc<Self>, is_http2: bool) -> io::Result<Connection> {
-        let stream = tokio::time::timeout(CONNECT, TcpStream::connect(self.address))
-            .await
-            .unwrap_or_else(|late| Err(late.into()));
+    async fn open(&self, is_http2: bool, timeout: Duration) -> io::Result<Box<dyn Stream>> {
+        let stream = tokio::time::timeout(timeout, TcpStream::connect(self.address)).await??;
+        orlop_serving::prepare(&stream);
+        let Some(name) = self.server_name.clone() else { return Ok(Box::new(stream)) };
+        let connector = TlsConnector::from(crate::tls::client(is_http2).map_err(io::Error::other)?);
+        Ok(Box::new(tokio::time::timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await??))
+    }
+
+    /// Opens a connection. Its first request begins with `original`, if there is one.
+    pub(crate) async fn connect(
+        self: &Arc<Self>,
+        is_http2: bool,
+        timeout: Option<Duration>,
+        original: Option<&Original>,
+    ) -> io::Result<Connection> {
+        let stream = self.open(is_http2, timeout.unwrap_or(CONNECT_TIMEOUT)).await;
         self.state.lock().failed = stream.is_err().then(Instant::now);
-        let stream = TokioIo::new(stream.inspect(orlop_serving::prepare)?);
+        let mut stream = stream?;
+        if let Some(original) = original {
+            stream = Box::new(restoring(stream, original).await?);
+        }
+        let stream = TokioIo::new(stream);
         // Either task ends with its sender and the last answer.
         let sender = if is_http2 {
-            let (sender, connection) =
-                http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
+            let mut builder = http2::Builder::new(TokioExecutor::new());
+            builder.max_header_list_size(orlop_serving::MAX_HEADER_LIST_BYTES);
+            let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
             tokio::spawn(connection);
             let sender = Arc::new(sender);
             self.state.lock().shared.push(sender.clone());
             Sender::Http2(sender)
         } else {
-            let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
+            let mut builder = http1::Builder::new();
+            builder.max_headers(orlop_serving::MAX_HEADER_FIELDS);
+            let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
             tokio::spawn(connection.with_upgrades());
             Sender::Http1(sender)
         };
@@ -116,7 +159,7 @@ impl Connection {
     pub(crate) fn give_back(self) {
         let mut state = self.endpoint.state.lock();
         if let Sender::Http1(sender) = self.sender
-            && state.idle.len() < MOST_IDLE
+            && state.idle.len() < MAX_IDLE
         {
             state.idle.push((sender, Instant::now()));
         }

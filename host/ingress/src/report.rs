@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const MANAGER: &str = "orlop-ingress";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-/// Of the Role and its binding in each namespace with certificates.
+/// Of the Role and its binding in each namespace with Secrets that nodes need.
 const ROLE: &str = "system:orlop:ingress";
 static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "roles");
 static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
@@ -26,7 +26,7 @@ static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 #[derive(Default)]
 pub(crate) struct Findings {
     /// Only those that differ.
-    statuses: Vec<(&'static Gvr, Arc<Object>, Value)>,
+    pub(crate) statuses: Vec<(&'static Gvr, Arc<Object>, Value)>,
     /// The status of each Ingress that is ours.
     served: HashMap<Key, Value>,
     pub(crate) warnings: Vec<(Arc<Object>, &'static str, String)>,

@@ -1,18 +1,21 @@
 //! From objects to the table, and to what is said of each. Where two want the same, the older one has it.
 
 mod annotations;
+mod canary;
 mod gateway;
 mod http_route;
 mod ingress;
+mod nginx;
 mod shared_hosts;
 #[cfg(test)]
 mod tests;
 
 use crate::Key;
-use crate::backends::{Backend, Backends};
-use crate::certificates::Certificates;
+use crate::backends::{Backend, Backends, Protocol};
 use crate::metrics::Counts;
+use crate::pattern::Patterns;
 use crate::report::Findings;
+use crate::secrets::Secrets;
 use crate::table::Table;
 use crate::watches::{Watcher, Watches};
 use orlop_apimachinery::Object;
@@ -29,7 +32,9 @@ const SILENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Builder<'a> {
     pub(crate) watcher: &'a Watcher,
     pub(crate) backends: &'a mut Backends,
-    pub(crate) certificates: &'a mut Certificates,
+    pub(crate) secrets: &'a mut Secrets,
+    pub(crate) patterns: &'a mut Patterns,
+    pub(crate) cluster_domain: &'a str,
     pub(crate) counts: &'a mut BTreeMap<String, Arc<Counts>>,
     /// Services that routes name, whether they exist or not.
     pub(crate) named: &'a Mutex<HashSet<Key>>,
@@ -75,8 +80,13 @@ impl Builder<'_> {
         self.counts.entry(route.clone()).or_insert_with(|| Arc::new(Counts::new(route))).clone()
     }
 
-    fn backend(&mut self, key: Key, port: &Value) -> Result<Arc<Backend>, String> {
+    fn backend(
+        &mut self,
+        key: Key,
+        port: &Value,
+        protocol: Option<Protocol>,
+    ) -> Result<Arc<Backend>, String> {
         self.named.lock().insert(key.clone());
-        self.backends.get(key, port)
+        self.backends.get(key, port, protocol)
     }
 }

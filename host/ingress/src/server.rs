@@ -1,10 +1,10 @@
 //! The open ports, and their connections.
 
 use crate::metrics::Counts;
+use crate::request_line::Escaping;
 use crate::table::Table;
 use crate::{forward, proxy_protocol};
 use arc_swap::ArcSwap;
-use http::HeaderValue;
 use hyper::service::service_fn;
 use nix::sys::resource::{Resource, getrlimit};
 use orlop_serving::{Limits, Peer};
@@ -50,7 +50,7 @@ impl Default for Served {
 /// One connection.
 pub(crate) struct Client {
     pub(crate) served: Arc<Served>,
-    pub(crate) address: HeaderValue,
+    pub(crate) address: IpAddr,
     pub(crate) port: u16,
     pub(crate) is_tls: bool,
     peer: Peer,
@@ -73,12 +73,12 @@ impl std::fmt::Debug for Listener {
 impl ResolvesServerCert for Listener {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let table = self.served.table.load();
-        let mut keys = table
-            .ports
-            .get(&self.port)?
-            .certificates
-            .of(hello.server_name().unwrap_or_default())
-            .filter_map(|(_, it)| it.key.load_full());
+        let port = table.ports.get(&self.port)?;
+        let own = port.certificates.of(hello.server_name().unwrap_or_default()).map(|(_, it)| it);
+        let self_signed =
+            port.has_self_signed.then_some(()).into_iter().filter_map(|()| crate::tls::self_signed());
+        let mut keys =
+            own.chain(&port.default_certificate).filter_map(|it| it.key.load_full()).chain(self_signed);
         keys.find(|it| it.key.choose_scheme(hello.signature_schemes()).is_some())
     }
 }
@@ -90,12 +90,23 @@ pub(crate) fn open(
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) -> std::io::Result<DropGuard> {
-    let (socket, cancel) = (orlop_serving::bind_everywhere(port)?, cancel.child_token());
+    Ok(listen(orlop_serving::bind_everywhere(port)?, served, port, tasks, cancel))
+}
+
+/// Serves the routes of `port` on a socket.
+pub(crate) fn listen(
+    socket: TcpListener,
+    served: Arc<Served>,
+    port: u16,
+    tasks: &TaskTracker,
+    cancel: &CancellationToken,
+) -> DropGuard {
+    let cancel = cancel.child_token();
     let listener = Arc::new(Listener { served, port, tasks: tasks.clone(), cancel: cancel.clone() });
     let mut tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(listener.clone());
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     tasks.spawn(cancel.clone().run_until_cancelled_owned(listener.accept(socket, Arc::new(tls).into())));
-    Ok(cancel.drop_guard())
+    cancel.drop_guard()
 }
 
 impl Listener {
@@ -130,7 +141,7 @@ impl Listener {
         let (port, is_tls) = (self.port, self.served.table.load().ports.get(&self.port)?.is_tls);
         let client = Arc::new(Client {
             served: self.served.clone(),
-            address: from.to_string().try_into().ok()?,
+            address: from.to_canonical(),
             port,
             is_tls,
             peer: Peer::default(),
@@ -146,9 +157,18 @@ impl Listener {
         let (tasks, cancel) = (self.tasks.clone(), self.cancel.child_token());
         if is_tls {
             let stream = timeout(GREETING, Box::pin(tls.accept(stream))).await.ok()?.ok()?;
-            Box::pin(orlop_serving::connection(stream, &client.peer, service, LIMITS, tasks, cancel)).await;
+            Box::pin(orlop_serving::connection(
+                Escaping::new(stream),
+                &client.peer,
+                service,
+                LIMITS,
+                tasks,
+                cancel,
+            ))
+            .await;
         } else {
-            orlop_serving::connection(stream, &client.peer, service, LIMITS, tasks, cancel).await;
+            orlop_serving::connection(Escaping::new(stream), &client.peer, service, LIMITS, tasks, cancel)
+                .await;
         }
         Some(())
     }

@@ -1,17 +1,23 @@
 //! Which request goes where.
 
 use crate::backends::Backend;
+use crate::balance::Canary;
 use crate::certificates::Certificate;
 use crate::filters::Filters;
+use crate::forward::{MALFORMED, NO_ROUTE, Refusal};
 use crate::metrics::Counts;
+use crate::pattern::{Pattern, decode};
+use crate::policy::Policy;
 use crate::settings::Settings;
+use crate::template::Context;
 use http::request::Parts;
 use orlop_apimachinery::Object;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 #[derive(Default)]
@@ -20,10 +26,24 @@ pub(crate) struct Table {
     pub(crate) settings: Settings,
 }
 
+impl Table {
+    /// The rule that an Ingress has for exactly this host, which may be a wildcard or empty, and that matches a path.
+    pub(crate) fn ingress_rule(&self, host: &str, path: &str) -> Option<&Route> {
+        let (routes, path) =
+            (self.ports.get(&80)?.routes.0.get(host.trim_start_matches('*'))?, Path::new(path));
+        routes
+            .iter()
+            .find(|route| route.when.listener.is_none() && !route.when.is_default && route.covers(&path))
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Port {
     pub(crate) is_tls: bool,
     pub(crate) certificates: Hosts<Arc<Certificate>>,
+    /// For the hosts without a usable certificate, and after that a self-signed one.
+    pub(crate) default_certificate: Option<Arc<Certificate>>,
+    pub(crate) has_self_signed: bool,
     pub(crate) routes: Hosts<Route>,
     /// The hostnames of the Gateway listeners on this port.
     pub(crate) listeners: Hosts<Arc<str>>,
@@ -58,11 +78,23 @@ impl<T> Hosts<T> {
     }
 }
 
+/// How the path of a route is compared.
+#[derive(Clone, Default)]
+pub(crate) enum Syntax {
+    /// Exactly, or as a prefix of whole segments.
+    #[default]
+    Segments,
+    /// As a prefix that may end within a segment: `ImplementationSpecific` of ingress-nginx.
+    Characters,
+    Regex(Arc<Pattern>),
+}
+
 /// What a request must have.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub(crate) struct Match {
-    /// As [`normal`] makes it. A prefix has no `/` at its end.
+    /// A regular expression, or as [`normal`] makes it. A prefix has no `/` at its end.
     pub(crate) path: String,
+    pub(crate) syntax: Syntax,
     pub(crate) is_exact: bool,
     pub(crate) method: Option<String>,
     pub(crate) headers: Vec<(String, String)>,
@@ -75,10 +107,10 @@ pub(crate) struct Match {
     pub(crate) listener: Option<Arc<str>>,
 }
 
-/// The paths that a closed route answers with 403. They include the other spellings that a backend, or the controller
-/// that the route was written for, takes for the same path: those must not reach the backend by a broader, open route.
+/// The paths that a route with access control takes. They include the other spellings that a backend, or the controller
+/// that the route was written for, treats as the same path: those must not reach the backend by a broader, open route.
 #[derive(Clone)]
-pub(crate) struct Closed {
+pub(crate) struct Spellings {
     /// As [`loose`] makes it.
     prefix: String,
     /// The path is a regular expression or a glob, and `prefix` is only what all its matches begin with.
@@ -90,11 +122,11 @@ pub(crate) fn pattern_start(path: &str) -> Option<usize> {
     path.find(['*', '+', '?', '{', '(', '[', '|', '^', '$', '\\'])
 }
 
-impl Closed {
+impl Spellings {
     pub(crate) fn new(when: &Match) -> Self {
         let path = when.path.as_str();
         let Some(start) = pattern_start(path).filter(|_| !when.is_exact) else {
-            return Self { prefix: loose(path), is_pattern: false };
+            return Self { prefix: loose(path), is_pattern: !matches!(when.syntax, Syntax::Segments) };
         };
         let (mut literal, rest) = (path[..start].to_owned(), &path[start..]);
         // A quantifier applies to the character before it.
@@ -109,9 +141,9 @@ impl Closed {
         Self { prefix: if has_alternative { String::new() } else { loose(&literal) }, is_pattern: true }
     }
 
-    fn covers(&self, path: &str, is_exact: bool) -> bool {
+    fn covers(&self, path: &Path<'_>, is_exact: bool) -> bool {
         let is_below = |rest: &str| self.is_pattern || !is_exact && rest.starts_with('/');
-        loose(path).strip_prefix(&self.prefix).is_some_and(|rest| rest.is_empty() || is_below(rest))
+        path.loose().strip_prefix(&self.prefix).is_some_and(|rest| rest.is_empty() || is_below(rest))
     }
 }
 
@@ -122,6 +154,27 @@ fn loose(path: &str) -> String {
     segments.filter(|segment| !segment.is_empty()).flat_map(|segment| ["/", segment]).collect()
 }
 
+/// The path of a request. Its other spellings are computed when a route first needs them.
+struct Path<'a> {
+    normal: &'a str,
+    decoded: OnceCell<Vec<u8>>,
+    loose: OnceCell<String>,
+}
+
+impl<'a> Path<'a> {
+    const fn new(normal: &'a str) -> Self {
+        Self { normal, decoded: OnceCell::new(), loose: OnceCell::new() }
+    }
+
+    fn decoded(&self) -> &[u8] {
+        self.decoded.get_or_init(|| decode(self.normal))
+    }
+
+    fn loose(&self) -> &str {
+        self.loose.get_or_init(|| loose(self.normal))
+    }
+}
+
 impl Match {
     pub(crate) fn path(path: &str, is_exact: bool) -> Self {
         let path = if is_exact { path } else { path.trim_end_matches('/') };
@@ -129,8 +182,26 @@ impl Match {
     }
 
     pub(crate) fn covers(&self, path: &str) -> bool {
-        path.strip_prefix(&self.path)
-            .is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
+        self.covers_path(&Path::new(path))
+    }
+
+    fn covers_path(&self, path: &Path<'_>) -> bool {
+        let rest = || path.normal.strip_prefix(&self.path);
+        match &self.syntax {
+            Syntax::Segments => {
+                rest().is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
+            }
+            Syntax::Characters => rest().is_some(),
+            Syntax::Regex(pattern) => pattern.matches(path.decoded()) == Some(true),
+        }
+    }
+
+    /// Whether two routes compete for the same requests. The syntax of the path does not tell them apart.
+    fn is_same(&self, other: &Self) -> bool {
+        (&self.path, self.is_exact, &self.method, &self.headers, &self.query)
+            == (&other.path, other.is_exact, &other.method, &other.headers, &other.query)
+            && (self.one_label, self.is_default, &self.listener)
+                == (other.one_label, other.is_default, &other.listener)
     }
 
     /// Whether a request has the method, headers and query.
@@ -150,8 +221,9 @@ impl Match {
             && self.query.iter().all(|(name, value)| parameter(name).is_some_and(|found| found == *value))
     }
 
-    /// Gateway API's precedence, which includes that of Ingresses; the least wins.
-    fn rank(&self) -> impl Ord + use<> {
+    /// Gateway API's precedence, which includes that of Ingresses; the least wins. Regular expressions are ordered as by
+    /// ingress-nginx: the longest first, then in reverse alphabetical order.
+    fn rank(&self) -> impl Ord {
         (
             self.is_default,
             Reverse((
@@ -160,6 +232,7 @@ impl Match {
                 self.method.is_some(),
                 self.headers.len(),
                 self.query.len(),
+                matches!(self.syntax, Syntax::Regex(_)).then_some(self.path.as_str()),
             )),
         )
     }
@@ -173,14 +246,58 @@ pub(crate) struct Route {
     pub(crate) source: Arc<Object>,
 }
 
+impl Route {
+    fn covers(&self, path: &Path<'_>) -> bool {
+        match (&self.action.spellings, &self.when.syntax) {
+            (None, _) => self.when.covers_path(path),
+            // In doubt, access control applies.
+            (Some(_), Syntax::Regex(pattern)) => {
+                let loose = path.loose();
+                let with_slash = path.normal.ends_with('/').then(|| format!("{loose}/"));
+                [path.decoded(), with_slash.as_deref().unwrap_or(loose).as_bytes()]
+                    .into_iter()
+                    .any(|spelling| pattern.matches(spelling) != Some(false))
+            }
+            (Some(spellings), _) => spellings.covers(path, self.when.is_exact),
+        }
+    }
+
+    /// Path and query for the backend, or the URL that `rewrite-target` redirects to.
+    pub(crate) fn target(
+        &self,
+        context: &Context<'_>,
+        path: &str,
+        query: Option<&str>,
+    ) -> Result<String, Refusal> {
+        let (Some(rewrite), Some(pattern)) = (&self.action.policy.rewrite, &self.action.rewrite_pattern)
+        else {
+            return Ok(self.action.filters.target(path, &self.when.path, query));
+        };
+        let target = rewrite.apply(pattern, context, path, query).ok_or(NO_ROUTE)?;
+        // A capture can complete a `..` that the request did not have, as `/app..` does for `/app(.*)`.
+        let is_safe = rewrite.is_redirect || target.split('?').next().and_then(normal).is_some();
+        is_safe.then_some(target).ok_or(MALFORMED)
+    }
+}
+
 /// What is done with a request.
 #[derive(Default)]
 pub(crate) struct Action {
     /// With their weights; `None` for a reference that leads nowhere.
     pub(crate) backends: Vec<(u64, Option<Arc<Backend>>)>,
     pub(crate) filters: Filters,
-    /// The route asks for access control that is not implemented.
-    pub(crate) closed: Option<Closed>,
+    pub(crate) policy: Arc<Policy>,
+    /// Host and path, as an Ingress's rule has them.
+    pub(crate) host: String,
+    pub(crate) path: String,
+    /// The expression whose captures `rewrite-target` uses.
+    pub(crate) rewrite_pattern: Option<Arc<Pattern>>,
+    pub(crate) requires_https: bool,
+    pub(crate) canary: OnceLock<(Canary, Arc<Backend>)>,
+    /// Every request gets status 403: the route has a setting that cannot be enforced.
+    pub(crate) is_closed: bool,
+    /// Set if the route is closed or has access control.
+    pub(crate) spellings: Option<Spellings>,
     /// How long a backend may neither read nor begin its answer.
     pub(crate) silence: Option<Duration>,
     /// How long all of it may take.
@@ -192,23 +309,23 @@ impl Port {
     /// Adds a route, unless there is one for the same requests; then returns that.
     pub(crate) fn add(&mut self, host: &str, route: Route) -> Option<Route> {
         let routes = self.routes.at(host);
-        if let Some(earlier) = routes.iter().find(|other| other.when == route.when) {
+        if let Some(earlier) = routes.iter().find(|other| other.when.is_same(&route.when)) {
             return Some(earlier.clone());
         }
-        routes.insert(routes.partition_point(|other| other.when.rank() <= route.when.rank()), route);
+        let position = routes.partition_point(|other| other.when.rank() <= route.when.rank());
+        routes.insert(position, route);
         None
     }
 
     /// Of HTTPRoutes, only those of the listener with the most specific hostname are considered.
     pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Option<&Route> {
         let listener = self.listeners.of(host).next().map(|(_, hostname)| hostname);
-        let fitting = self.routes.of(host).filter(|(labels, Route { when, action, .. })| {
+        let path = Path::new(path);
+        let fitting = self.routes.of(host).filter(|(labels, route)| {
+            let when = &route.when;
             (when.listener.is_none() || when.listener.as_ref() == listener)
                 && (*labels <= 1 || !when.one_label)
-                && action
-                    .closed
-                    .as_ref()
-                    .map_or_else(|| when.covers(path), |it| it.covers(path, when.is_exact))
+                && route.covers(&path)
                 && when.takes(request)
         });
         let mut default: Option<&Route> = None;

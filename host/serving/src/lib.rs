@@ -43,6 +43,10 @@ const BACKLOG: u32 = 4096;
 const NEW: Duration = Duration::from_secs(2);
 /// Bytes of the request line and headers of HTTP/1 that [`serve`] reads.
 const MAX_HEADER_BYTES: usize = 128 << 10;
+/// Size of the header list of HTTP/2 that [`connection`] accepts. Browsers send tens of kilobytes of cookies.
+pub const MAX_HEADER_LIST_BYTES: u32 = 64 << 10;
+/// Header fields of one HTTP/1 message that [`connection`] accepts.
+pub const MAX_HEADER_FIELDS: usize = 512;
 
 /// What clients may take of a server.
 #[derive(Clone, Copy, Debug)]
@@ -289,6 +293,9 @@ async fn serve_connection<I, S, B>(
     let mut builder = auto::Builder::new(Tracked(tasks));
     if slot.is_some() {
         builder.http1().max_buf_size(MAX_HEADER_BYTES);
+    } else {
+        builder.http1().max_headers(MAX_HEADER_FIELDS);
+        builder.http2().max_header_list_size(MAX_HEADER_LIST_BYTES);
     }
     builder.http1().timer(TokioTimer::new()).header_read_timeout(limits.idle);
     builder

@@ -1,16 +1,25 @@
 //! The headers that a proxy takes away and adds.
 
-use crate::server::Client;
-use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, TE, TRANSFER_ENCODING, UPGRADE};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use super::origin::Origin;
+use crate::backends::Protocol;
+use crate::request_line::percent_encoded;
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::request::Parts;
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, Version};
 
-static OWN: [HeaderName; 5] = [
+static OWN: [HeaderName; 7] = [
     HeaderName::from_static("x-forwarded-for"),
     HeaderName::from_static("x-real-ip"),
     HeaderName::from_static("x-forwarded-host"),
-    HeaderName::from_static("x-forwarded-proto"),
     HeaderName::from_static("x-forwarded-port"),
+    HeaderName::from_static("x-forwarded-proto"),
+    HeaderName::from_static("x-forwarded-scheme"),
+    HeaderName::from_static("x-scheme"),
 ];
+static ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-forwarded-for");
+/// CGI programs read it as `HTTP_PROXY`.
+static PROXY: HeaderName = HeaderName::from_static("proxy");
 
 /// Removes those that are about one connection (RFC 9110, 7.6.1).
 pub(super) fn strip(headers: &mut HeaderMap) {
@@ -32,22 +41,48 @@ pub(super) fn strip(headers: &mut HeaderMap) {
     }
 }
 
-/// Only WebSocket: behind any other upgrade, such as h2c, a client could ask for paths that no route allows.
-pub(super) fn is_websocket(headers: &HeaderMap) -> bool {
-    headers.get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+/// The protocols that a client wants to switch to. HTTP/2 and TLS are not passed on: over them, a client could request
+/// paths that no route allows.
+pub(super) fn requested_upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
+    let protocols = headers.get(UPGRADE)?;
+    let list = protocols.to_str().ok()?.to_ascii_lowercase();
+    let mut words = list.split(|c: char| !c.is_ascii_alphanumeric());
+    let carries_http = words.any(|word| word.starts_with("h2") || matches!(word, "http" | "http2" | "tls"));
+    (!carries_http && !list.is_empty()).then(|| protocols.clone())
 }
 
-pub(super) fn upgrade(headers: &mut HeaderMap) {
+pub(super) fn upgrade(headers: &mut HeaderMap, protocols: HeaderValue) {
     headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    headers.insert(UPGRADE, protocols);
 }
 
-/// Makes those of a request ready for a backend. What a client says of who it is counts for nothing.
-pub(super) fn prepare(headers: &mut HeaderMap, client: &Client, host: HeaderValue) {
+/// Sets the version, host and target of a request for a backend.
+pub(crate) fn address(request: &mut Parts, protocol: Protocol, host: &str, target: &str) -> Option<()> {
+    if protocol.is_http2 {
+        let scheme = if protocol.is_tls { "https" } else { "http" };
+        request.version = Version::HTTP_2;
+        request.headers.remove(HOST);
+        request.uri = format!("{scheme}://{host}{}", percent_encoded(target)).try_into().ok()?;
+    } else {
+        request.version = Version::HTTP_11;
+        request.headers.insert(HOST, host.parse().ok()?);
+        request.uri = target.try_into().ok()?;
+    }
+    Some(())
+}
+
+/// Prepares the headers of a request for a backend. What a client claims about itself is replaced with `origin`.
+pub(crate) fn prepare(headers: &mut HeaderMap, origin: &Origin, authority: &Authority) {
     let trailers = headers.remove(TE).filter(|te| te == "trailers");
     strip(headers);
     headers.extend(trailers.map(|te| (TE, te)));
-    headers.remove(FORWARDED);
+    for name in [&FORWARDED, &PROXY, &ORIGINAL_FORWARDED_FOR] {
+        headers.remove(name);
+    }
+    if origin.is_forwarded {
+        let chain: Vec<HeaderValue> = headers.get_all(&OWN[0]).iter().cloned().collect();
+        headers.extend(chain.into_iter().map(|line| (ORIGINAL_FORWARDED_FOR.clone(), line)));
+    }
     // HTTP/2 splits them, and HTTP/1 allows one.
     if headers.get_all(COOKIE).iter().nth(1).is_some() {
         let all: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
@@ -55,10 +90,12 @@ pub(super) fn prepare(headers: &mut HeaderMap, client: &Client, host: HeaderValu
             headers.insert(COOKIE, joined);
         }
     }
-    let scheme = HeaderValue::from_static(if client.is_tls { "https" } else { "http" });
-    for (name, value) in
-        OWN.iter().zip([client.address.clone(), client.address.clone(), host, scheme, client.port.into()])
-    {
+    let value = |text: &str| text.parse().unwrap_or(HeaderValue::from_static(""));
+    let (address, host) =
+        (value(&origin.address.to_string()), value(origin.authority.as_ref().unwrap_or(authority).as_str()));
+    let scheme = HeaderValue::from_static(origin.scheme());
+    let values = [address.clone(), address, host, origin.port.into(), scheme.clone(), scheme.clone(), scheme];
+    for (name, value) in OWN.iter().zip(values) {
         headers.insert(name, value);
     }
 }

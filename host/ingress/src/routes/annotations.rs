@@ -1,4 +1,4 @@
-//! Annotations of other ingress controllers. None is implemented; those that restrict access close the Ingress.
+//! Annotations of other ingress controllers that are not implemented. Those that restrict access close the Ingress.
 
 /// Domains of controllers that do not have `ingress` in theirs. Subdomains count too.
 const DOMAINS: [&str; 20] = [

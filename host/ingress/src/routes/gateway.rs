@@ -1,6 +1,7 @@
 //! GatewayClasses, Gateways and their listeners. All Gateways share the ports of the nodes.
 
 use super::{Builder, age, by_age};
+use crate::certificates::Certificate;
 use crate::settings::CONTROLLER;
 use crate::table::Port;
 use crate::watches::{GATEWAY_API, GATEWAY_CLASSES, GATEWAYS, GatewayApi};
@@ -29,12 +30,18 @@ pub(super) struct Listener {
     pub(super) attached: usize,
     refusal: Option<Fault>,
     unresolved: Option<Fault>,
+    conflict: Option<Fault>,
 }
 
 /// A condition, with the time that it has among `old` where its status is the same.
 pub(super) fn condition(of: &Object, old: &Value, kind: &str, fault: Option<&Fault>) -> Value {
-    let (status, reason, message) =
-        fault.map_or(("True", kind, ""), |(reason, message)| ("False", reason, message));
+    let (status, reason, message) = match (kind, fault) {
+        // The one condition that is true when something is wrong.
+        ("Conflicted", Some((reason, message))) => ("True", *reason, message.as_str()),
+        ("Conflicted", None) => ("False", "NoConflicts", ""),
+        (_, Some((reason, message))) => ("False", *reason, message.as_str()),
+        (_, None) => ("True", kind, ""),
+    };
     let since = items(&old["conditions"])
         .find(|c| c["type"] == kind && c["status"] == status)
         .map(|c| c["lastTransitionTime"].clone());
@@ -93,6 +100,25 @@ pub(super) fn allows(api: &GatewayApi, home: &str, listener: &Value, namespace: 
 /// The oldest Gateway that has a listener for each port and hostname.
 type Owners = HashMap<(u16, String), Arc<Object>>;
 
+/// Why a listener is not distinct from another one of its Gateway. None of the conflicting listeners is served.
+fn conflict(listeners: &Value, own: &Value) -> Option<Fault> {
+    let is_rival = |other: &&Value| {
+        other["name"] != own["name"]
+            && other["port"] == own["port"]
+            && matches!(text(&other["protocol"]), "HTTP" | "HTTPS")
+    };
+    items(listeners).filter(is_rival).find_map(|other| {
+        let (reason, what) = if other["protocol"] != own["protocol"] {
+            ("ProtocolConflict", "another protocol")
+        } else if other["hostname"] == own["hostname"] {
+            ("HostnameConflict", "the same hostname")
+        } else {
+            return None;
+        };
+        Some((reason, format!("the listener {} has {what} on port {}", text(&other["name"]), own["port"])))
+    })
+}
+
 fn parameters(reference: &Value) -> Option<Fault> {
     reference.is_object().then(|| ("InvalidParameters", "parametersRef is not supported".to_owned()))
 }
@@ -123,7 +149,9 @@ impl Builder<'_> {
                 let refusal = refusal(&value["spec"]);
                 let listeners = items(&value["spec"]["listeners"])
                     .filter(|_| refusal.is_none())
-                    .map(|spec| self.listener(&grants, &mut owners, &object, spec))
+                    .map(|spec| {
+                        self.listener(&grants, &mut owners, &object, &value["spec"]["listeners"], spec)
+                    })
                     .collect();
                 gateways.push(Gateway { object, value, listeners, refusal });
             }
@@ -172,6 +200,7 @@ impl Builder<'_> {
         grants: &[(Arc<Object>, Value)],
         owners: &mut Owners,
         gateway: &Arc<Object>,
+        siblings: &Value,
         spec: &Value,
     ) -> Listener {
         let namespace = gateway.namespace();
@@ -182,6 +211,7 @@ impl Builder<'_> {
             attached: 0,
             refusal: None,
             unresolved: None,
+            conflict: None,
         };
         let (Some(number), protocol @ ("HTTP" | "HTTPS")) = (port(&spec["port"]), text(&spec["protocol"]))
         else {
@@ -190,13 +220,6 @@ impl Builder<'_> {
                 ..this
             };
         };
-        let hostname = text(&spec["hostname"]);
-        let owner = owners.entry((number, hostname.to_owned())).or_insert_with(|| gateway.clone());
-        if !hostname.is_empty() && owner.namespace() != namespace {
-            let (namespace, name) = (owner.namespace(), owner.name());
-            let message = format!("the older Gateway {namespace}/{name} has {hostname} on port {number}");
-            return Listener { refusal: Some(("HostnameConflict", message)), ..this };
-        }
         let kinds: Vec<bool> = items(&spec["allowedRoutes"]["kinds"])
             .map(|one| {
                 one["kind"] == "HTTPRoute" && one["group"].as_str().is_none_or(|group| group == GATEWAY_API)
@@ -205,11 +228,26 @@ impl Builder<'_> {
         this.takes_http_routes = kinds.is_empty() || kinds.contains(&true);
         this.unresolved =
             kinds.contains(&false).then(|| ("InvalidRouteKinds", "only HTTPRoutes are supported".to_owned()));
+        let hostname = text(&spec["hostname"]);
+        let conflict = conflict(siblings, spec).or_else(|| {
+            let owner = owners.entry((number, hostname.to_owned())).or_insert_with(|| gateway.clone());
+            (!hostname.is_empty() && owner.namespace() != namespace).then(|| {
+                let (namespace, name) = (owner.namespace(), owner.name());
+                (
+                    "HostnameConflict",
+                    format!("the older Gateway {namespace}/{name} has {hostname} on port {number}"),
+                )
+            })
+        });
+        if conflict.is_some() {
+            return Listener { refusal: conflict.clone(), conflict, takes_http_routes: false, ..this };
+        }
         let (is_tls, mut certificates) = (protocol == "HTTPS", Vec::new());
         for reference in items(&spec["tls"]["certificateRefs"]) {
             let fault = follow(grants, ("Gateway", namespace), reference, "Secret", "InvalidCertificateRef")
                 .map_or_else(Some, |key| {
-                    let (certificate, fault) = self.certificates.get(self.watcher, &key);
+                    let (certificate, fault) =
+                        self.secrets.certificates.get(self.watcher, &key, Certificate::problem);
                     if certificate.key.load().is_some() {
                         certificates.push(certificate);
                     }
@@ -222,10 +260,10 @@ impl Builder<'_> {
         }
         let port = self.table.ports.entry(number).or_insert_with(|| Port { is_tls, ..Port::default() });
         if port.is_tls != is_tls {
-            return Listener {
-                refusal: Some(("PortUnavailable", format!("port {number} serves another protocol already"))),
-                ..this
-            };
+            let message = format!("port {number} already serves another protocol");
+            let (refusal, conflict) =
+                (Some(("PortUnavailable", message.clone())), Some(("ProtocolConflict", message)));
+            return Listener { refusal, conflict, ..this };
         }
         port.certificates.at(text(&spec["hostname"])).extend(certificates);
         Listener { port: Some(number), ..this }
@@ -243,6 +281,7 @@ impl Gateway {
                 ("Accepted", it.refusal.as_ref()),
                 ("ResolvedRefs", it.unresolved.as_ref()),
                 ("Programmed", it.port.is_none().then_some(&idle)),
+                ("Conflicted", it.conflict.as_ref()),
             ];
             let conditions = faults.map(|(kind, fault)| condition(of, old, kind, fault));
             let kinds = Vec::from_iter(
@@ -255,7 +294,11 @@ impl Gateway {
             .then(|| ("ListenersNotValid", "no listener is accepted".to_owned())));
         let mut accepted = condition(of, old, "Accepted", refusal.as_ref());
         if refused > 0 {
+            let names =
+                self.listeners.iter().filter(|it| it.refusal.is_some()).map(|it| text(&it.spec["name"]));
             accepted["reason"] = "ListenersNotValid".into();
+            accepted["message"] =
+                format!("listeners that are not accepted: {}", names.collect::<Vec<_>>().join(", ")).into();
         }
         let nowhere = addresses
             .is_empty()

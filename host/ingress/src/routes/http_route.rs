@@ -4,7 +4,7 @@ use super::gateway::{Fault, Gateway, allows, condition, follow};
 use super::{Builder, SILENCE, timeout};
 use crate::filters::Filters;
 use crate::settings::CONTROLLER;
-use crate::table::{Action, Closed, Match, Route};
+use crate::table::{Action, Match, Route, Spellings};
 use crate::watches::{GATEWAY_API, GatewayApi, HTTP_ROUTES};
 use crate::{items, text};
 use orlop_apimachinery::Object;
@@ -97,8 +97,8 @@ impl Builder<'_> {
             for said in items(&rule["matches"]).chain(rule["matches"][0].is_null().then_some(&Value::Null)) {
                 let when =
                     matching(said).unwrap_or_else(|_| Match::path(text(&said["path"]["value"]), false));
-                let (closed, counts) = (Some(Closed::new(&when)), self.counts("HTTPRoute", object));
-                let action = Arc::new(Action { closed, counts, ..Action::default() });
+                let (spellings, counts) = (Some(Spellings::new(&when)), self.counts("HTTPRoute", object));
+                let action = Arc::new(Action { is_closed: true, spellings, counts, ..Action::default() });
                 routes.push(Route { when, action, source: object.clone() });
             }
         }
@@ -141,8 +141,14 @@ impl Builder<'_> {
                     return Err("a filter of one backend".to_owned());
                 }
                 let key = follow(grants, ("HTTPRoute", object.namespace()), to, "Service", "InvalidKind");
-                let backend = key
-                    .and_then(|key| self.backend(key, &to["port"]).map_err(|why| ("BackendNotFound", why)));
+                let backend = key.and_then(|key| match self.backend(key, &to["port"], None) {
+                    // Gateway API expects the certificate to be verified, by a BackendTLSPolicy.
+                    Ok(backend) if backend.protocol.is_tls => Err((
+                        "UnsupportedProtocol",
+                        "TLS to the backends of an HTTPRoute is not supported".to_owned(),
+                    )),
+                    found => found.map_err(|why| ("BackendNotFound", why)),
+                });
                 action.backends.push((
                     to["weight"].as_u64().unwrap_or(1),
                     backend.map_err(|fault| unresolved.get_or_insert(fault)).ok(),

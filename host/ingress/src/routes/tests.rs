@@ -1,53 +1,9 @@
 //! From objects to the route that a request takes.
 
-use super::*;
-use crate::watches::{CLASSES, GATEWAY_API, GATEWAY_CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES};
+use crate::tests::{Built, build};
+use crate::watches::{CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES};
 use orlop_apimachinery::Gvr;
-use orlop_testkit::{MemoryApi, eventually};
-use serde_json::json;
-
-struct Built(Table, Findings);
-
-/// Objects are created in order, so their names sort by age too.
-async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
-    let api = MemoryApi::new();
-    let definitions = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
-    let fixed = [
-        (&definitions, json!({"metadata": {"name": format!("gatewayclasses.{GATEWAY_API}")}})),
-        (&CLASSES, json!({"metadata": {"name": "orlop"}, "spec": {"controller": "orlop.dev/ingress"}})),
-        (
-            &GATEWAY_CLASSES,
-            json!({"metadata": {"name": "orlop"}, "spec": {"controllerName": "orlop.dev/ingress"}}),
-        ),
-    ];
-    for (gvr, object) in fixed.into_iter().chain(objects) {
-        api.put(gvr, object).unwrap();
-    }
-    let watcher = Watcher {
-        client: api.client(),
-        changed: Arc::default(),
-        tasks: Default::default(),
-        cancel: Default::default(),
-    };
-    let mut watches = Watches::new(&watcher);
-    let mut known =
-        || watches.settle(&watcher, "") && watches.gateway_api.as_ref().is_some_and(|api| api.is_known());
-    eventually("the objects are known", &mut known).await.unwrap();
-    let none = watcher.watch_with(&Gvr::new("", "v1", "services"), "", "", |_| false);
-    let (mut table, mut findings) = (Table::default(), Findings::default());
-    Builder {
-        watcher: &watcher,
-        backends: &mut Backends::new(none.clone(), none),
-        certificates: &mut Certificates::default(),
-        counts: &mut BTreeMap::new(),
-        named: &Mutex::default(),
-        addresses: Vec::new(),
-        table: &mut table,
-        findings: &mut findings,
-    }
-    .build(&watches);
-    Built(table, findings)
-}
+use serde_json::{Value, json};
 
 impl Built {
     /// `namespace/name` of the object that serves a URL on port 80; `403` or `404`.
@@ -55,12 +11,12 @@ impl Built {
         let (host, path) = url.split_at(url.find('/').unwrap());
         match self.0.ports[&80].find(host, path, &http::Request::new(()).into_parts().0) {
             None => "404".to_owned(),
-            Some(route) if route.action.closed.is_some() => "403".to_owned(),
+            Some(route) if route.action.is_closed => "403".to_owned(),
             Some(route) => format!("{}/{}", route.source.namespace(), route.source.name()),
         }
     }
 
-    fn events(&self, namespace: &str, reason: &str) -> Vec<&str> {
+    pub(crate) fn events(&self, namespace: &str, reason: &str) -> Vec<&str> {
         let own =
             self.1.warnings.iter().filter(|(about, why, _)| about.namespace() == namespace && *why == reason);
         own.map(|(.., message)| message.as_str()).collect()
@@ -146,7 +102,7 @@ async fn both_namespaces_learn_of_a_shared_host() {
 async fn a_closed_path_does_not_fall_through_to_an_open_route() {
     let protected = |id, host, path| {
         let mut it = ingress(id, host, path);
-        it.1["metadata"]["annotations"] = json!({"nginx.ingress.kubernetes.io/auth-url": "http://sso"});
+        it.1["metadata"]["annotations"] = json!({"nginx.ingress.kubernetes.io/auth-tls-secret": "a/ca"});
         it
     };
     let mut filtered = route("a/guarded", "a/g", &[], "/admin");
@@ -170,5 +126,151 @@ async fn a_closed_path_does_not_fall_through_to_an_open_route() {
         ["a.test/administrator", "b.test/y", "g.test/admin/x", "g.test/"].map(|url| built.serves(url)),
         ["a/open", "403", "403", "a/all"]
     );
-    assert!(built.events("a", "UnsupportedAccessControl")[0].contains("auth-url"));
+    assert!(built.events("a", "UnsupportedAccessControl")[0].contains("auth-tls-secret"));
+}
+
+fn annotated(id: &str, host: &str, path: &str, annotations: &str) -> (&'static Gvr, Value) {
+    let mut it = ingress(id, host, path);
+    it.1["metadata"]["annotations"] = crate::tests::annotations(annotations);
+    it
+}
+
+#[tokio::test]
+async fn regular_expressions_are_ordered_as_by_ingress_nginx() {
+    let built = build(vec![
+        ingress("a/short", "a.test", "/foo/bar"),
+        ingress("a/slash", "a.test", "/foo/bar/"),
+        annotated("a/rest", "a.test", "/foo/bar/(.+)", "rewrite-target=/$1"),
+        ingress("a/literal", "b.test", "/foo/bar/bar"),
+        annotated("a/three", "b.test", "/foo/bar/[A-Z0-9]{3}", "use-regex=true"),
+        ingress("a/cpp", "b.test", "/c("),
+        ingress("b/other", "b.test", "/other"),
+        annotated("c/invalid", "c.test", "/x(", "use-regex=true"),
+    ])
+    .await;
+    for (url, expected) in [
+        ("a.test/foo/bar/1", "a/rest"),
+        ("a.test/foo/bar/", "a/slash"),
+        ("a.test/FOO//barn", "a/short"),
+        ("b.test/foo/bar/bar", "a/three"),
+        ("b.test/c(", "a/cpp"),
+        // One namespace does not change what the paths of another one mean.
+        ("b.test/other/x", "b/other"),
+        ("b.test/otherwise", "404"),
+        ("c.test/x", "403"),
+    ] {
+        assert_eq!(built.serves(url), expected, "{url}");
+    }
+    assert_eq!(built.events("c", "InvalidPath").len(), 1);
+}
+
+#[tokio::test]
+async fn a_protected_path_does_not_fall_through_to_an_open_route() {
+    let built = build(vec![
+        ingress("a/open", "a.test", "/"),
+        annotated("a/plain", "a.test", "/admin", "whitelist-source-range=10.0.0.1"),
+        ingress("a/open-b", "b.test", "/"),
+        annotated("a/regex", "b.test", "/admin/", "whitelist-source-range=10.0.0.1 | use-regex=true"),
+    ])
+    .await;
+    for path in ["/admin/", "//admin/x", "/ADMIN/x", "/admin%2Fx", "/admin;a/", "/;/admin/x", "/admin%5Cx"] {
+        assert_eq!(
+            ["a.test", "b.test"].map(|host| built.serves(&format!("{host}{path}"))),
+            ["a/plain", "a/regex"],
+            "{path}"
+        );
+    }
+    assert_eq!(built.serves(&format!("b.test/admin/{}", "x".repeat(9000))), "a/regex");
+}
+
+#[tokio::test]
+async fn access_control_that_is_invalid_or_not_implemented_closes_the_ingress() {
+    let cases = [
+        "whitelist-source-range=10.0.0.0/33",
+        "whitelist-source-range=,",
+        "denylist-source-range=office",
+        "allowlist-source-range=0.0.0.0/0 | whitelist-source-range=10.0.0.0/8",
+        "auth-type=digest | auth-secret=users",
+        "auth-type=basic",
+        "auth-secret=users",
+        "auth-type=basic | auth-secret=other/users",
+        "auth-type=basic | auth-secret=a,metadata.name!=b",
+        "auth-signin=https://sso.test",
+        "auth-url=sso.test",
+        "auth-url=http://localhost/",
+        "auth-url=http://[::1]/",
+        "auth-url=https://sso.test | auth-snippet=return 200;",
+        "auth-url=https://sso.test | auth-proxy-set-headers=headers",
+        "auth-url=https://sso.test | satisfy=some",
+        "proxy-ssl-verify=on",
+        "rewrite-target=/$unknown",
+    ];
+    let objects = cases
+        .iter()
+        .enumerate()
+        .map(|(n, case)| annotated(&format!("n{n}/it"), &format!("{n}.test"), "/", case));
+    let built = build(objects.collect()).await;
+    for (n, case) in cases.iter().enumerate() {
+        assert_eq!(built.serves(&format!("{n}.test/")), "403", "{case}");
+        let events = ["InvalidAnnotation", "UnsupportedAccessControl"]
+            .map(|reason| built.events(&format!("n{n}"), reason));
+        assert!(events.concat().iter().any(|event| event.contains("status 403")), "{case}");
+    }
+}
+
+#[tokio::test]
+async fn annotations_without_effect_are_reported() {
+    let quiet = "proxy-buffering=off | proxy-buffer-size=16k | ssl-redirect=false | enable-cors=false | auth-type= | proxy-body-size=0";
+    let built = build(vec![
+        annotated("a/it", "a.test", "/", quiet),
+        annotated(
+            "b/it",
+            "b.test",
+            "/",
+            "limit-rps=5 | proxy-buffering=on | proxy-body-size=8Mi | cors-max-age=5",
+        ),
+    ])
+    .await;
+    assert_eq!(
+        (built.events("a", "InvalidAnnotation").len(), built.events("b", "InvalidAnnotation").len()),
+        (0, 4)
+    );
+    assert_eq!(["a.test/", "b.test/"].map(|url| built.serves(url)), ["a/it", "b/it"]);
+}
+
+#[tokio::test]
+async fn the_class_nginx_is_served_on_request() {
+    let (mut named, mut legacy) = (ingress("a/named", "a.test", "/app"), ingress("b/legacy", "b.test", "/"));
+    named.1["spec"]["ingressClassName"] = "nginx".into();
+    legacy.1["metadata"]["annotations"] = json!({"kubernetes.io/ingress.class": "nginx"});
+    let built = build(vec![named.clone(), legacy.clone()]).await;
+    assert!(built.0.ports.is_empty());
+    assert!(
+        ["a", "b"]
+            .iter()
+            .all(|namespace| built.events(namespace, "UnknownClass")[0].contains("orlop.dev/ingress"))
+    );
+    let class = json!({"metadata": {"name": "nginx"}, "spec": {"controller": "orlop.dev/ingress"}});
+    let built = build(vec![named, legacy, (&CLASSES, class)]).await;
+    assert_eq!(["a.test/apple", "b.test/"].map(|url| built.serves(url)), ["a/named", "b/legacy"]);
+}
+
+#[tokio::test]
+async fn listeners_that_are_not_distinct_are_conflicted() {
+    let mut mixed = gateway("c/g", &[("c.test", "Same"), ("d.test", "Same"), ("e.test", "Same")]);
+    let listeners = &mut mixed.1["spec"]["listeners"];
+    (listeners[0]["port"], listeners[1]["port"], listeners[1]["protocol"]) =
+        (81.into(), 81.into(), "HTTPS".into());
+    let built =
+        build(vec![gateway("a/g", &[("a.test", "Same")]), gateway("b/g", &[("a.test", "Same")]), mixed])
+            .await;
+    let listeners = built.1.statuses.iter().flat_map(|(.., status)| crate::items(&status["listeners"]));
+    let conditions =
+        listeners.flat_map(|it| crate::items(&it["conditions"])).filter(|it| it["type"] == "Conflicted");
+    let found: Vec<String> = conditions
+        .map(|it| format!("{} {}", crate::text(&it["status"]), crate::text(&it["reason"])))
+        .collect();
+    let (none, protocol) = ("False NoConflicts", "True ProtocolConflict");
+    assert_eq!(found, [none, "True HostnameConflict", protocol, protocol, none]);
+    assert!(!built.0.ports.contains_key(&81));
 }

@@ -114,6 +114,7 @@ impl Machine {
             spellings.map(|it| it.network(cidr.base(), cidr.prefix())).collect::<Vec<_>>().join(",")
         });
         config.cluster_dns = self.dns.servers;
+        access.ingress.set_cluster_domain(&self.dns.domain);
         config.cluster_domain = self.dns.domain;
         let Access { node, proxy, ingress, tls, clients } = access;
         let counted = ingress.clone();
