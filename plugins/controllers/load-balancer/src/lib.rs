@@ -65,13 +65,12 @@ impl LoadBalancer {
         }
         let mut services: Vec<(Meta, Value)> =
             item.metas("services").into_iter().zip(item.input("services")?).collect();
-        // Who asks for an address comes before those who take any.
-        services.sort_by_key(|(meta, service)| {
-            (pools::asked(meta, service).is_empty(), meta.created(), meta.uid.clone())
-        });
+        services.sort_by_key(|(meta, _)| (meta.created(), meta.uid.clone()));
         for (meta, service) in &services {
-            pools.note(&held(service), meta);
+            pools.note(&held(service), meta, service);
         }
+        // Who asks for an address comes before those who take any.
+        services.sort_by_key(|(meta, service)| pools::asked(meta, service).is_empty());
         let mut told = Map::new();
         for (meta, service) in services.iter().filter(|(_, service)| is_ours(service)) {
             let before = held(service);
@@ -147,5 +146,47 @@ mod tests {
         let written: Vec<Value> = written.map(|write| json!([write["name"], held(&write["body"])])).collect();
         assert_eq!(json!(written), json!([["wish", ["192.0.2.3"]], ["any", ["192.0.2.5"]], ["outside", []]]));
         assert!(plan["memo"]["told"]["late"].to_string().contains("holder"), "{plan}");
+    }
+
+    #[test]
+    fn the_annotations_of_metallb_choose_and_share_addresses() {
+        let service = |name: &str, port: &str, policy: &str, annotations: Value| {
+            let ports = json!([{"port": 53, "protocol": port}]);
+            let spec = json!({"ipFamilies": ["IPv4"], "ports": ports, "externalTrafficPolicy": policy});
+            json!({"metadata": {"name": name, "uid": name, "annotations": annotations}, "spec": spec})
+        };
+        let shared =
+            json!({"metallb.io/loadBalancerIPs": "192.0.2.3", "metallb.universe.tf/allow-shared-ip": "dns"});
+        let services = [
+            service("a-tcp", "TCP", "Cluster", shared.clone()),
+            service("b-again", "TCP", "Cluster", shared.clone()),
+            service("c-local", "UDP", "Local", shared),
+            service(
+                "d-no-key",
+                "UDP",
+                "Cluster",
+                json!({"metallb.universe.tf/loadBalancerIPs": "192.0.2.3"}),
+            ),
+            service("e-udp", "UDP", "Cluster", json!({"metallb.io/allow-shared-ip": "dns"})),
+            service("f-pool", "TCP", "Cluster", json!({"metallb.io/address-pool": "q"})),
+        ];
+        let pool =
+            |name: &str, range: &str| json!({"metadata": {"name": name}, "spec": {"addresses": [range]}});
+        let pools = [pool("p", "192.0.2.1-192.0.2.5"), pool("q", "192.0.2.9")];
+        let inputs = json!({"services": services, "nodes": [], "pools": pools});
+        let item = json!({"key": {}, "memo": {"want": ["nodes"]}, "inputs": inputs}).to_string();
+        let plan =
+            json!(LoadBalancer::new(b"{}").unwrap().reconcile(&serde_json::from_str(&item).unwrap(), 0));
+        let written = items(&plan["writes"]).filter(|write| write["resource"] == "services");
+        let written: Vec<Value> = written.map(|write| json!([write["name"], held(&write["body"])])).collect();
+        assert_eq!(
+            json!(written),
+            json!([["a-tcp", ["192.0.2.3"]], ["e-udp", ["192.0.2.3"]], ["f-pool", ["192.0.2.9"]]])
+        );
+        for (name, why) in
+            [("b-again", "53/TCP"), ("c-local", "externalTrafficPolicy"), ("d-no-key", "allow-shared-ip")]
+        {
+            assert!(plan["memo"]["told"][name].to_string().contains(why), "{plan}");
+        }
     }
 }

@@ -3,7 +3,7 @@
 use orlop_address_ranges::{Range, hosts, parse};
 use orlop_sdk::controller::{Event, Item, Meta, Write};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// So many addresses of a range are looked at for a free one.
@@ -13,10 +13,66 @@ pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
+/// An annotation of MetalLB, with its current or its former prefix.
+fn metallb<'a>(meta: &'a Meta, name: &str) -> Option<&'a str> {
+    let read = |domain: &str| meta.annotation(&format!("{domain}/{name}")).filter(|value| !value.is_empty());
+    read("metallb.io").or_else(|| read("metallb.universe.tf"))
+}
+
 /// The addresses that a Service asks for.
 pub(crate) fn asked<'a>(meta: &'a Meta, service: &'a Value) -> Vec<&'a str> {
-    let all = meta.annotation("orlop.dev/load-balancer-ips").or(service["spec"]["loadBalancerIP"].as_str());
+    let all = meta
+        .annotation("orlop.dev/load-balancer-ips")
+        .or_else(|| metallb(meta, "loadBalancerIPs"))
+        .or(service["spec"]["loadBalancerIP"].as_str());
     all.unwrap_or_default().split(',').map(str::trim).filter(|text| !text.is_empty()).collect()
+}
+
+/// A Service that has or wants an address.
+#[derive(Clone)]
+struct Holder {
+    /// `namespace/name`.
+    key: String,
+    sharing_key: Option<String>,
+    /// Such as `53/UDP`.
+    ports: BTreeSet<String>,
+    /// Namespace and selector, with `externalTrafficPolicy: Local`. The node that announces an address must have a pod of
+    /// each Service on it.
+    local_pods: Option<(String, Value)>,
+}
+
+impl Holder {
+    fn new(meta: &Meta, service: &Value) -> Self {
+        let spec = &service["spec"];
+        let port = |port: &Value| format!("{}/{}", port["port"], port["protocol"].as_str().unwrap_or("TCP"));
+        Self {
+            key: format!("{}/{}", meta.namespace, meta.name),
+            sharing_key: metallb(meta, "allow-shared-ip").map(str::to_owned),
+            ports: items(&spec["ports"]).map(port).collect(),
+            local_pods: (spec["externalTrafficPolicy"] == "Local")
+                .then(|| (meta.namespace.clone(), spec["selector"].clone())),
+        }
+    }
+
+    /// What to do so that both can have the same address; `None` if they can.
+    fn obstacle(&self, other: &Self) -> Option<String> {
+        if self.key == other.key {
+            None
+        } else if self.sharing_key.is_none() || self.sharing_key != other.sharing_key {
+            Some("ask for another, or give both the same metallb.io/allow-shared-ip".to_owned())
+        } else if let Some(port) = self.ports.intersection(&other.ports).next() {
+            Some(format!("it cannot be shared, because both use port {port}"))
+        } else if self.local_pods != other.local_pods
+            || self.local_pods.as_ref().is_some_and(|(_, selector)| selector.is_null())
+        {
+            Some(
+                "to share it, both need externalTrafficPolicy Cluster, or Local with the same selector"
+                    .to_owned(),
+            )
+        } else {
+            None
+        }
+    }
 }
 
 struct Pool {
@@ -34,13 +90,9 @@ impl Pool {
 pub(crate) struct Pools<'a> {
     pools: Vec<Pool>,
     reserved: &'a [Range],
-    /// The name of the node, and `namespace/name` of the Service, that has an address.
+    /// The name of the node, and the Services, that have an address.
     nodes: BTreeMap<IpAddr, String>,
-    taken: BTreeMap<IpAddr, String>,
-}
-
-fn key(meta: &Meta) -> String {
-    format!("{}/{}", meta.namespace, meta.name)
+    taken: BTreeMap<IpAddr, Vec<Holder>>,
 }
 
 impl<'a> Pools<'a> {
@@ -69,11 +121,23 @@ impl<'a> Pools<'a> {
         self.pools.is_empty()
     }
 
-    /// Where two have the same, the first keeps it.
-    pub(crate) fn note(&mut self, addresses: &[IpAddr], of: &Meta) {
+    /// If two have the same address and cannot share it, the first keeps it.
+    pub(crate) fn note(&mut self, addresses: &[IpAddr], meta: &Meta, service: &Value) {
+        let own = Holder::new(meta, service);
         for ip in addresses {
-            self.taken.entry(*ip).or_insert_with(|| key(of));
+            let holders = self.taken.entry(*ip).or_default();
+            if holders.iter().all(|other| other.key != own.key && own.obstacle(other).is_none()) {
+                holders.push(own.clone());
+            }
         }
+    }
+
+    /// Why a Service cannot have an address that another one has.
+    fn conflict(&self, ip: &IpAddr, own: &Holder) -> Option<String> {
+        let mut holders = self.taken.get(ip)?.iter();
+        holders.find_map(|other| {
+            Some(format!("{ip} belongs to the Service {}; {}", other.key, own.obstacle(other)?))
+        })
     }
 
     fn is_clusters(&self, ip: &IpAddr) -> bool {
@@ -98,45 +162,48 @@ impl<'a> Pools<'a> {
                 Some("what it asks for is no address of its ipFamilies; correct it".to_owned()),
             );
         };
-        let (mut addresses, mut lack) = (Vec::new(), None);
+        let (mut addresses, mut lack, own) = (Vec::new(), None, Holder::new(meta, service));
         for is_ipv6 in families {
             let [wish, held] =
                 [&wishes, held].map(|all| all.iter().copied().find(|ip| ip.is_ipv6() == is_ipv6));
-            match self.choose(meta, is_ipv6, wish, held) {
+            match self.choose(meta, &own, is_ipv6, wish, held) {
                 Ok(ip) => addresses.push(ip),
                 Err(why) => {
                     // A wish that cannot be met takes nothing away.
-                    addresses.extend(held.filter(|ip| {
-                        self.pools.iter().any(|pool| pool.has(ip)) && self.is_free(ip, &key(meta))
-                    }));
+                    addresses.extend(
+                        held.filter(|ip| {
+                            self.pools.iter().any(|pool| pool.has(ip)) && self.is_free(ip, &own)
+                        }),
+                    );
                     lack = Some(why);
                 }
             }
         }
-        self.note(&addresses, meta);
+        self.note(&addresses, meta, service);
         (addresses, lack)
     }
 
-    fn is_free(&self, ip: &IpAddr, own: &str) -> bool {
-        !self.is_clusters(ip) && self.taken.get(ip).is_none_or(|holder| holder == own)
+    fn is_free(&self, ip: &IpAddr, own: &Holder) -> bool {
+        !self.is_clusters(ip) && self.conflict(ip, own).is_none()
     }
 
     fn choose(
         &self,
         meta: &Meta,
+        own: &Holder,
         is_ipv6: bool,
         wish: Option<IpAddr>,
         held: Option<IpAddr>,
     ) -> Result<IpAddr, String> {
-        let (named, own) = (meta.annotation("orlop.dev/address-pool"), key(meta));
+        let named = meta.annotation("orlop.dev/address-pool").or_else(|| metallb(meta, "address-pool"));
         let pools = || self.pools.iter().filter(|pool| named.is_none_or(|name| name == pool.meta.name));
         let which =
             named.map_or_else(|| "AddressPool".to_owned(), |name| format!("AddressPool named {name:.63}"));
-        let is_good = |ip: &IpAddr| pools().any(|pool| pool.has(ip)) && self.is_free(ip, &own);
+        let is_good = |ip: &IpAddr| pools().any(|pool| pool.has(ip)) && self.is_free(ip, own);
         match wish {
             Some(ip) if is_good(&ip) => Ok(ip),
-            Some(ip) => Err(match self.taken.get(&ip).filter(|holder| **holder != own) {
-                Some(holder) => format!("{ip} belongs to the Service {holder}; ask for another"),
+            Some(ip) => Err(match self.conflict(&ip, own) {
+                Some(conflict) => conflict,
                 None if self.is_clusters(&ip) => {
                     format!("{ip} is one of the cluster's own addresses; ask for another")
                 }
@@ -147,8 +214,15 @@ impl<'a> Pools<'a> {
                     pools().filter(|pool| named.is_some() || pool.object["spec"]["autoAssign"] != false);
                 let ranges =
                     open.flat_map(|pool| &pool.ranges).filter(|range| range.start().is_ipv6() == is_ipv6);
-                let found =
-                    held.into_iter().chain(ranges.flat_map(|range| hosts(range).take(SEARCH))).find(is_good);
+                let is_shared = |(ip, holders): &(&IpAddr, &Vec<Holder>)| {
+                    holders
+                        .iter()
+                        .all(|other| other.sharing_key.is_some() && other.sharing_key == own.sharing_key)
+                        && ranges.clone().any(|range| range.contains(*ip))
+                };
+                let shared = self.taken.iter().filter(is_shared).map(|(ip, _)| *ip);
+                let unused = ranges.clone().flat_map(|range| hosts(range).take(SEARCH));
+                let found = held.into_iter().chain(shared).chain(unused).find(is_good);
                 found.ok_or_else(|| {
                     format!(
                         "no {which} has a free IPv{} address; create or extend one",
