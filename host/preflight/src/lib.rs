@@ -1,6 +1,8 @@
 //! What a machine lacks, in the words of its package manager. Without dependencies: it runs before anything is compiled.
 #![forbid(unsafe_code)]
 
+pub mod firewall;
+
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;

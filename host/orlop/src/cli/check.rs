@@ -62,6 +62,15 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
             None => wants(&what, false, "this kernel does not say whether it has it"),
         }
     }
+    let dropping = orlop_preflight::firewall::chains_that_drop("orlop0");
+    wants(
+        "host firewall",
+        dropping.is_empty(),
+        &format!(
+            "these nftables chains drop by default and have no rule for orlop0: {}; see \"Host firewalls\" in docs/install.md",
+            dropping.join(", ")
+        ),
+    );
     let data = &args.folders.data_dir;
     if let Some(disk) = data.ancestors().find_map(|folder| nix::sys::statfs::statfs(folder).ok()) {
         let is_overlay = disk.filesystem_type() == nix::sys::statfs::OVERLAYFS_SUPER_MAGIC;
