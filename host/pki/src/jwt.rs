@@ -82,3 +82,6 @@ fn rsa(algorithm: Algorithm) -> Option<&'static RsaParameters> {
 fn without_leading_zeros(number: &[u8]) -> &[u8] {
     &number[number.iter().take_while(|byte| **byte == 0).count()..]
 }
+
+#[cfg(test)]
+mod tests;

@@ -2,9 +2,9 @@
 
 use super::PkiError;
 use super::describe::key_id;
+use super::server_trust::{ServerTrust, Verifier};
 use super::tls::certificates;
 use arc_swap::ArcSwap;
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -28,7 +28,7 @@ pub(super) struct Roots {
     /// Never freed, since the TLS library borrows them for as long as it likes: some bytes for each change of the CAs.
     pub(super) hints: &'static [DistinguishedName],
     clients: Arc<dyn ClientCertVerifier>,
-    servers: Arc<WebPkiServerVerifier>,
+    servers: Verifier,
 }
 
 impl Roots {
@@ -40,13 +40,12 @@ impl Roots {
             roots.add(certificate.clone()).map_err(PkiError::Tls)?;
         }
         let roots = Arc::new(roots);
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build();
-        let servers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build();
+        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
         Ok(Self {
             epoch: before.map_or(0, |before| before.epoch + 1),
             since: Instant::now(),
             clients: clients.map_err(PkiError::Verifier)?,
-            servers: servers.map_err(PkiError::Verifier)?,
+            servers: ServerTrust::verifier_of(authorities.clone()),
             hints: before.filter(|it| it.pem == pem).map_or_else(|| &*roots.subjects().leak(), |it| it.hints),
             pem: pem.to_owned(),
             authorities,

@@ -2,7 +2,8 @@
 
 use crate::random;
 use anyhow::{Context, Result, bail, ensure};
-use reqwest::{Certificate, Client, RequestBuilder, Url, header};
+use orlop_pki::ServerTrust;
+use reqwest::{Client, RequestBuilder, Url, header};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -63,9 +64,9 @@ impl Remote {
         let builder =
             || Client::builder().timeout(Duration::from_secs(60)).redirect(reqwest::redirect::Policy::none());
         let only =
-            |pem: &str| anyhow::Ok(builder().tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes())?));
-        let client = match trusting {
-            Trusting::System => builder(),
+            |pem: &str| ServerTrust::from_pem(pem.as_bytes()).context("cannot use the supervisor's CA");
+        let trust = match trusting {
+            Trusting::System => ServerTrust::system(),
             Trusting::Authorities(pem) => only(&pem)?,
             Trusting::Hash(hash) => {
                 let anybody = builder().tls_danger_accept_invalid_certs(true).build()?;
@@ -75,7 +76,7 @@ impl Remote {
                 )?)?
             }
         };
-        let client = client.build()?;
+        let client = builder().tls_backend_preconfigured(trust.config()?).build()?;
         text(client.get(format!("{url}/healthz"))).await?;
         Ok(Self { url, client })
     }

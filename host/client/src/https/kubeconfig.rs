@@ -6,9 +6,10 @@
 use super::{AddressError, ConfigError, HttpsClient, HttpsConfig, TokenSource};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use orlop_pki::ServerTrust;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem};
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fs::File;
@@ -185,22 +186,16 @@ impl Source<'_> {
         }
     }
 
-    fn roots(&self, cluster: &Cluster) -> Result<RootCertStore, KubeconfigError> {
+    fn trust(&self, cluster: &Cluster) -> Result<ServerTrust, KubeconfigError> {
         let field = "certificate-authority";
-        let mut roots = RootCertStore::empty();
         let own = self.material(
             field,
             cluster.certificate_authority_data.as_ref(),
             cluster.certificate_authority.as_ref(),
         )?;
-        let Some(pem) = own else {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            return Ok(roots);
-        };
-        for certificate in self.certificates(field, &pem)? {
-            roots.add(certificate).map_err(|e| self.field(field, e))?;
-        }
-        Ok(roots)
+        let Some(pem) = own else { return Ok(ServerTrust::system()) };
+        self.certificates(field, &pem)?;
+        ServerTrust::from_pem(&pem).map_err(|e| self.field(field, e))
     }
 
     fn certificates(
@@ -214,10 +209,7 @@ impl Source<'_> {
     }
 
     fn tls(&self, cluster: &Cluster, user: &User) -> Result<ClientConfig, KubeconfigError> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|e| self.field("server", e))?
-            .with_root_certificates(self.roots(cluster)?);
+        let builder = self.trust(cluster)?.builder().map_err(|e| self.field("server", e))?;
         let shown = self.material(
             "client-certificate",
             user.client_certificate_data.as_ref(),

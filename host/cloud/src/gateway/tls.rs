@@ -1,22 +1,18 @@
 //! Whom an endpoint is believed to be.
 
 use crate::endpoint::Endpoint;
+use orlop_pki::ServerTrust;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
 
 /// Reads `certificateAuthority`.
-pub(crate) fn authorities(pem: &str) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
-    let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
-    match all.map(|all| roots.add_parsable_certificates(all)) {
-        Ok((1.., 0)) => Ok(roots),
-        _ => Err("certificateAuthority must be certificates in PEM".to_owned()),
-    }
+pub(crate) fn authorities(pem: &str) -> Result<ServerTrust, String> {
+    ServerTrust::from_pem(pem.as_bytes())
+        .map_err(|_| "certificateAuthority must be certificates in PEM".to_owned())
 }
 
 /// Reads `fingerprint`, also as `openssl x509 -fingerprint -sha256` writes it.
@@ -27,24 +23,24 @@ pub(crate) fn fingerprint(text: &str) -> Result<[u8; 32], String> {
     Ok(bytes)
 }
 
-/// The settings for an endpoint. It may read the machine's authorities from disk.
+/// The TLS settings for an endpoint.
 pub(super) fn config(endpoint: &Endpoint) -> Result<ClientConfig, String> {
+    if endpoint.fingerprint.is_empty() {
+        let trust = match endpoint.certificate_authority.as_str() {
+            "" => ServerTrust::system(),
+            pem => authorities(pem)?,
+        };
+        return trust.config().map_err(|e| e.to_string());
+    }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;
-    let builder = ClientConfig::builder_with_provider(provider)
+    let pinned = Pinned { digest: fingerprint(&endpoint.fingerprint)?, algorithms };
+    Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|e| e.to_string())?;
-    let builder = if !endpoint.fingerprint.is_empty() {
-        let pinned = Pinned { digest: fingerprint(&endpoint.fingerprint)?, algorithms };
-        builder.dangerous().with_custom_certificate_verifier(Arc::new(pinned))
-    } else if !endpoint.certificate_authority.is_empty() {
-        builder.with_root_certificates(authorities(&endpoint.certificate_authority)?)
-    } else {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        builder.with_root_certificates(roots)
-    };
-    Ok(builder.with_no_client_auth())
+        .map_err(|e| e.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(pinned))
+        .with_no_client_auth())
 }
 
 /// Trusts who has the key of one certificate. Those that management controllers make for themselves name no address.

@@ -44,7 +44,9 @@ impl ManifestUrl {
 
     async fn fetch(&self) -> Result<Vec<u8>, String> {
         let failed = |e: reqwest::Error| chain(&e.without_url());
-        let client = reqwest::Client::builder().timeout(Duration::from_secs(10)).build().map_err(failed)?;
+        let tls = orlop_pki::ServerTrust::system().config().map_err(|e| e.to_string())?;
+        let client = reqwest::Client::builder().tls_backend_preconfigured(tls);
+        let client = client.timeout(Duration::from_secs(10)).build().map_err(failed)?;
         let mut answer =
             client.get(self.url.clone()).headers(self.headers.clone()).send().await.map_err(failed)?;
         if answer.status() != http::StatusCode::OK {
@@ -97,7 +99,7 @@ fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
                 fields.entry("apiVersion").or_insert(json!("v1"));
                 fields.entry("kind").or_insert(json!("Pod"));
             }
-            let (namespace, name) = parse(pod.to_string().as_bytes(), &folder, &config.node_name)
+            let (namespace, name) = parse(pod.to_string().as_bytes(), &folder, config)
                 .map_err(|why| format!("pod {}: {why}", files.len() + 1))?
                 .key;
             if files.insert(format!("{PREFIX}{namespace}_{name}.json"), pod).is_some() {

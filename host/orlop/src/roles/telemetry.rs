@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::{Gvr, Object, UserInfo};
 use orlop_client::{ApiClient, ListOptions};
+use orlop_pki::ServerTrust;
 use orlop_raft::{RaftStore, Role};
 use orlop_store::Store;
 use orlop_telemetry::metrics::{self, gauge};
@@ -28,6 +29,7 @@ pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
     let Some(endpoint) = flags.tracing_endpoint.clone() else { return Ok(()) };
     let settings = traces::Settings {
         endpoint,
+        tls: Arc::new(collector_trust()?.config()?),
         headers: std::env::var("OTEL_EXPORTER_OTLP_HEADERS").unwrap_or_default(),
         requests: flags.tracing_requests,
         pods: flags.tracing_pods,
@@ -39,6 +41,16 @@ pub(super) fn of_process(node: &NodeSettings, tasks: &Tasks) -> Result<()> {
     };
     tasks.tracker.spawn(traces::start(settings, tasks.cancel.clone()).map_err(anyhow::Error::msg)?);
     Ok(())
+}
+
+/// The CAs of the trace collector.
+fn collector_trust() -> Result<ServerTrust> {
+    const VARIABLE: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
+    let Some(file) = std::env::var(VARIABLE).ok().filter(|file| !file.is_empty()) else {
+        return Ok(ServerTrust::system());
+    };
+    let context = || format!("cannot use {file}, which {VARIABLE} names");
+    ServerTrust::from_pem(&std::fs::read(&file).with_context(context)?).with_context(context)
 }
 
 pub(super) fn of_master(master: &Master<'_>) -> Result<()> {

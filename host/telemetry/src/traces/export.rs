@@ -86,6 +86,8 @@ impl FromStr for Endpoint {
 pub struct Settings {
     /// The receiver.
     pub endpoint: Endpoint,
+    /// Used if the endpoint is `https`.
+    pub tls: Arc<rustls::ClientConfig>,
     /// Sent with each batch: `name=value,name=value`, with percent escapes. They may be secret.
     pub headers: String,
     /// The share of requests without a `traceparent` that are traced.
@@ -120,12 +122,7 @@ impl Exporter {
     pub(super) fn new(settings: Settings) -> Result<Self, String> {
         let headers =
             headers(&settings.headers).ok_or("OTEL_EXPORTER_OTLP_HEADERS is not name=value,name=value")?;
-        let tls = settings.endpoint.is_secure.then(|| {
-            let mut roots = rustls::RootCertStore::empty();
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-            Arc::new(rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
-                .into()
-        });
+        let tls = settings.endpoint.is_secure.then(|| settings.tls.into());
         let attributes =
             settings.resource.into_iter().map(|(key, value)| KeyValue::text(key, value)).collect();
         Ok(Self { endpoint: settings.endpoint, headers, tls, resource: otlp::Resource { attributes } })
