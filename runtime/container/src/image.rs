@@ -2,11 +2,14 @@
 
 pub mod archive;
 pub mod artifact;
+mod client;
 pub mod credentials;
+mod download;
 pub mod manifest;
-mod manifest_download;
+mod parents;
 pub mod pull;
 pub mod reference;
 pub mod registries;
 pub mod store;
+mod tar_reader;
 pub mod unpack;

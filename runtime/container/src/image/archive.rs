@@ -10,15 +10,14 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-use super::manifest::{Descriptor, DockerImage, ImageConfig, choose};
+use super::manifest::{Descriptor, DockerImage, ImageConfig, MAX_INDEX_DEPTH, choose};
 use super::reference::{ImageName, is_digest};
 use super::store::{ImageStore, NewImage, digest_of};
-use super::unpack::{decompress, for_each_entry};
+use super::tar_reader::TarReader;
+use super::unpack::decompress;
 use crate::error::RuntimeError;
 
 const NAME_ANNOTATIONS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
-/// Indexes may nest; deeper than this is no image.
-const MAX_DEPTH: usize = 4;
 /// Manifests and configurations are small.
 const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
 
@@ -68,28 +67,27 @@ impl Extracted {
     fn read(file: File, folder: &Path) -> Result<Self, RuntimeError> {
         let mut files = HashMap::new();
         let mut links = Vec::new();
-        for_each_entry(decompress(file)?, damaged, |mut entry| {
-            let name = clean(&entry.path_bytes());
-            let kind = entry.header().entry_type();
+        let mut reader = TarReader::new(decompress(file)?);
+        let mut count = 0u64;
+        while let Some(entry) = reader.next_entry().map_err(damaged)? {
+            let (name, kind) = (clean(&entry.path), entry.kind);
             if kind.is_file() {
-                let path = folder.join(files.len().to_string());
+                count += 1;
+                let path = folder.join(count.to_string());
                 let mut out =
                     File::create(&path).map_err(|e| RuntimeError::io("store the archive's content", e))?;
-                io::copy(&mut entry, &mut out).map_err(|e| match e.raw_os_error() {
+                io::copy(&mut reader, &mut out).map_err(|e| match e.raw_os_error() {
                     Some(_) => RuntimeError::io("store the archive's content", e),
                     None => damaged(e),
                 })?;
                 files.insert(name, path);
-            } else if (kind.is_symlink() || kind.is_hard_link())
-                && let Some(link) = entry.link_name_bytes()
-            {
+            } else if kind.is_symlink() || kind.is_hard_link() {
                 // Old `docker save` links equal layers to each other.
-                let link = String::from_utf8_lossy(&link).into_owned();
+                let link = String::from_utf8_lossy(&entry.link).into_owned();
                 let target = if kind.is_symlink() { resolve(&name, &link) } else { clean(link.as_bytes()) };
                 links.push((name, target));
             }
-            Ok(())
-        })?;
+        }
         for (name, target) in links {
             if let Some(path) = files.get(&target).cloned() {
                 files.insert(name, path);
@@ -156,7 +154,7 @@ impl Extracted {
         archive: &Path,
     ) -> Result<Vec<String>, RuntimeError> {
         let mut descriptor = top.clone();
-        for _ in 0..MAX_DEPTH {
+        for _ in 0..MAX_INDEX_DEPTH {
             let bytes = self.blob(&descriptor)?;
             let manifest = ImageStore::parse_manifest(&bytes)?;
             let Some(config) = &manifest.config else {

@@ -4,17 +4,14 @@ mod publish;
 
 pub use publish::{list_modules, push_module};
 
+use super::client::{BlobStream, Client};
+use super::download::Source;
 use super::manifest::Descriptor;
-use super::manifest_download::Manifests;
-use super::pull;
+use super::pull::fetch_manifest;
 use super::reference::ImageName;
 use super::registries::Registries;
 use super::store::digest_of;
 use crate::error::RuntimeError;
-use futures::TryStreamExt;
-use oci_client::errors::OciDistributionError;
-use oci_client::secrets::RegistryAuth;
-use oci_client::{Client, Reference};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -43,24 +40,14 @@ struct Manifest {
 /// One name in a registry, and the way there.
 struct Remote {
     name: ImageName,
-    at: Reference,
-    auth: RegistryAuth,
     client: Client,
-    manifests: Manifests,
 }
 
 impl Remote {
     fn new(reference: &str, registries: &Registries) -> Result<Self, RuntimeError> {
         let name = ImageName::parse(reference.strip_prefix("oci://").unwrap_or(reference))?;
-        let endpoint = registries.origin(&name)?;
-        let (client, manifests) = pull::clients(&endpoint).map_err(|e| pull::classify(&name, &e))?;
-        Ok(Self {
-            at: pull::reference(name.clone()),
-            name,
-            auth: pull::registry_auth(endpoint.auth),
-            client,
-            manifests,
-        })
+        let client = Client::new(&registries.origin(&name)?).map_err(|e| e.for_image(&name))?;
+        Ok(Self { name, client })
     }
 }
 
@@ -74,13 +61,10 @@ pub async fn pull_module(
     registries: &Registries,
     most: u64,
 ) -> Result<Artifact, RuntimeError> {
-    let Remote { name, at, auth, client, manifests } = Remote::new(reference, registries)?;
-    let failed = |e| pull::classify(&name, &e);
-    let bytes = pull::manifest(&manifests, &client, &at, &auth).await.map_err(failed)?;
+    let Remote { name, client } = Remote::new(reference, registries)?;
+    let source = Source { client: &client, repository: &name.path, image: &name };
+    let bytes = fetch_manifest(source, name.reference()).await?;
     let digest = digest_of(&bytes);
-    if name.digest.as_ref().is_some_and(|wanted| *wanted != digest) {
-        return Err(RuntimeError::InvalidImage(format!("{name} has the content of {digest}")));
-    }
     let (layer, annotations) = choose(&name, &bytes)?;
     let too_large = || {
         let message = format!("the module {} of {name} has more than {most} bytes", layer.digest);
@@ -89,37 +73,19 @@ pub async fn pull_module(
     if layer.size > most {
         return Err(too_large());
     }
-    let module = blob(&client, &at, &layer, most).await.map_err(failed)?.ok_or_else(too_large)?;
+    let (mut stream, mut module) = (BlobStream::new(&client, &name.path, &layer, 0), Vec::new());
+    while let Some(chunk) = stream.next().await.map_err(|e| e.for_image(&name))? {
+        module.extend_from_slice(&chunk);
+        if module.len() as u64 > most {
+            return Err(too_large());
+        }
+    }
     let found = digest_of(&module);
     if found != layer.digest {
         let message = format!("the module {} of {name} has the content of {found}", layer.digest);
         return Err(RuntimeError::InvalidImage(message));
     }
     Ok(Artifact { digest, module, annotations })
-}
-
-/// The bytes of a blob; `None` where it has more than `most`.
-async fn blob(
-    client: &Client,
-    at: &Reference,
-    layer: &Descriptor,
-    most: u64,
-) -> Result<Option<Vec<u8>>, OciDistributionError> {
-    let descriptor = oci_client::manifest::OciDescriptor {
-        media_type: layer.media_type.clone(),
-        digest: layer.digest.clone(),
-        size: i64::try_from(layer.size).unwrap_or(0),
-        ..Default::default()
-    };
-    let mut stream = client.pull_blob_stream(at, &descriptor).await?;
-    let mut bytes = Vec::new();
-    while let Some(chunk) = stream.try_next().await.map_err(OciDistributionError::IoError)? {
-        bytes.extend_from_slice(&chunk);
-        if bytes.len() as u64 > most {
-            return Ok(None);
-        }
-    }
-    Ok(Some(bytes))
 }
 
 /// The one layer that is a module, and the annotations.

@@ -1,5 +1,6 @@
 //! Credentials for registries, as `docker login` writes them and image pull secrets hold them.
 
+use super::manifest::null_is_default;
 use super::reference::ImageName;
 use crate::cri::AuthConfig;
 use base64::Engine;
@@ -16,10 +17,15 @@ pub struct Keyring {
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 struct Entry {
+    #[serde(alias = "Username", deserialize_with = "null_is_default")]
     username: String,
+    #[serde(alias = "Password", deserialize_with = "null_is_default")]
     password: String,
+    #[serde(alias = "Auth", deserialize_with = "null_is_default")]
     auth: String,
+    #[serde(alias = "identityToken", deserialize_with = "null_is_default")]
     identitytoken: String,
+    #[serde(alias = "registryToken", deserialize_with = "null_is_default")]
     registrytoken: String,
 }
 
@@ -72,6 +78,10 @@ impl From<Entry> for AuthConfig {
             && let Some(pair) = user_and_password(&auth)
         {
             (username, password) = pair;
+        }
+        // `az acr login` stores a placeholder user beside the token. containerd would prefer that user.
+        if !identitytoken.is_empty() && password.is_empty() {
+            username.clear();
         }
         Self { username, password, auth, identity_token: identitytoken, registry_token: registrytoken }
     }

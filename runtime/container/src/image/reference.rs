@@ -86,6 +86,11 @@ impl ImageName {
         self.tag.as_ref().map(|tag| format!("{}/{}:{tag}", self.domain, self.path))
     }
 
+    /// What a registry is asked for: the digest, or else the tag.
+    pub(super) fn reference(&self) -> &str {
+        self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
+    }
+
     /// `domain/path@digest` for that digest.
     pub fn with_digest(&self, digest: &str) -> String {
         format!("{}/{}@{digest}", self.domain, self.path)

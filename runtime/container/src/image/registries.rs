@@ -3,8 +3,10 @@
 use super::credentials::Keyring;
 use super::reference::ImageName;
 use crate::cri::{AuthConfig, Result, RuntimeError};
-use rustls::pki_types::CertificateDer;
+use orlop_pki::ServerTrust;
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -19,7 +21,8 @@ pub struct Registries {
     pub insecure: Vec<String>,
     /// Asked in their order, before the registry itself.
     pub mirrors: Vec<Mirror>,
-    /// Folders with `HOST/*.crt`: CAs that are trusted for that registry, beside the machine's.
+    /// Directories with `HOST/*.crt`, the CAs of that registry in addition to the host's, and with `HOST/NAME.cert`
+    /// and `HOST/NAME.key`, a client certificate.
     pub certificates: Vec<PathBuf>,
     /// Files of `docker login`. The first that knows a registry counts; one that is missing knows none.
     pub credentials: Vec<PathBuf>,
@@ -64,7 +67,10 @@ pub(super) struct Endpoint {
     /// What it is called there.
     pub(super) name: ImageName,
     pub(super) plain: bool,
-    pub(super) authorities: Vec<CertificateDer<'static>>,
+    pub(super) tls: ClientConfig,
+    has_own_ca: bool,
+    /// The registry that this endpoint is a mirror of.
+    pub(super) mirror_of: Option<String>,
     pub(super) auth: Option<AuthConfig>,
 }
 
@@ -86,7 +92,7 @@ impl Registries {
     pub(super) fn origin(&self, name: &ImageName) -> Result<Endpoint> {
         let mut endpoint = self.endpoint(name.clone(), self.insecure.contains(&name.domain))?;
         // Who gives a CA for a registry on loopback means TLS.
-        endpoint.plain |= super::pull::is_loopback(&name.domain) && endpoint.authorities.is_empty();
+        endpoint.plain |= is_loopback(&name.domain) && !endpoint.has_own_ca;
         Ok(endpoint)
     }
 
@@ -100,33 +106,40 @@ impl Registries {
         self.mirrors
             .iter()
             .filter(|m| m.of == "*" || m.of == name.domain)
-            .map(|m| self.endpoint(there(m), m.plain))
+            .map(|m| {
+                let mirror_of = (m.domain != name.domain).then(|| name.domain.clone());
+                Ok(Endpoint { mirror_of, ..self.endpoint(there(m), m.plain)? })
+            })
             .collect()
     }
 
     fn endpoint(&self, name: ImageName, plain: bool) -> Result<Endpoint> {
-        let mut authorities = Vec::new();
-        let files = self
-            .certificates
-            .iter()
-            .flat_map(|folder| fs::read_dir(folder.join(&name.domain)))
-            .flatten()
-            .flatten();
-        for file in files.map(|entry| entry.path()).filter(|file| file.extension() == Some("crt".as_ref())) {
-            let pem = read(&file).map_err(|e| RuntimeError::io(format!("read {}", file.display()), e))?;
-            let before = authorities.len();
-            authorities.extend(
-                CertificateDer::pem_slice_iter(pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&pem))
-                    .map_while(Result::ok),
-            );
-            if authorities.len() == before {
-                return Err(RuntimeError::Unavailable(format!(
-                    "{} has no certificate in PEM: correct or remove it",
-                    file.display()
-                )));
-            }
+        let directories = self.certificates.iter().flat_map(|parent| fs::read_dir(parent.join(&name.domain)));
+        let files: Vec<PathBuf> = directories.flatten().flatten().map(|entry| entry.path()).collect();
+        let with_extension = |extension: &'static str| {
+            files.iter().filter(move |file| file.extension() == Some(extension.as_ref()))
+        };
+        let mut trust = ServerTrust::system();
+        for file in with_extension("crt") {
+            let pem = read(file).map_err(|e| RuntimeError::io(format!("read {}", file.display()), e))?;
+            trust = trust.and(ServerTrust::from_pem(&pem).map_err(|_| {
+                let file = file.display();
+                RuntimeError::Unavailable(format!("{file} has no certificate in PEM: correct or remove it"))
+            })?);
         }
-        Ok(Endpoint { auth: self.credentials_of(&name), name, plain, authorities })
+        let with_client_certificate = with_extension("cert").find_map(|file| {
+            let config = mutual_tls(&trust, file);
+            if let Err(error) = &config {
+                tracing::warn!(path = %file.display(), %error, "cannot use a registry client certificate or its .key file");
+            }
+            config.ok()
+        });
+        let tls = match with_client_certificate {
+            Some(tls) => tls,
+            None => trust.config().map_err(|e| RuntimeError::Internal(e.to_string()))?,
+        };
+        let has_own_ca = with_extension("crt").next().is_some();
+        Ok(Endpoint { auth: self.credentials_of(&name), name, plain, tls, has_own_ca, mirror_of: None })
     }
 
     /// What the machine has for an image.
@@ -141,6 +154,24 @@ impl Registries {
     }
 }
 
+fn mutual_tls(trust: &ServerTrust, certificate: &Path) -> Result<ClientConfig, Box<dyn std::error::Error>> {
+    let chain = CertificateDer::pem_slice_iter(&read(certificate)?).collect::<Result<_, _>>()?;
+    // The parser's error could quote the key.
+    let key = PrivateKeyDer::from_pem_slice(&read(&certificate.with_extension("key"))?)
+        .map_err(|_| "no private key in PEM format")?;
+    Ok(trust.builder()?.with_client_auth_cert(chain, key)?)
+}
+
+/// Whether `HOST[:PORT]` is on this host. Docker and containerd treat such a registry as insecure.
+pub(super) fn is_loopback(domain: &str) -> bool {
+    let host = match domain.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|b| b.is_ascii_digit()) => host,
+        _ => domain,
+    };
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 fn read(file: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     fs::File::open(file)?.take(MOST).read_to_end(&mut bytes)?;
@@ -150,6 +181,16 @@ fn read(file: &Path) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn loopback_registries_are_plain() {
+        for host in ["localhost", "localhost:5000", "127.0.0.1:5000", "[::1]:5000"] {
+            assert!(is_loopback(host), "{host}");
+        }
+        for host in ["docker.io", "10.0.0.1:5000", "localhost.example.org"] {
+            assert!(!is_loopback(host), "{host}");
+        }
+    }
 
     #[test]
     fn mirrors_have_their_own_names_for_an_image() {

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::manifest::{ImageConfig, Manifest, RunConfig};
+use super::parents;
 use super::reference::{ImageName, is_digest};
 use super::unpack::unpack;
 use crate::cri::Image;
@@ -36,7 +37,7 @@ pub struct ImageRecord {
     pub repo_tags: Vec<String>,
     /// Normalised `name@digest`.
     pub repo_digests: Vec<String>,
-    /// Diff ids, the lowest first.
+    /// Diff ids, the lowest first, and last the ID of the layer with inherited directories, if it needs one.
     pub layers: Vec<String>,
     /// How to run it.
     pub config: RunConfig,
@@ -322,6 +323,31 @@ impl ImageStore {
         if got != diff_id {
             return Err(RuntimeError::InvalidImage(format!("layer {diff_id} has the content of {got}")));
         }
+        self.install_layer(diff_id, partial)
+    }
+
+    /// Returns `layers` followed by the layer that [`parents`] describes, if they need one. The caller holds `writer`.
+    fn with_parents_layer(&self, mut layers: Vec<String>) -> Result<Vec<String>, RuntimeError> {
+        let id = digest_of(format!("parents of {}", layers.join(" ")).as_bytes());
+        if !self.has_layer(&id) {
+            let paths: Vec<_> =
+                layers.iter().rev().map(|layer| self.layers_dir().join(short(layer))).collect();
+            let partial = self.temporary();
+            let created = parents::create_layer(&paths, &partial)
+                .map_err(|e| RuntimeError::io("copy the metadata of an image's directories", e))
+                .and_then(|is_needed| is_needed.then(|| self.install_layer(&id, &partial)).transpose());
+            let _ = tree::remove(&partial);
+            if created?.is_none() {
+                return Ok(layers);
+            }
+        }
+        layers.push(id);
+        Ok(layers)
+    }
+
+    /// Syncs a complete layer and gives it its final name.
+    fn install_layer(&self, diff_id: &str, partial: &Path) -> Result<(), RuntimeError> {
+        let fail = |e: std::io::Error| RuntimeError::io(format!("store layer {diff_id}"), e);
         let folder = File::open(partial).map_err(fail)?;
         nix::unistd::syncfs(&folder).map_err(|e| fail(e.into()))?;
         match orlop_durable::rename(partial, self.root.join("layers").join(short(diff_id))) {
@@ -369,19 +395,19 @@ impl ImageStore {
                 Arc::make_mut(image).repo_tags.retain(|t| !new.tags.contains(t));
             }
         }
-        let mut record = images.get(&id).map_or_else(
-            || ImageRecord {
+        let mut record = match images.get(&id) {
+            Some(known) => (**known).clone(),
+            None => ImageRecord {
                 id: id.clone(),
                 repo_tags: Vec::new(),
                 repo_digests: Vec::new(),
                 foreign_platform: config.foreign_platform(),
-                layers: config.rootfs.diff_ids,
+                layers: self.with_parents_layer(config.rootfs.diff_ids)?,
                 config: config.config,
                 size: new.size,
                 imported: None,
             },
-            |known| (**known).clone(),
-        );
+        };
         record.imported = Some(new.imported || record.imported == Some(true));
         merge(&mut record.repo_tags, new.tags);
         merge(&mut record.repo_digests, new.digests);
@@ -478,8 +504,14 @@ impl ImageStore {
     /// # Errors
     /// `InvalidImage`.
     pub fn parse_manifest(bytes: &[u8]) -> Result<Manifest, RuntimeError> {
-        serde_json::from_slice(bytes)
-            .map_err(|e| RuntimeError::InvalidImage(format!("cannot read the image's manifest: {e}")))
+        let manifest: Manifest = serde_json::from_slice(bytes)
+            .map_err(|e| RuntimeError::InvalidImage(format!("cannot read the image's manifest: {e}")))?;
+        if manifest.schema_version == Some(1) && manifest.config.is_none() && manifest.manifests.is_empty() {
+            let message =
+                "Docker's manifest schema 1 is not supported; push the image again with a current tool";
+            return Err(RuntimeError::InvalidImage(message.to_owned()));
+        }
+        Ok(manifest)
     }
 }
 

@@ -1,22 +1,21 @@
 //! Unpacks one layer into a folder that overlayfs can use as a lower directory.
 //!
 //! The archive is hostile until shown otherwise. Every path is resolved by the kernel with the layer's
-//! folder as the root (`openat2`, `RESOLVE_IN_ROOT`), the last component is never followed, `..` is
-//! refused, and nothing that already exists is written through: it is replaced.
+//! folder as the root (`openat2`, `RESOLVE_IN_ROOT`), the last component is never followed, a `..` that
+//! leaves the layer is refused, and nothing that already exists is written through: it is replaced.
 //!
 //! Whiteouts become what overlayfs understands: a character device 0:0 hides a name, the attribute
 //! `trusted.overlay.opaque` hides a whole lower folder. Other `trusted.*` attributes are dropped, for
 //! overlayfs would obey them.
 
-use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2};
+use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, openat, openat2, readlinkat};
 use nix::sys::stat::{
     FchmodatFlags, FileStat, Mode, SFlag, UtimensatFlags, fchmod, fchmodat, fstatat, makedev, mkdirat,
     mknodat, utimensat,
@@ -27,11 +26,16 @@ use sha2::{Digest, Sha256};
 use tar::EntryType;
 use xattr::FileExt;
 
+use super::tar_reader::{Entry, TarReader};
 use crate::error::RuntimeError;
 
-const OPAQUE: &str = "trusted.overlay.opaque";
-/// Limit of what precedes an entry's contents. The tar reader keeps long names, PAX records and sparse maps in memory.
-const MAX_HEADER_BYTES: usize = 1 << 20;
+pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
+/// Marks a directory that has contents in the layer but no entry of its own.
+pub(super) const UNLISTED: &str = "trusted.orlop.unlisted";
+/// As many links as the kernel follows in one path.
+const MAX_LINKS: usize = 40;
+/// 512 MiB, as with containerd. `zstd --long` exceeds the library's default.
+const MAX_ZSTD_WINDOW_LOG: u32 = 29;
 /// Memory for directory times that are not set yet. Beyond it they are set early, and may change again.
 const MAX_PENDING_TIMES_BYTES: usize = 16 << 20;
 
@@ -46,45 +50,14 @@ pub fn unpack(layer: impl Read, target: &Path) -> Result<String, RuntimeError> {
         nix::fcntl::open(target, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY, Mode::empty())
             .map_err(|e| RuntimeError::io(format!("open {}", target.display()), e))?;
     let mut unpacker = Unpacker { root, parent: None, times: Vec::new(), times_bytes: 0 };
-    for_each_entry(&mut hashing, damaged, |entry| unpacker.entry(entry))?;
+    let mut reader = TarReader::new(&mut hashing);
+    while let Some(entry) = reader.next_entry().map_err(damaged)? {
+        unpacker.entry(&entry, &mut reader)?;
+    }
     unpacker.finish();
     // What follows the archive's end belongs to the digest too.
     io::copy(&mut hashing, &mut io::sink()).map_err(damaged)?;
     Ok(format!("sha256:{}", hex::encode(hashing.hash.finalize())))
-}
-
-/// A reader that fails once more than `left` bytes are read, while a limit is set.
-pub(super) struct HeaderLimit<'a, R> {
-    inner: R,
-    left: &'a Cell<Option<usize>>,
-}
-
-impl<R: Read> Read for HeaderLimit<'_, R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.inner.read(buffer)?;
-        if let Some(left) = self.left.get() {
-            let too_large =
-                || io::Error::other(format!("an entry's headers exceed {MAX_HEADER_BYTES} bytes"));
-            self.left.set(Some(left.checked_sub(count).ok_or_else(too_large)?));
-        }
-        Ok(count)
-    }
-}
-
-/// Visits the entries of a tar stream in bounded memory. Contents that `visit` does not read count as headers.
-pub(super) fn for_each_entry<R: Read>(
-    stream: R,
-    damaged: fn(io::Error) -> RuntimeError,
-    mut visit: impl FnMut(tar::Entry<'_, HeaderLimit<'_, R>>) -> Result<(), RuntimeError>,
-) -> Result<(), RuntimeError> {
-    let left = Cell::new(Some(MAX_HEADER_BYTES));
-    let mut archive = tar::Archive::new(HeaderLimit { inner: stream, left: &left });
-    for entry in archive.entries().map_err(damaged)? {
-        left.set(None);
-        visit(entry.map_err(damaged)?)?;
-        left.set(Some(MAX_HEADER_BYTES));
-    }
-    Ok(())
 }
 
 /// Undoes gzip or zstd, told by the first bytes.
@@ -104,7 +77,12 @@ pub fn decompress<'a>(stream: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Runt
     let whole = io::Cursor::new(magic[..got].to_vec()).chain(stream);
     Ok(match magic {
         [0x1f, 0x8b, ..] => Box::new(flate2::read::MultiGzDecoder::new(whole)),
-        [0x28, 0xb5, 0x2f, 0xfd] => Box::new(zstd::stream::read::Decoder::new(whole).map_err(damaged)?),
+        // The second is a skippable frame.
+        [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => {
+            let mut decoder = zstd::stream::read::Decoder::new(whole).map_err(damaged)?;
+            decoder.window_log_max(MAX_ZSTD_WINDOW_LOG).map_err(damaged)?;
+            Box::new(decoder)
+        }
         _ => Box::new(whole),
     })
 }
@@ -135,17 +113,17 @@ struct Unpacker {
     /// The folder of the last entry: archives come in that order.
     parent: Option<(OsString, OwnedFd)>,
     /// Folders' times are set last, when nothing is added to them any more.
-    times: Vec<(OsString, i64)>,
+    times: Vec<(OsString, TimeSpec)>,
     times_bytes: usize,
 }
 
-/// The components of an entry's path, relative and without `.`; `None` with `..`.
+/// The components of an entry's path, relative and without `.` and `..`; `None` if it leaves the layer.
 fn components(path: &[u8]) -> Option<Vec<&OsStr>> {
     let mut parts = Vec::new();
     for part in path.split(|b| *b == b'/') {
         match part {
             b"" | b"." => {}
-            b".." => return None,
+            b".." => drop(parts.pop()?),
             _ if part.contains(&0) => return None,
             _ => parts.push(OsStr::from_bytes(part)),
         }
@@ -183,35 +161,10 @@ impl Unpacker {
         if self.parent.as_ref().is_none_or(|(last, _)| *last != path) {
             let flags = OFlag::O_DIRECTORY | OFlag::O_RDONLY;
             let opened = match self.beneath(&path, flags) {
-                Err(nix::Error::ENOENT) => {
-                    let mut folder = self.beneath(OsStr::new(""), flags).map_err(|e| io_at(shown, e))?;
-                    for depth in 1..=parts.len() {
-                        folder = match self.beneath(&join(&parts[..depth]), flags) {
-                            Err(nix::Error::ENOENT) => {
-                                let name = parts[depth - 1];
-                                mkdirat(&folder, name, Mode::from_bits_truncate(0o755)).map_err(
-                                    |e| match e {
-                                        nix::Error::EEXIST => {
-                                            refused(shown, "its path goes through a dangling link")
-                                        }
-                                        other => io_at(shown, other),
-                                    },
-                                )?;
-                                openat(
-                                    &folder,
-                                    name,
-                                    flags | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC,
-                                    Mode::empty(),
-                                )
-                            }
-                            other => other,
-                        }
-                        .map_err(|e| not_a_folder(shown, e))?;
-                    }
-                    folder
-                }
-                other => other.map_err(|e| not_a_folder(shown, e))?,
+                Err(nix::Error::ENOENT) => self.create_parents(parts),
+                other => other,
             };
+            let opened = opened.map_err(|e| not_a_folder(shown, e))?;
             self.parent = Some((path, opened));
         }
         match &self.parent {
@@ -220,38 +173,62 @@ impl Unpacker {
         }
     }
 
-    fn entry(&mut self, mut entry: tar::Entry<'_, impl Read>) -> Result<(), RuntimeError> {
-        let kind = entry.header().entry_type();
-        if kind.is_pax_global_extensions() {
-            return Ok(());
+    /// Creates the missing directories of a path. Where a link dangles, its target is created, inside the layer.
+    fn create_parents(&self, parts: &[&OsStr]) -> nix::Result<OwnedFd> {
+        let flags = OFlag::O_DIRECTORY | OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
+        let mut pending: Vec<OsString> = parts.iter().rev().map(OsString::from).collect();
+        let (mut resolved, mut links) = (PathBuf::new(), 0);
+        let mut directory = self.beneath(resolved.as_os_str(), flags)?;
+        while let Some(name) = pending.pop() {
+            if name == ".." {
+                resolved.pop();
+            } else if let Ok(target) = readlinkat(&directory, name.as_os_str()) {
+                links += 1;
+                if links > MAX_LINKS {
+                    return Err(nix::Error::ELOOP);
+                }
+                if target.as_bytes().starts_with(b"/") {
+                    resolved.clear();
+                }
+                let parts = Path::new(&target).iter().filter(|part| *part != "/" && *part != ".");
+                pending.extend(parts.rev().map(OsString::from));
+            } else {
+                let mode = Mode::from_bits_truncate(0o755);
+                match mkdirat(&directory, name.as_os_str(), mode) {
+                    Err(nix::Error::EEXIST) => {}
+                    result => {
+                        result?;
+                        let created = File::from(openat(&directory, name.as_os_str(), flags, Mode::empty())?);
+                        fchmod(&created, mode)?;
+                        set_xattr(&created, UNLISTED.as_bytes(), b"y")?;
+                    }
+                }
+                resolved.push(name);
+            }
+            directory = self.beneath(resolved.as_os_str(), flags)?;
         }
-        let raw = entry.path_bytes().into_owned();
-        let shown = Path::new(OsStr::from_bytes(&raw)).to_path_buf();
-        let parts = components(&raw).ok_or_else(|| refused(&shown, "it leads out of the layer"))?;
+        Ok(directory)
+    }
+
+    fn entry(&mut self, entry: &Entry, contents: &mut impl Read) -> Result<(), RuntimeError> {
+        let Entry { kind, mtime, device: (major, minor), .. } = *entry;
+        let mode = Mode::from_bits_truncate(entry.mode);
+        let (uid, gid) = (Uid::from_raw(entry.uid), Gid::from_raw(entry.gid));
+        let shown = Path::new(OsStr::from_bytes(&entry.path)).to_path_buf();
+        let parts = components(&entry.path).ok_or_else(|| refused(&shown, "it leads out of the layer"))?;
         let Some((name, parents)) = parts.split_last() else {
             // The layer's root itself.
-            let mode = Mode::from_bits_truncate(entry.header().mode().map_err(damaged)?);
-            let (uid, gid) = owner(&entry)?;
             fchown(&self.root, Some(uid), Some(gid)).map_err(|e| io_at(&shown, e))?;
             fchmod(&self.root, mode).map_err(|e| io_at(&shown, e))?;
             return Ok(());
         };
-        let header = entry.header();
-        let mode = Mode::from_bits_truncate(header.mode().map_err(damaged)? & 0o7777);
-        let (uid, gid) = owner(&entry)?;
-        let mtime = header.mtime().ok().and_then(|t| i64::try_from(t).ok()).unwrap_or(0);
-        let device = (header.device_major().ok().flatten(), header.device_minor().ok().flatten());
         if let Some(hidden) = name.as_bytes().strip_prefix(b".wh.") {
             return self.whiteout(parents, OsStr::from_bytes(hidden), &shown);
         }
         let target = match kind {
             EntryType::Link => {
-                let link = entry
-                    .link_name_bytes()
-                    .ok_or_else(|| refused(&shown, "it links to nothing"))?
-                    .into_owned();
-                let parts =
-                    components(&link).ok_or_else(|| refused(&shown, "its link leads out of the layer"))?;
+                let parts = components(&entry.link)
+                    .ok_or_else(|| refused(&shown, "its link leads out of the layer"))?;
                 let (last, folders) =
                     parts.split_last().ok_or_else(|| refused(&shown, "it links to the root"))?;
                 let folder = self.beneath(&join(folders), OFlag::O_PATH | OFlag::O_DIRECTORY);
@@ -260,9 +237,7 @@ impl Unpacker {
             }
             _ => None,
         };
-        let xattrs = xattrs(&mut entry)?;
-        let link_name = entry.link_name_bytes().map(|n| n.into_owned());
-        if !matches!(kind, EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse) {
+        if kind != EntryType::Regular {
             // A folder may be replaced by a link: what is cached may not be what the path names.
             self.parent = None;
         }
@@ -270,18 +245,18 @@ impl Unpacker {
         let was = make_room(folder, name, kind == EntryType::Directory, &shown)?;
         let fail = |e: nix::Error| io_at(&shown, e);
         match kind {
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
+            EntryType::Regular => {
                 let flags =
                     OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
                 let fd = openat(folder, *name, flags, Mode::from_bits_truncate(0o600)).map_err(fail)?;
                 let mut file = File::from(fd);
-                io::copy(&mut entry, &mut file).map_err(|e| match e.raw_os_error() {
+                io::copy(contents, &mut file).map_err(|e| match e.raw_os_error() {
                     Some(_) => RuntimeError::io(format!("write {}", shown.display()), e),
                     None => damaged(e),
                 })?;
                 fchown(&file, Some(uid), Some(gid)).map_err(fail)?;
                 fchmod(&file, mode).map_err(fail)?;
-                set_xattrs(&file, &xattrs);
+                set_xattrs(&file, entry).map_err(fail)?;
                 set_time(folder, name, mtime);
             }
             EntryType::Directory => {
@@ -292,21 +267,27 @@ impl Unpacker {
                 let made = File::from(openat(folder, *name, flags, Mode::empty()).map_err(fail)?);
                 fchown(&made, Some(uid), Some(gid)).map_err(fail)?;
                 fchmod(&made, mode).map_err(fail)?;
-                set_xattrs(&made, &xattrs);
+                set_xattrs(&made, entry).map_err(fail)?;
+                if was == Was::Folder {
+                    // Fails if an earlier entry listed it too.
+                    let _ = made.remove_xattr(UNLISTED);
+                }
                 if was == Was::Whiteout {
                     made.set_xattr(OPAQUE, b"y")
                         .map_err(|e| RuntimeError::io(format!("mark {} opaque", shown.display()), e))?;
                 }
                 let path = join(&parts);
-                self.times_bytes += path.capacity() + size_of::<(OsString, i64)>();
+                self.times_bytes += path.capacity() + size_of::<(OsString, TimeSpec)>();
                 self.times.push((path, mtime));
                 if self.times_bytes > MAX_PENDING_TIMES_BYTES {
                     self.finish();
                 }
             }
             EntryType::Symlink => {
-                let link = link_name.ok_or_else(|| refused(&shown, "it links to nothing"))?;
-                symlinkat(OsStr::from_bytes(&link), folder, *name).map_err(fail)?;
+                if entry.link.is_empty() {
+                    return Err(refused(&shown, "it links to nothing"));
+                }
+                symlinkat(OsStr::from_bytes(&entry.link), folder, *name).map_err(fail)?;
                 fchownat(folder, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW).map_err(fail)?;
                 set_time(folder, name, mtime);
             }
@@ -322,15 +303,10 @@ impl Unpacker {
                 }
             }
             EntryType::Char | EntryType::Block | EntryType::Fifo => {
-                let (sort, device) = match (kind, device) {
-                    (EntryType::Fifo, _) => (SFlag::S_IFIFO, 0),
-                    (EntryType::Char, (Some(major), Some(minor))) => {
-                        (SFlag::S_IFCHR, makedev(u64::from(major), u64::from(minor)))
-                    }
-                    (_, (Some(major), Some(minor))) => {
-                        (SFlag::S_IFBLK, makedev(u64::from(major), u64::from(minor)))
-                    }
-                    _ => return Err(refused(&shown, "it is a device without a number")),
+                let (sort, device) = match kind {
+                    EntryType::Fifo => (SFlag::S_IFIFO, 0),
+                    EntryType::Char => (SFlag::S_IFCHR, makedev(major, minor)),
+                    _ => (SFlag::S_IFBLK, makedev(major, minor)),
                 };
                 mknodat(folder, *name, sort, mode, device).map_err(fail)?;
                 fchownat(folder, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW).map_err(fail)?;
@@ -370,8 +346,7 @@ impl Unpacker {
         for (path, mtime) in std::mem::take(&mut self.times).into_iter().rev() {
             // Best effort: a folder may have been replaced since.
             if let Ok(fd) = self.beneath(&path, OFlag::O_DIRECTORY | OFlag::O_RDONLY) {
-                let time = TimeSpec::new(mtime, 0);
-                let _ = nix::sys::stat::futimens(&fd, &time, &time);
+                let _ = nix::sys::stat::futimens(&fd, &mtime, &mtime);
             }
         }
     }
@@ -406,42 +381,21 @@ fn is_kind(stat: &FileStat, kind: SFlag) -> bool {
     stat.st_mode & SFlag::S_IFMT.bits() == kind.bits()
 }
 
-fn owner(entry: &tar::Entry<'_, impl Read>) -> Result<(Uid, Gid), RuntimeError> {
-    let narrow = |id: u64| {
-        u32::try_from(id).map_err(|_| RuntimeError::InvalidImage("an owner is out of range".into()))
-    };
-    let header = entry.header();
-    Ok((
-        Uid::from_raw(narrow(header.uid().map_err(damaged)?)?),
-        Gid::from_raw(narrow(header.gid().map_err(damaged)?)?),
-    ))
+fn set_xattrs(file: &File, entry: &Entry) -> nix::Result<()> {
+    let mut allowed = entry.xattrs.iter().filter(|(name, _)| !name.starts_with(b"trusted."));
+    allowed.try_for_each(|(name, value)| set_xattr(file, name, value))
 }
 
-fn xattrs(entry: &mut tar::Entry<'_, impl Read>) -> Result<Vec<(OsString, Vec<u8>)>, RuntimeError> {
-    let mut found = Vec::new();
-    if let Some(extensions) = entry.pax_extensions().map_err(damaged)? {
-        for extension in extensions {
-            let extension = extension.map_err(damaged)?;
-            if let Some(name) = extension.key_bytes().strip_prefix(b"SCHILY.xattr.")
-                && !name.starts_with(b"trusted.")
-            {
-                found.push((OsStr::from_bytes(name).to_owned(), extension.value_bytes().to_vec()));
-            }
-        }
-    }
-    Ok(found)
-}
-
-/// Attributes that this file system does not take are left out, as other unpackers do.
-fn set_xattrs(file: &File, xattrs: &[(OsString, Vec<u8>)]) {
-    for (name, value) in xattrs {
-        let _ = file.set_xattr(name, value);
+/// An attribute that the file system or a security module rejects is left out. A full or failing disk is an error.
+fn set_xattr(file: &File, name: &[u8], value: &[u8]) -> nix::Result<()> {
+    match file.set_xattr(OsStr::from_bytes(name), value).map_err(|e| e.raw_os_error()) {
+        Err(Some(code @ (libc::ENOSPC | libc::EDQUOT | libc::EIO))) => Err(nix::Error::from_raw(code)),
+        _ => Ok(()),
     }
 }
 
-fn set_time(folder: &OwnedFd, name: &OsStr, mtime: i64) {
-    let time = TimeSpec::new(mtime, 0);
-    let _ = utimensat(folder, name, &time, &time, UtimensatFlags::NoFollowSymlink);
+fn set_time(folder: &OwnedFd, name: &OsStr, mtime: TimeSpec) {
+    let _ = utimensat(folder, name, &mtime, &mtime, UtimensatFlags::NoFollowSymlink);
 }
 
 fn io_at(path: &Path, error: nix::Error) -> RuntimeError {
@@ -467,8 +421,7 @@ mod tests {
             header.set_entry_type(kind);
             header.set_size(1 << 40);
             header.set_cksum();
-            let layer =
-                header.as_bytes().as_slice().chain(io::repeat(b'a').take(2 * MAX_HEADER_BYTES as u64));
+            let layer = header.as_bytes().as_slice().chain(io::repeat(b'a').take(2 << 20));
             let error = unpack(layer, tempfile::tempdir().unwrap().path()).unwrap_err();
             assert!(error.to_string().contains("headers exceed"), "{error}");
         }

@@ -126,7 +126,14 @@ fn import(socket: &Path, archive: &Path) -> Result<Vec<String>> {
         .map_err(|e| RuntimeError::io(format!("open {}", archive.display()), e))?;
     let failed = |e| RuntimeError::io("run ctr, which comes with containerd", e);
     let mut ctr = Command::new("ctr");
-    ctr.arg("--address").arg(socket).args(["--namespace", "k8s.io", "images", "import", "-"]);
+    ctr.arg("--address").arg(socket).args(["--namespace", "k8s.io", "images", "import"]);
+    // From containerd 2 on, ctr imports through the daemon by default, and then prints only truncated names.
+    // Before 1.7 it has no such flag.
+    let help = Command::new("ctr").args(["images", "import", "--help"]).output().map_err(failed)?;
+    if String::from_utf8_lossy(&help.stdout).split_whitespace().any(|word| word == "--local") {
+        ctr.arg("--local");
+    }
+    ctr.arg("-");
     let mut child =
         ctr.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;
     let stdin = child.stdin.take();

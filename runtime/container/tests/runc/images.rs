@@ -94,7 +94,7 @@ async fn many_layers_are_mounted() {
 async fn upper_layers_hide_lower_ones() {
     let f = Fixture::new().await;
     let lower = tar(&[
-        folder("d"),
+        TarEntry { mode: 0o1777, ..folder("d") },
         file("d/old", b"1"),
         folder("e"),
         file("e/old", b"1"),
@@ -112,7 +112,7 @@ async fn upper_layers_hide_lower_ones() {
     ]);
     f.import("white:1", &parts(&[busybox_layer(), lower, upper], Packing::Gzip, json!({}))).await;
     let pod = f.run_pod("white").await;
-    let mut config = shell("main", "ls d; ls e; ls f; test -e gone || echo gone");
+    let mut config = shell("main", "test -k d && ls d; ls e; ls f; test -e gone || echo gone");
     config.image = ImageSpec::new("white:1");
     let id = f.run_container(&pod, config).await;
     f.wait_exit(&id).await;
@@ -132,6 +132,8 @@ fn layers_keep_what_they_say() {
         file("a/replaced", b"second"),
         file("/rooted", b"r"),
         file("implied/parents/f", b"i"),
+        symlink("a/run", "../run"),
+        file("a/run/x/../pid", b"p"),
     ]);
     let packed = pack(&layer, Packing::Gzip);
     assert_eq!(unpack(packed.as_slice(), target.path()).unwrap(), digest(&layer));
@@ -144,6 +146,7 @@ fn layers_keep_what_they_say() {
     assert_eq!(std::fs::read_link(at("a/soft")).unwrap().to_str(), Some("/absolute"));
     assert!(meta("a/fifo").file_type().is_fifo());
     assert_eq!(std::fs::read(at("a/replaced")).unwrap(), b"second");
+    assert_eq!(std::fs::read(at("run/pid")).unwrap(), b"p");
     assert_eq!(std::fs::read(at("rooted")).unwrap(), b"r");
     assert_eq!(std::fs::read(at("implied/parents/f")).unwrap(), b"i");
 }
@@ -160,15 +163,16 @@ fn hostile_layers_reach_nothing() {
     let cases: Vec<(&str, Vec<TarEntry<'_>>, bool)> = vec![
         ("a path upwards", vec![file("../outside/f", b"x")], true),
         ("a path upwards inside", vec![folder("a"), file("a/../../outside/f", b"x")], true),
-        ("through an absolute link", vec![symlink("l", out), file("l/f", b"x")], true),
-        ("through a relative link", vec![symlink("l", "../outside"), file("l/f", b"x")], true),
+        ("through an absolute link", vec![symlink("l", out), file("l/f", b"x")], false),
+        ("through a relative link", vec![symlink("l", "../outside"), file("l/f", b"x")], false),
         ("over a link", vec![symlink("f", &through), file("f", b"x")], false),
         ("a hard link out", vec![hardlink("h", &through)], true),
         ("a hard link upwards", vec![hardlink("h", &up)], true),
         ("a hard link to a link", vec![symlink("l", &through), hardlink("h", "l"), file("h", b"x")], false),
         ("a hard link through a link", vec![symlink("l", out), hardlink("h", "l/secret")], true),
-        ("a whiteout upwards", vec![symlink("l", out), file("l/.wh.secret", b"")], true),
+        ("a whiteout upwards", vec![symlink("l", out), file("l/.wh.secret", b"")], false),
         ("a folder over a link", vec![symlink("l", out), folder("l"), file("l/f", b"x")], false),
+        ("a loop of links", vec![symlink("l", "new/../l"), file("l/f", b"x")], true),
         ("a whiteout of the parent", vec![file(".wh...", b"")], true),
     ];
     for (name, entries, refused) in cases {

@@ -191,7 +191,7 @@ async fn a_registry_that_is_not_there() {
     assert!(matches!(error, RuntimeError::RegistryUnavailable { .. }), "{error:?}");
 }
 
-/// Leads to a registry, and hangs up after 100 kB of an answer for as long as it is `broken`. Counts the bytes that pass.
+/// Leads to a registry, and hangs up once 100 kB have passed, for as long as it is `broken`. Counts the bytes that pass.
 async fn relay(to: String, broken: Arc<AtomicBool>, passed: Arc<AtomicUsize>) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -199,7 +199,8 @@ async fn relay(to: String, broken: Arc<AtomicBool>, passed: Arc<AtomicUsize>) ->
         loop {
             let (mut asks, mut hears) = listener.accept().await.unwrap().0.into_split();
             let (says, mut listens) = tokio::net::TcpStream::connect(&to).await.unwrap().into_split();
-            let (most, passed) = (if broken.load(SeqCst) { 100_000 } else { u64::MAX }, passed.clone());
+            let left = 100_000u64.saturating_sub(passed.load(SeqCst) as u64);
+            let (most, passed) = (if broken.load(SeqCst) { left } else { u64::MAX }, passed.clone());
             let mut says = tokio_util::io::InspectReader::new(says.take(most), move |bytes| {
                 passed.fetch_add(bytes.len(), SeqCst);
             });
@@ -229,12 +230,12 @@ async fn a_mirror_has_its_own_password_may_fail_half_way_and_sends_a_layer_once(
     let (puller, name) = (Puller::new(store.clone(), registries), format!("{}/app:v1", origin.address));
     let error = puller.pull(&name, None).await.unwrap_err().to_string();
     assert!(error.contains("at the mirror") && store.list().is_empty(), "{error}");
-    assert_eq!(std::fs::read_dir(store.temporary().parent().unwrap()).unwrap().count(), 0);
+    assert_eq!(std::fs::read_dir(store.temporary().parent().unwrap()).unwrap().count(), 1, "a partial layer");
 
     broken.store(false, SeqCst);
     passed.store(0, SeqCst);
     futures::future::try_join_all((0..4).map(|_| puller.pull(&name, None))).await.unwrap();
-    assert!(store.find(&name).unwrap().is_some() && passed.load(SeqCst) < 2 * image.layers[0].len());
+    assert!(store.find(&name).unwrap().is_some() && passed.load(SeqCst) < image.layers[0].len());
 
     let mut foreign = parts(&[tar(&[file("f", b"x")])], Packing::Gzip, json!({"Cmd": ["f"]}));
     let config = String::from_utf8(foreign.config.clone()).unwrap().replace("linux", "plan9").into_bytes();

@@ -2,13 +2,9 @@
 
 use super::{MODULES, Remote, choose};
 use crate::error::RuntimeError;
-use crate::image::pull;
+use crate::image::client::{OCI_MANIFEST, RegistryError};
 use crate::image::registries::Registries;
 use crate::image::store::digest_of;
-use oci_client::errors::OciDistributionError;
-use oci_client::manifest::OCI_IMAGE_MEDIA_TYPE;
-use oci_client::{Reference, RegistryOperation};
-use reqwest::header::HeaderValue;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,25 +23,22 @@ pub async fn push_module(
     annotations: &BTreeMap<&str, String>,
 ) -> Result<String, RuntimeError> {
     let remote = Remote::new(reference, registries)?;
-    let Remote { name, at, auth, client, .. } = &remote;
+    let Remote { name, client } = &remote;
     let blob = async |media_type: &str, bytes: Vec<u8>| {
-        let (digest, size) = (digest_of(&bytes), bytes.len());
-        client
-            .push_blob(at, bytes, &digest)
-            .await
-            .map(|_| json!({ "mediaType": media_type, "digest": digest, "size": size }))
+        let size = bytes.len();
+        let digest = client.push_blob(&name.path, bytes.into()).await;
+        digest.map(|digest| json!({ "mediaType": media_type, "digest": digest, "size": size }))
     };
     let push = async {
-        client.auth(at, auth, RegistryOperation::Push).await?;
         let config = blob("application/vnd.wasm.config.v1+json", b"{}".to_vec()).await?;
         let layer = blob(MODULES[0], module).await?;
         let manifest = json!({
-            "schemaVersion": 2, "mediaType": OCI_IMAGE_MEDIA_TYPE,
+            "schemaVersion": 2, "mediaType": OCI_MANIFEST,
             "config": config, "layers": [layer], "annotations": annotations,
         })
         .to_string();
         let digest = digest_of(manifest.as_bytes());
-        client.push_manifest_raw(at, manifest, HeaderValue::from_static(OCI_IMAGE_MEDIA_TYPE)).await?;
+        client.push_manifest(&name.path, name.reference(), manifest.into()).await?;
         Ok(format!("oci://{}/{}@{digest}", name.domain, name.path))
     };
     push.await.map_err(|error| remote.refusal(&error))
@@ -65,20 +58,15 @@ pub async fn list_modules(
     let remote =
         Remote::new(&format!("{domain}/{}", if path.is_empty() { "any" } else { path }), registries)?;
     let failed = |error| remote.refusal(&error);
-    let mut repositories = match remote.names(&remote.at, "_catalog", "repositories").await {
+    let mut repositories = match remote.names(None, "repositories").await {
         Err(_) if !path.is_empty() => BTreeSet::from([path.to_owned()]),
         listed => listed.map_err(failed)?,
     };
     repositories.retain(|repository| std::path::Path::new(repository).starts_with(path));
     let mut found = BTreeMap::new();
     for repository in repositories {
-        let at = |tag: &str| Reference::with_tag(domain.to_owned(), repository.clone(), tag.to_owned());
-        for tag in
-            remote.names(&at("latest"), &format!("{repository}/tags/list"), "tags").await.map_err(failed)?
-        {
-            let manifest = pull::manifest(&remote.manifests, &remote.client, &at(&tag), &remote.auth)
-                .await
-                .map_err(failed)?;
+        for tag in remote.names(Some(&repository), "tags").await.map_err(failed)? {
+            let manifest = remote.client.manifest(&repository, &tag).await.map_err(failed)?;
             // Images lie there, too.
             if let Ok((_, annotations)) = choose(&remote.name, &manifest) {
                 found.insert(format!("oci://{domain}/{repository}:{tag}"), annotations);
@@ -90,32 +78,26 @@ pub async fn list_modules(
 
 impl Remote {
     /// All pages of a list.
-    async fn names(
-        &self,
-        at: &Reference,
-        path: &str,
-        field: &str,
-    ) -> Result<BTreeSet<String>, OciDistributionError> {
-        let (mut all, mut after) = (BTreeSet::new(), String::new());
+    async fn names(&self, repository: Option<&str>, field: &str) -> Result<BTreeSet<String>, RegistryError> {
+        let (mut all, mut last, size) = (BTreeSet::new(), String::new(), PAGE.to_string());
         while all.len() <= MOST {
-            let path = format!("{path}?n={PAGE}{after}");
-            let page =
-                self.manifests.document(&self.client, at, &self.auth, &["application/json"], &path).await?;
-            let (page, before) = (serde_json::from_slice::<Value>(&page)?, all.len());
+            let query = [("n", size.as_str()), ("last", &last)];
+            let page = self.client.list(repository, &query[..if last.is_empty() { 1 } else { 2 }]).await?;
+            let before = all.len();
             for name in page[field].as_array().into_iter().flatten().filter_map(Value::as_str) {
-                after = format!("&last={name}");
+                name.clone_into(&mut last);
                 all.insert(name.to_owned());
             }
             if all.len() < before + PAGE {
                 return Ok(all);
             }
         }
-        Err(OciDistributionError::SpecViolationError(format!("there are more than {MOST} {field}")))
+        Err(RegistryError::Protocol(format!("there are more than {MOST} {field}")))
     }
 
-    fn refusal(&self, error: &OciDistributionError) -> RuntimeError {
+    fn refusal(&self, error: &RegistryError) -> RuntimeError {
         let domain = &self.name.domain;
-        match pull::classify(&self.name, error) {
+        match error.for_image(&self.name) {
             RuntimeError::ImagePull { message, .. } => RuntimeError::Unavailable(format!(
                 "{domain} refuses: {message}; check the name, or run `docker login {domain}`"
             )),
