@@ -90,7 +90,9 @@ inspect() { $own/next cluster fits --data-dir "$data" && digest $own/next; }
 # The first program of a machine.
 install_first() {
     if [ -f $own/next.deb ]; then
-        apt-get install -qy --no-install-recommends $own/next.deb >&2
+        # A fresh image has no package lists, or stale ones. Without a mirror, installed dependencies may still suffice.
+        apt-get update -q >&2 || true
+        apt-get install -o DPkg::Lock::Timeout=120 -qy --no-install-recommends $own/next.deb >&2
         mv $own/next.deb $own/current.deb && program=/usr/bin/orlop
     else
         mkdir -p /usr/local/bin && mv $own/next $program

@@ -4,6 +4,7 @@ use crate::random;
 use anyhow::{Context, Result, anyhow, ensure};
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use orlop_pki::ServerTrust;
 use reqwest::{Client, RequestBuilder, Url, header};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -42,6 +43,7 @@ struct Discovery {
     token_endpoint: String,
     jwks_uri: String,
     userinfo_endpoint: Option<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -77,12 +79,16 @@ async fn json<T: DeserializeOwned>(request: RequestBuilder, what: &str) -> Resul
 
 impl Issuer {
     async fn discover(&self) -> Result<(Client, Discovery)> {
-        let mut client =
-            Client::builder().https_only(true).timeout(PATIENCE).redirect(reqwest::redirect::Policy::none());
-        if let Some(pem) = &self.ca {
-            client = client.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem)?);
-        }
-        let client = client.build()?;
+        let trust = match &self.ca {
+            Some(pem) => ServerTrust::from_pem(pem).context("cannot use the issuer's CA file")?,
+            None => ServerTrust::system(),
+        };
+        let client = Client::builder()
+            .tls_backend_preconfigured(trust.config()?)
+            .https_only(true)
+            .timeout(PATIENCE)
+            .redirect(reqwest::redirect::Policy::none())
+            .build()?;
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let found: Discovery = json(client.get(url), "configuration").await?;
         ensure!(
@@ -113,22 +119,14 @@ impl Issuer {
     /// Whose code it is, and whether he is let in.
     pub(crate) async fn finish(&self, attempt: &Attempt, back: &str, code: &str) -> Result<(String, bool)> {
         let (client, found) = self.discover().await?;
-        let pairs = [
+        let grant = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", back),
-            ("client_id", &self.client_id),
             ("code_verifier", &attempt.verifier),
         ];
-        let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-        let mut request = client
-            .post(found.token_endpoint)
-            .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(form);
-        if !self.client_secret.is_empty() {
-            let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-            request = request.basic_auth(encoded(&self.client_id), Some(encoded(&self.client_secret)));
-        }
+        let methods = found.token_endpoint_auth_methods_supported.unwrap_or_default();
+        let request = self.authenticate(client.post(found.token_endpoint), &grant, &methods);
         let Tokens { id_token, access_token } = json(request, "token").await?;
         let keys: JwkSet = json(client.get(found.jwks_uri), "keys").await?;
         let mut claims = self.claims(&id_token, &keys)?;
@@ -144,6 +142,28 @@ impl Issuer {
             claims = more.into_iter().chain(claims.as_object().cloned().unwrap_or_default()).collect();
         }
         self.judge(&claims)
+    }
+
+    /// Completes a token request. RFC 6749 allows one method of client authentication per request, and Okta takes a
+    /// `client_id` in the form beside an `Authorization` header for a second one.
+    fn authenticate(
+        &self,
+        mut request: RequestBuilder,
+        grant: &[(&str, &str)],
+        methods: &[String],
+    ) -> RequestBuilder {
+        let supports = |method: &str| methods.iter().any(|supported| supported == method);
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.extend_pairs(grant);
+        if self.client_secret.is_empty() {
+            form.append_pair("client_id", &self.client_id);
+        } else if supports("client_secret_post") && !supports("client_secret_basic") {
+            form.append_pair("client_id", &self.client_id).append_pair("client_secret", &self.client_secret);
+        } else {
+            let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+            request = request.basic_auth(encoded(&self.client_id), Some(encoded(&self.client_secret)));
+        }
+        request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.finish())
     }
 
     fn claims(&self, token: &str, keys: &JwkSet) -> Result<Value> {
@@ -173,5 +193,38 @@ impl Issuer {
         let is_admin = self.admins.iter().any(|admin| admin == name)
             || self.admin_groups.iter().any(|wanted| groups.iter().any(|group| group == wanted));
         Ok((format!("oidc:{name}"), is_admin))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_request_names_the_client_once() {
+        let tls = ServerTrust::system().config().unwrap();
+        let client = Client::builder().tls_backend_preconfigured(tls).build().unwrap();
+        for (secret, methods, has_header, form) in [
+            ("", "", false, "client_id=id"),
+            ("s", "", true, ""),
+            ("s", "client_secret_post client_secret_basic", true, ""),
+            ("s", "client_secret_post", false, "client_id=id&client_secret=s"),
+        ] {
+            let issuer = Issuer {
+                url: "https://issuer.invalid".to_owned(),
+                client_id: "id".to_owned(),
+                client_secret: secret.to_owned(),
+                ca: None,
+                scopes: Vec::new(),
+                username_claim: String::new(),
+                groups_claim: String::new(),
+                admins: Vec::new(),
+                admin_groups: Vec::new(),
+            };
+            let methods: Vec<_> = methods.split(' ').map(str::to_owned).collect();
+            let request = issuer.authenticate(client.post(&issuer.url), &[], &methods).build().unwrap();
+            assert_eq!(request.headers().contains_key(header::AUTHORIZATION), has_header);
+            assert_eq!(request.body().unwrap().as_bytes(), Some(form.as_bytes()));
+        }
     }
 }

@@ -72,6 +72,7 @@ class Issuer(BaseHTTPRequestHandler):
         is_right = (
             asked
             and self.headers["Authorization"] == "Basic " + base64.b64encode(b"cluster:shared").decode()
+            and "client_id" not in form
             and form["redirect_uri"] == asked["redirect_uri"]
             and encoded(hashlib.sha256(form["code_verifier"].encode()).digest()) == asked["code_challenge"]
         )

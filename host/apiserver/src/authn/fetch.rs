@@ -1,68 +1,83 @@
-//! Documents of token issuers, over HTTPS.
+//! Fetches the documents of token issuers over HTTPS, through the proxy of `HTTPS_PROXY` unless `NO_PROXY` excludes them.
 
 use crate::webhooks::Trust;
-use bytes::Bytes;
-use http::uri::PathAndQuery;
-use http::{Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use reqwest::header::ACCEPT;
+use reqwest::{Client, StatusCode, Url};
 use serde::de::DeserializeOwned;
-use std::pin::pin;
+use std::error::Error;
+use std::net::IpAddr;
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
-/// Longest wait for a document.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Most bytes of one.
-const MOST: usize = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_BYTES: usize = 1 << 20;
 
 /// Reads a JSON document.
 ///
 /// # Errors
-/// Why there is none, with the address.
+/// Why there is none, with the URL.
 pub(super) async fn get<T: DeserializeOwned>(url: &str, trust: &Trust) -> Result<T, String> {
-    let told = |why: String| format!("{url}: {why}");
-    let body = match tokio::time::timeout(PATIENCE, exchange(url, trust)).await {
-        Ok(body) => body.map_err(told)?,
-        Err(_) => return Err(told(format!("no answer within {} s", PATIENCE.as_secs()))),
-    };
-    serde_json::from_slice(&body).map_err(|e| told(format!("the answer cannot be read: {e}")))
+    let body = download(url, trust).await.map_err(|error| {
+        let causes = std::iter::successors(error.source(), |&cause| cause.source());
+        causes.fold(format!("{url}: {error}"), |message, cause| format!("{message}: {cause}"))
+    })?;
+    serde_json::from_slice(&body).map_err(|e| format!("{url}: the answer cannot be read: {e}"))
 }
 
-fn text<E: ToString>(error: E) -> String {
-    error.to_string()
-}
-
-async fn exchange(url: &str, trust: &Trust) -> Result<Bytes, String> {
-    let uri = url.parse::<Uri>().map_err(text)?;
-    let authority = uri.authority().ok_or("it names no host")?;
-    let host = authority.host().trim_matches(['[', ']']);
-    let name = ServerName::try_from(host.to_owned()).map_err(text)?;
-    let stream = TcpStream::connect((host, authority.port_u16().unwrap_or(443))).await;
-    let stream = TlsConnector::from(trust.config()?).connect(name, stream.map_err(text)?).await;
-    let stream = TokioIo::new(stream.map_err(text)?);
-    let (mut sender, connection) = http1::handshake(stream).await.map_err(text)?;
-    let request = Request::get(uri.path_and_query().map_or("/", PathAndQuery::as_str))
-        .header(header::HOST, authority.as_str())
-        .header(header::ACCEPT, "application/json")
-        .header(header::USER_AGENT, concat!("orlop/", env!("CARGO_PKG_VERSION")))
-        .body(Empty::<Bytes>::new())
-        .map_err(text)?;
-    let answer = async move {
-        let answer = sender.send_request(request).await.map_err(text)?;
-        if answer.status() != StatusCode::OK {
-            return Err(format!("the server answered {}", answer.status()));
+async fn download(url: &str, trust: &Trust) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
+    let url = Url::parse(url)?;
+    let client = Client::builder()
+        .tls_backend_preconfigured(rustls::ClientConfig::clone(&*trust.config()?))
+        .https_only(true)
+        .timeout(TIMEOUT)
+        .user_agent(concat!("orlop/", env!("CARGO_PKG_VERSION")));
+    let client = if is_loopback(&url) { client.no_proxy() } else { client }.build()?;
+    let request = client.get(url).header(ACCEPT, "application/json");
+    let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
+    if response.status() != StatusCode::OK {
+        return Err(format!("the server answered {}", response.status()).into());
+    }
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        body.extend_from_slice(&chunk);
+        if body.len() > MAX_BYTES {
+            return Err(format!("the response exceeds {MAX_BYTES} bytes").into());
         }
-        let body = Limited::new(answer.into_body(), MOST).collect().await;
-        body.map(|body| body.to_bytes()).map_err(text)
-    };
-    let mut answer = pin!(answer);
-    tokio::select! {
-        answer = &mut answer => answer,
-        // What has come already can still be read.
-        _ = connection => answer.await,
+    }
+    Ok(body)
+}
+
+fn is_loopback(url: &Url) -> bool {
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncBufReadExt, BufReader};
+
+    /// Runs itself again in a child process, to give it an environment.
+    #[tokio::test]
+    async fn the_proxy_is_used_except_for_loopback() {
+        const DIRECT: &str = "ORLOP_TEST_ISSUER";
+        if let Ok(direct) = std::env::var(DIRECT) {
+            for url in [direct.as_str(), "https://issuer.invalid/keys"] {
+                get::<()>(url, &Trust::read(b"").unwrap()).await.unwrap_err();
+            }
+            return;
+        }
+        let listen = || tokio::net::TcpListener::bind("127.0.0.1:0");
+        let (issuer, proxy) = (listen().await.unwrap(), listen().await.unwrap());
+        let url = format!("https://{}", issuer.local_addr().unwrap());
+        tokio::spawn(async move { issuer.accept().await.map(drop) });
+        let mut child = tokio::process::Command::new(std::env::current_exe().unwrap());
+        child.arg("the_proxy_is_used_except_for_loopback").env_clear().env(DIRECT, url).kill_on_drop(true);
+        child.env("HTTPS_PROXY", format!("http://{}", proxy.local_addr().unwrap()));
+        let first_line = async { BufReader::new(proxy.accept().await?.0).lines().next_line().await };
+        let request = tokio::select! {
+            line = first_line => line.unwrap(),
+            output = child.output() => panic!("the proxy was not used: {output:?}"),
+        };
+        assert_eq!(request.as_deref(), Some("CONNECT issuer.invalid:443 HTTP/1.1"));
     }
 }
