@@ -190,6 +190,10 @@ impl ApiClient for LoopbackClient {
         })
     }
 
+    async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
+        self.elsewhere(at.gvr)?.ok_or_else(status::no_such_path)?.query(at, parameters).await
+    }
+
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
         if let Some(other) = self.elsewhere(gvr)? {
             return other.list(gvr, options).await;

@@ -209,6 +209,12 @@ pub trait ApiClient: Send + Sync + 'static {
     /// Linearizable read of one object (or its `scale` or other readable subresource).
     async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError>;
 
+    /// GET with query parameters from an aggregated API server whose response is not a list of objects, such as a metrics
+    /// adapter. `at.name` may be empty. Returns the response body.
+    async fn query(&self, _at: ResourceRef<'_>, _parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
+        Err(Status::failure(Reason::NotFound, "the server could not find the requested resource").into())
+    }
+
     /// Lists objects.
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError>;
 

@@ -227,6 +227,13 @@ impl ApiClient for HttpsClient {
         objects::object(&answer).map(Arc::new).map_err(|e| objects::nonsense("an object", &e))
     }
 
+    async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
+        let path =
+            if at.name.is_empty() { Target::collection(at.gvr, at.namespace) } else { Target::object(&at)? };
+        let target = parameters.iter().fold(path, |target, (name, value)| target.with(name, value));
+        self.0.whole(&Request::get(target.as_str())).await
+    }
+
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
         let target = Target::collection(gvr, &options.namespace).listing(options);
         objects::list(&self.0.whole(&Request::get(target.as_str())).await?)

@@ -11,6 +11,8 @@ use crate::notes::Notes;
 use crate::plan::{Plan, Response};
 use crate::thread::PluginThread;
 use crate::watches::Watches;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use orlop_client::{ApiClient, EventRecorder, EventSource, Fence, Leader, WorkQueue};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -24,6 +26,8 @@ use tokio_util::task::TaskTracker;
 
 /// Keys whose plans are being applied at the same time.
 const KEYS: usize = 64;
+/// Keys that may wait for remote inputs at the same time.
+const MAX_WAITING: usize = 256;
 /// Bytes of one request, unless a single key needs more.
 const REQUEST: usize = 4 << 20;
 /// Failures in a row after which the plugin is asked more slowly.
@@ -40,6 +44,9 @@ const LONGEST_REST: Duration = Duration::from_millis(500);
 
 /// How long events are still written once the controller ends.
 const LAST_EVENTS: Duration = Duration::from_secs(2);
+
+/// A key with its inputs; `None` if they were not read because the request is full.
+type Gathered = (Asked, Option<Result<Option<Item>, GatherError>>);
 
 /// One running controller.
 pub(crate) struct Controller {
@@ -118,9 +125,31 @@ impl Controller {
         tracing::info!(plugin = %self.name, "started controller");
         let permits = Arc::new(Semaphore::new(KEYS));
         let mut failures = 0;
+        let batch = self.declaration().batch;
+        // Each key waits for its own remote inputs, so that a server that hangs delays only the keys that need it.
+        let is_remote = self.declaration().inputs.iter().any(|input| input.by.is_remote());
+        let mut waiting = FuturesUnordered::new();
         loop {
-            let keys = tokio::select! {
-                keys = self.queue.get_batch(self.declaration().batch) => keys,
+            let gathered = tokio::select! {
+                keys = self.queue.get_batch(batch), if waiting.len() < MAX_WAITING => {
+                    let Some(keys) = keys else { return };
+                    if is_remote {
+                        for key in keys {
+                            waiting.push(self.gather(vec![key]));
+                        }
+                        continue;
+                    }
+                    self.gather(keys).await
+                }
+                Some(first) = waiting.next() => {
+                    let mut gathered: Vec<Gathered> = first;
+                    while gathered.len() < batch
+                        && let Some(Some(more)) = waiting.next().now_or_never()
+                    {
+                        gathered.extend(more);
+                    }
+                    gathered
+                }
                 () = watches.changed() => {
                     if !watches.follow().await {
                         return;
@@ -128,8 +157,7 @@ impl Controller {
                     continue;
                 }
             };
-            let Some(keys) = keys else { return };
-            let (asked, items) = self.gather(keys, &mut failures).await;
+            let (asked, items) = self.ready(gathered, &mut failures).await;
             if items.is_empty() {
                 // Keys about which the plugin is not asked wait for nothing, and there may be one for each pod.
                 tokio::task::yield_now().await;
@@ -189,7 +217,7 @@ impl Controller {
     }
 
     /// The inputs of keys. Those for which one request has no room wait for the next one, so that no more is held than that.
-    async fn gather(&self, keys: Vec<Key>, failures: &mut u32) -> (Vec<Asked>, Vec<Item>) {
+    async fn gather(&self, keys: Vec<Key>) -> Vec<Gathered> {
         let asked: Vec<Asked> = {
             let notes = self.notes.lock();
             keys.into_iter()
@@ -220,8 +248,13 @@ impl Controller {
             Some(item)
         });
         let gathered = futures::future::join_all(gathering).await;
+        asked.into_iter().zip(gathered).collect()
+    }
+
+    /// Returns the keys to call the plugin with, and hands the others back to the queue.
+    async fn ready(&self, gathered: Vec<Gathered>, failures: &mut u32) -> (Vec<Asked>, Vec<Item>) {
         let mut ready = (Vec::new(), Vec::new());
-        for (asked, item) in asked.into_iter().zip(gathered) {
+        for (asked, item) in gathered {
             let Some(item) = item else {
                 self.queue.add(asked.key.clone());
                 self.queue.done(&asked.key);

@@ -196,6 +196,7 @@ impl Declaration {
             let other = match &input.by {
                 InputRule::OwnedByInput { input }
                 | InputRule::ControllersOf { input }
+                | InputRule::ControllerScales { input, .. }
                 | InputRule::Namesakes { input, .. } => Some(input),
                 InputRule::FieldOf { input, .. } | InputRule::Referencing { input, .. }
                     if !input.is_empty() =>
@@ -209,7 +210,12 @@ impl Declaration {
             {
                 return fault(format!("inputs[{i}].input"), "names no input that stands before it");
             }
-            if let InputRule::SelectedBy { input, .. } = &input.by
+            if let InputRule::ControllerScales { except, .. } = &input.by
+                && !except.iter().all(|other| self.inputs.iter().take(i).any(|x| x.name == *other))
+            {
+                return fault(format!("inputs[{i}].except"), "must name only earlier inputs");
+            }
+            if let InputRule::SelectedBy { input, .. } | InputRule::AdapterMetrics { input, .. } = &input.by
                 && !self
                     .inputs
                     .iter()

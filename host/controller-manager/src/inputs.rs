@@ -2,6 +2,7 @@
 
 mod collectors;
 
+use crate::adapters;
 use crate::cache::{Caches, IndexKind, Shared, object_key};
 use crate::declaration::{Declaration, Input, InputRule};
 use crate::keys::Key;
@@ -145,7 +146,7 @@ pub(crate) async fn gather(
         let list = if skipped {
             Vec::new()
         } else if input.resource.is_empty() {
-            let values = special(input, caches, object.as_deref(), &key.name, &lists).await?;
+            let values = special(input, caches, object.as_deref(), &key.name, &lists, &answers).await?;
             join(&mut json, values.iter().map(Value::to_string), most).ok_or_else(too_large)?;
             if let InputRule::Scale { .. } = input.by {
                 answers.push((&input.name, values));
@@ -336,6 +337,8 @@ fn cached(
         | InputRule::Owners {}
         | InputRule::Dependents {}
         | InputRule::Scale { .. }
+        | InputRule::ControllerScales { .. }
+        | InputRule::AdapterMetrics { .. }
         | InputRule::Namesakes { .. } => Vec::new(),
     }
 }
@@ -360,11 +363,20 @@ async fn special(
     object: Option<&Object>,
     name: &str,
     lists: &[(&str, Vec<Arc<Object>>)],
+    answers: &Answers<'_>,
 ) -> Result<Vec<Value>, ApiError> {
     match &input.by {
         InputRule::NamespaceContent {} => content(caches, name).await,
         InputRule::Scale { path } => live::scale(caches, object, path).await,
         InputRule::Namesakes { of, input } => live::namesakes(caches, of, earlier(lists, input)).await,
+        InputRule::ControllerScales { input, except } => {
+            let known = except.iter().flat_map(|name| earlier(lists, name)).map(|o| o.uid()).collect();
+            Ok(live::controller_scales(caches, earlier(lists, input), known).await)
+        }
+        InputRule::AdapterMetrics { path, input } => {
+            let selector = live::text(answers, input, "scale.status.selector");
+            Ok(adapters::metrics(caches, object, path, selector).await)
+        }
         InputRule::Owners {} => match object {
             Some(object) => owners(caches, object).await,
             None => Ok(Vec::new()),

@@ -20,6 +20,7 @@ pub mod framework;
 pub mod plan;
 pub mod rehearsal;
 
+mod adapters;
 mod apply;
 mod cache;
 mod controller;

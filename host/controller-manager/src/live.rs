@@ -6,13 +6,17 @@ use crate::cache::{Caches, IndexKind, Shared};
 use crate::declaration::Resource;
 use crate::paths;
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::{Object, Selector};
-use orlop_client::{ApiError, ResourceRef};
+use orlop_apimachinery::{Object, Reason, Selector, Status};
+use orlop_client::{ApiError, ApiResource, ResourceRef};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Objects that are read at a time.
 const AT_ONCE: usize = 16;
+/// How long one request may take. An autoscaler is reconciled every 15 s.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The entries of earlier inputs that were read from the API, by the input's name.
 pub(crate) type Answers<'d> = Vec<(&'d str, Vec<Value>)>;
@@ -47,19 +51,124 @@ pub(crate) async fn scale(
         return Ok(Vec::new());
     };
     let part = |key: &str| reference.get(key).and_then(Value::as_str).unwrap_or_default();
-    let (api_version, kind) = (part("apiVersion"), part("kind"));
-    let served = caches.served();
-    let Some(target) = served.by_kind(api_version, kind) else {
-        let (group, _) = split_api_version(api_version);
-        return Ok(vec![json!({"error": format!("no matches for kind {kind:?} in group {group:?}")})]);
+    let target = Target {
+        api_version: part("apiVersion"),
+        kind: part("kind"),
+        namespace: object.namespace(),
+        name: part("name"),
     };
-    let namespace = if target.namespaced { object.namespace() } else { "" };
-    let at = ResourceRef::new(&target.gvr, namespace, part("name")).subresource("scale");
-    let answer = answered(caches.client.get(at).await.map(|scale| json!({"scale": scale.to_value()})))?;
-    let Value::Object(mut entry) = answer else { return Ok(Vec::new()) };
-    entry.insert("apiVersion".into(), target.gvr.api_version().into());
-    entry.insert("resource".into(), target.gvr.resource.as_ref().into());
-    Ok(vec![entry.into()])
+    Ok(vec![answered(target.scale(caches).await)?])
+}
+
+/// The `scale` of each managing owner of `objects` whose uid is not in `seen`. Every failure becomes an entry, so that the
+/// plugin can fail closed.
+pub(crate) async fn controller_scales<'o>(
+    caches: &Caches,
+    objects: &'o [Arc<Object>],
+    mut seen: BTreeSet<&'o str>,
+) -> Vec<Value> {
+    let mut owners = Vec::new();
+    for object in objects {
+        if let Some(owner) = object.controller_ref().filter(|owner| seen.insert(&owner.uid)) {
+            let target = Target {
+                api_version: &owner.api_version,
+                kind: &owner.kind,
+                namespace: object.namespace(),
+                name: &owner.name,
+            };
+            owners.push((&*owner.uid, target));
+        }
+    }
+    let mut entries = Vec::with_capacity(owners.len());
+    for batch in owners.chunks(AT_ONCE) {
+        let mut reads = Vec::new();
+        for (uid, target) in batch {
+            reads.push(target.scale_of_owner(caches, uid));
+        }
+        entries.extend(futures::future::join_all(reads).await.into_iter().flatten());
+    }
+    entries
+}
+
+/// An object that may have the subresource `scale`.
+struct Target<'a> {
+    api_version: &'a str,
+    kind: &'a str,
+    namespace: &'a str,
+    name: &'a str,
+}
+
+impl Target<'_> {
+    fn at<'r>(&'r self, resource: &'r ApiResource) -> ResourceRef<'r> {
+        ResourceRef::new(&resource.gvr, if resource.namespaced { self.namespace } else { "" }, self.name)
+    }
+
+    /// Tries every served version: a CRD declares the subresource for each version separately.
+    async fn scale(&self, caches: &Caches) -> Result<Value, ApiError> {
+        let served = caches.served();
+        let versions: Vec<&ApiResource> = served.versions(self.api_version, self.kind).collect();
+        let mut first_error = None;
+        for resource in versions {
+            match within_timeout(caches.client.get(self.at(resource).subresource("scale"))).await {
+                Ok(scale) => {
+                    let gvr = &resource.gvr;
+                    return Ok(json!({
+                        "apiVersion": gvr.api_version(), "resource": gvr.resource, "scale": scale.to_value(),
+                    }));
+                }
+                Err(error) if error.is_not_found() => first_error = first_error.or(Some(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        Err(first_error.unwrap_or_else(|| no_matches(self.api_version, self.kind).into()))
+    }
+
+    /// `None` if no object with this uid exists.
+    async fn scale_of_owner(&self, caches: &Caches, uid: &str) -> Option<Value> {
+        let served = caches.served();
+        let error = match (self.scale(caches).await, served.by_kind(self.api_version, self.kind)) {
+            (Ok(mut entry), _) => {
+                entry["uid"] = uid.into();
+                return (entry["scale"]["metadata"]["uid"] == uid).then_some(entry);
+            }
+            // Either the object or the subresource is missing.
+            (Err(error), Some(resource)) if error.is_not_found() => {
+                match within_timeout(caches.client.get(self.at(resource))).await {
+                    Ok(_) => {
+                        format!("{} does not implement the scale subresource", resource.gvr.group_resource())
+                    }
+                    Err(error) if error.is_not_found() => return None,
+                    Err(error) => message(error),
+                }
+            }
+            (Err(error), _) => message(error),
+        };
+        Some(json!({"uid": uid, "error": error}))
+    }
+}
+
+/// The error for a kind that is not served.
+pub(crate) fn no_matches(api_version: &str, kind: &str) -> Status {
+    let (group, _) = split_api_version(api_version);
+    Status::failure(Reason::NotFound, format!("no matches for kind {kind:?} in group {group:?}"))
+}
+
+/// Gives up on a request after [`TIMEOUT`].
+pub(crate) async fn within_timeout<T>(
+    request: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    tokio::time::timeout(TIMEOUT, request).await.unwrap_or_else(|_| {
+        let message = format!("no response within {} s", TIMEOUT.as_secs());
+        Err(Status::failure(Reason::ServiceUnavailable, message).into())
+    })
+}
+
+/// The text of an error, for conditions and Events.
+pub(crate) fn message(error: ApiError) -> String {
+    match error {
+        ApiError::Status(status) => status.message,
+        error => error.to_string(),
+    }
 }
 
 /// The objects of a resource that are named as others of their namespace, each read from the API. One that is not there is left
@@ -72,9 +181,11 @@ pub(crate) async fn namesakes(
     let gvr = &of.gvr();
     let mut items = Vec::with_capacity(others.len());
     for batch in others.chunks(AT_ONCE) {
-        let reads = batch
-            .iter()
-            .map(|other| caches.client.get(ResourceRef::new(gvr, other.namespace(), other.name())));
+        let mut reads = Vec::new();
+        for other in batch {
+            let at = ResourceRef::new(gvr, other.namespace(), other.name());
+            reads.push(within_timeout(caches.client.get(at)));
+        }
         for read in futures::future::join_all(reads).await {
             match read {
                 Ok(object) => items.push(object.to_value()),

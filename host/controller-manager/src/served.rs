@@ -66,9 +66,18 @@ impl Served {
 
     /// The resource of a kind; the version is not compared, since objects are the same in all.
     pub(crate) fn by_kind(&self, api_version: &str, kind: &str) -> Option<&ApiResource> {
+        self.versions(api_version, kind).next()
+    }
+
+    /// The resource of a kind in each version that is served, the preferred one first.
+    pub(crate) fn versions<'s>(
+        &'s self,
+        api_version: &str,
+        kind: &str,
+    ) -> impl Iterator<Item = &'s ApiResource> {
         let (group, _) = split_api_version(api_version);
-        let found = self.kinds.get(kind)?.iter().filter_map(|at| self.list.get(*at));
-        found.into_iter().find(|r| r.gvk.group == group)
+        let found = self.kinds.get(kind).into_iter().flatten().filter_map(|at| self.list.get(*at));
+        found.filter(move |r| r.gvk.group == group)
     }
 }
 

@@ -255,7 +255,9 @@ impl Found {
         }
         let at = format!("{at}.path");
         match &input.by {
-            InputRule::Orphans { path } | InputRule::Selected { path } => {
+            InputRule::Orphans { path }
+            | InputRule::Selected { path }
+            | InputRule::AdapterMetrics { path, .. } => {
                 self.path(&at, primary, path, Lists::Closed);
             }
             InputRule::FieldOf { input, path } => self.names(&at, named(input), path),

@@ -120,6 +120,11 @@ impl ApiClient for Audited {
         asked.ended(found, 200, text)
     }
 
+    /// Passes through this server's own port, where it is audited.
+    async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
+        self.0.query(at, parameters).await
+    }
+
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
         let asked = self.begin("list", ResourceRef::new(gvr, &options.namespace, ""), "").await;
         let found = asked.client.list(gvr, options).await;

@@ -158,7 +158,12 @@ fn another_server_answers_for_its_types() {
         let options = orlop_client::ListOptions { namespace: "default".into(), ..Default::default() };
         assert_eq!(own.list(&found.gvr, &options).await.unwrap().items[0].name(), "a");
         assert_eq!(server.asked.lock().pop().unwrap().1["x-remote-user"], "collector");
+        // The autoscaler queries metrics adapters in this way.
+        let flunders = orlop_client::ResourceRef::new(&found.gvr, "default", "");
+        assert!(own.query(flunders, &[("labelSelector", "a=b")]).await.unwrap().starts_with(b"{"));
+        assert_eq!(server.asked.lock().pop().unwrap().0, FLUNDERS);
         let jane = f.server.loopback(orlop_apimachinery::UserInfo::new("jane", ["devs"]));
+        assert!(jane.query(flunders, &[]).await.unwrap_err().to_string().contains("forbidden"));
         assert!(jane.list(&found.gvr, &options).await.unwrap_err().to_string().contains("forbidden"));
     });
 }

@@ -51,7 +51,7 @@ impl Target {
     }
 
     /// Adds a parameter, where it has a value.
-    fn with(mut self, name: &str, value: &str) -> Self {
+    pub(super) fn with(mut self, name: &str, value: &str) -> Self {
         if !value.is_empty() {
             self.text.push(if self.has_query { '&' } else { '?' });
             self.has_query = true;

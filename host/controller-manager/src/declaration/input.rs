@@ -162,18 +162,37 @@ pub enum InputRule {
         /// Name of the other input; it must stand before this one.
         input: String,
     },
+    /// The `scale` of each managing owner of the objects of another input, read from the API.
+    ControllerScales {
+        /// Name of the other input; it must stand before this one.
+        input: String,
+        /// Names of earlier inputs; owners that are in one of them are skipped.
+        #[serde(default)]
+        except: Vec<String>,
+    },
+    /// What the custom and external metrics adapters report for each MetricSpec in a list of the key's object.
+    AdapterMetrics {
+        /// Where the list is.
+        path: String,
+        /// Name of the `scale` input whose selector selects the pods; it must stand before this one.
+        input: String,
+    },
 }
 
 impl InputRule {
     /// Whether the input names no resource: what it holds is not of one, or is not watched.
     pub(super) const fn has_no_resource(&self) -> bool {
+        self.is_remote() || matches!(self, Self::NamespaceContent {} | Self::Owners {} | Self::Dependents {})
+    }
+
+    /// Whether the object decides which server is asked. That may be an aggregated API server that does not respond.
+    pub(crate) const fn is_remote(&self) -> bool {
         matches!(
             self,
-            Self::NamespaceContent {}
-                | Self::Owners {}
-                | Self::Dependents {}
-                | Self::Scale { .. }
+            Self::Scale { .. }
                 | Self::Namesakes { .. }
+                | Self::ControllerScales { .. }
+                | Self::AdapterMetrics { .. }
         )
     }
 }

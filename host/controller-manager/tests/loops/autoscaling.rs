@@ -60,3 +60,66 @@ async fn a_workload_grows_with_what_its_pods_use() {
         .await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn adapters_are_queried_and_one_that_hangs_delays_no_other() {
+    static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
+    let api = MemoryApi::new();
+    let mut served = resources();
+    served.push(MemoryApi::describe(&AUTOSCALERS, "HorizontalPodAutoscaler", true));
+    served.push(MemoryApi::describe(&API_SERVICES, "APIService", false));
+    api.serve(served);
+    for (version, available) in [("v1beta1", "True"), ("v1beta2", "False")] {
+        let service = json!({"metadata": {"name": format!("{version}.custom.metrics.k8s.io")},
+            "spec": {"service": {"name": "adapter"}},
+            "status": {"conditions": [{"type": "Available", "status": available}]}});
+        api.put(&API_SERVICES, service).unwrap();
+    }
+    let (custom, external) = ("custom.metrics.k8s.io/v1beta1", "external.metrics.k8s.io/v1beta1");
+    let of =
+        |api_version: &str, kind: &str| json!({"apiVersion": api_version, "kind": kind, "name": "other"});
+    let none = json!(null);
+    // The autoscaler, its metric, and the request that must be made.
+    let cases = [
+        ("a-hangs", "External", "Slow", &none, external, "slow", "/?labelSelector=q=1"),
+        ("external", "External", "Queue", &none, external, "queue", "/?labelSelector=q=1"),
+        ("pods", "Pods", "m", &none, custom, "pods", "*/m?labelSelector=app=pods&metricLabelSelector=q=1"),
+        (
+            "object",
+            "Object",
+            "m",
+            &of("apps/v1", "Deployment"),
+            custom,
+            "deployments.apps",
+            "other/m?metricLabelSelector=q=1",
+        ),
+        // Never another namespace than the autoscaler's.
+        ("namespace", "Object", "m", &of("v1", "Namespace"), custom, "metrics", "m/?metricLabelSelector=q=1"),
+        ("traversal", "External", "../x", &none, external, "../x", "/?labelSelector=q=1"),
+    ];
+    for (name, kind, metric, described, api_version, resource, request) in cases {
+        let metadata = json!({"name": name, "namespace": "default", "labels": {"app": name}});
+        let status = json!({"replicas": 1, "selector": format!("app={name}")});
+        api.put(&DEPLOYMENTS, json!({"metadata": metadata, "spec": {"replicas": 1}, "status": status}))
+            .unwrap();
+        api.put(&PODS, json!({"metadata": metadata, "status": {"phase": "Running"}})).unwrap();
+        let response = json!({"metadata": {"name": request, "namespace": "default"}, "hangs": name == "a-hangs",
+            "items": [{"describedObject": {"name": name}, "value": 30}]});
+        api.put(&Gvr::from_api_version(api_version, resource), response).unwrap();
+        let source = json!({"metric": {"name": metric, "selector": {"matchLabels": {"q": "1"}}},
+            "describedObject": described, "target": {"type": "AverageValue", "averageValue": "10"}});
+        let spec = json!({"maxReplicas": 10, "metrics": [{"type": kind, kind.to_lowercase(): source}],
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}});
+        api.put(&AUTOSCALERS, json!({"metadata": metadata, "spec": spec})).unwrap();
+    }
+    let spec = plugin::<HorizontalPodAutoscaler>(orlop_plugin_horizontal_pod_autoscaler::MANIFEST, "{}");
+    let cluster = Cluster::serving(api, vec![spec], false);
+    let status = |name: &str| value(cluster.api.peek(&AUTOSCALERS, "default", name))["status"].clone();
+    for name in ["external", "pods", "object", "namespace"] {
+        cluster.until(name, || status(name)["desiredReplicas"] == 3).await;
+    }
+    assert!(status("a-hangs").is_null(), "the others waited for the adapter that hangs");
+    let is_rejected = || status("traversal")["conditions"][1]["reason"] == "FailedGetExternalMetric";
+    cluster.until("a metric name with a slash is rejected", is_rejected).await;
+    cluster.stop().await;
+}

@@ -1,9 +1,11 @@
 //! PodDisruptionBudgets, and aggregated ClusterRoles.
 
-use crate::harness::{BUDGETS, Cluster, DEPLOYMENTS, PODS, ROLES, plugin, value};
+use crate::harness::{BUDGETS, Cluster, DEPLOYMENTS, PODS, ROLES, plugin, resources, value};
 use crate::workloads::{deployment, is_rolled_out, workloads};
+use orlop_apimachinery::Gvr;
 use orlop_plugin_clusterrole_aggregation::ClusterRoleAggregation;
 use orlop_plugin_disruption::Disruption;
+use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -56,5 +58,40 @@ async fn a_role_with_the_label_adds_to_the_aggregated_one() {
     cluster.until("both parts are there", || rules() == json!([rule("ants"), rule("bees")])).await;
     cluster.api.modify(&ROLES, "", "b", |r| r["metadata"]["labels"] = json!({})).unwrap();
     cluster.until("a part is gone", || rules() == json!([rule("ants")])).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_budget_reads_the_scale_of_a_custom_resource() {
+    static HERDS: Gvr = Gvr::new("example.com", "v1", "herds");
+    let api = MemoryApi::new();
+    let mut served = resources();
+    // Only the second version has the object's scale.
+    served.push(MemoryApi::describe(&Gvr::new("example.com", "v2", "herds"), "Herd", true));
+    served.push(MemoryApi::describe(&HERDS, "Herd", true));
+    api.serve(served);
+    let metadata = |name: &str| json!({"name": name, "namespace": "default"});
+    api.put(&HERDS, json!({"metadata": metadata("db"), "spec": {"replicas": 3}})).unwrap();
+    let uid = value(api.peek(&HERDS, "default", "db"))["metadata"]["uid"].clone();
+    for (name, kind, uid) in
+        [("db", "Herd", &uid), ("replaced", "Herd", &json!("old")), ("lost", "Flock", &uid)]
+    {
+        let mut pod = json!({"metadata": metadata(name)});
+        pod["metadata"]["labels"] = json!({"app": name});
+        pod["metadata"]["ownerReferences"] = json!([{"apiVersion": "example.com/v1", "kind": kind, "name": "db", "uid": uid, "controller": true}]);
+        api.put(&PODS, pod).unwrap();
+        let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": name}}});
+        api.put(&BUDGETS, json!({"metadata": metadata(name), "spec": spec})).unwrap();
+    }
+    let cluster =
+        Cluster::serving(api, vec![plugin::<Disruption>(orlop_plugin_disruption::MANIFEST, "{}")], false);
+    let status = |name: &str| value(cluster.api.peek(&BUDGETS, "default", name))["status"].clone();
+    cluster.until("the scale is expected", || status("db")["expectedPods"] == 3).await;
+    for (name, message) in [
+        ("replaced", "found no controllers for pod \"replaced\""),
+        ("lost", "no matches for kind \"Flock\" in group \"example.com\""),
+    ] {
+        cluster.until(message, || status(name)["conditions"][0]["message"] == message).await;
+    }
     cluster.stop().await;
 }

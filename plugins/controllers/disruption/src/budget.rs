@@ -1,6 +1,6 @@
 //! One budget: what its status shall say.
 
-use crate::scale;
+use crate::scale::{self, Owners};
 use orlop_sdk::controller::{Condition, Event, Item, Meta, Plan, Write, now_text, parse_time};
 use orlop_sdk::serde_json::{Value, json};
 use serde::Deserialize;
@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 
 /// So long an eviction that was let through may take to show, in milliseconds.
 const DELETION: i64 = 120_000;
+/// Milliseconds after which a scale is read again, or a failed count is retried: the owners are not watched.
+const RESYNC: i64 = 30_000;
 const ALLOWED: &str = "DisruptionAllowed";
 
 #[derive(Default, Deserialize)]
@@ -68,9 +70,9 @@ fn scaled(value: &Value, of: i64) -> Result<i64, String> {
 }
 
 /// Expected and desired number of pods, and the names of those without owner.
-fn wanted(item: &Item<'_>, spec: &Spec, pods: &[Pod]) -> Result<(i64, i64, Vec<String>), String> {
+fn wanted(owners: &mut Owners, spec: &Spec, pods: &[Pod]) -> Result<(i64, i64, Vec<String>), String> {
     if let Some(most) = &spec.max_unavailable {
-        let (expected, unmanaged) = scale::expected(item, pods)?;
+        let (expected, unmanaged) = owners.expected(pods)?;
         return Ok((expected, (expected - scaled(most, expected)?).max(0), unmanaged));
     }
     match &spec.min_available {
@@ -78,7 +80,7 @@ fn wanted(item: &Item<'_>, spec: &Spec, pods: &[Pod]) -> Result<(i64, i64, Vec<S
         Some(least) => match least.as_i64() {
             Some(least) => Ok((i64::try_from(pods.len()).unwrap_or(i64::MAX), least, Vec::new())),
             None => {
-                let (expected, unmanaged) = scale::expected(item, pods)?;
+                let (expected, unmanaged) = owners.expected(pods)?;
                 Ok((expected, scaled(least, expected)?, unmanaged))
             }
         },
@@ -138,7 +140,20 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     let generation = budget.metadata.generation;
     let mut new =
         Status { observed_generation: generation, disrupted_pods: waiting, ..budget.status.clone() };
-    let verdict = match wanted(item, &budget.spec, &pods) {
+    let mut owners = Owners::of(item)?;
+    let counted = wanted(&mut owners, &budget.spec, &pods);
+    let mut plan = Plan::default();
+    if owners.needs_scales {
+        plan.memo = scale::request();
+        if item.memo != plan.memo {
+            plan.look_again(0);
+            return Ok(plan);
+        }
+    }
+    if owners.needs_scales || counted.is_err() {
+        plan.look_again(RESYNC);
+    }
+    let verdict = match counted {
         Ok((expected, desired, unmanaged)) => {
             let healthy = pods.iter().filter(|p| {
                 !p.metadata.is_being_deleted()
@@ -167,7 +182,6 @@ pub(crate) fn reconcile(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     };
     new.conditions.retain(|c| c.kind != ALLOWED);
     new.conditions.push(verdict);
-    let mut plan = Plan::default();
     if let Some(next) = next {
         plan.look_again(next - now + 1);
     }

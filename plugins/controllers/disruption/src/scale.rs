@@ -1,9 +1,13 @@
-//! How many pods there shall be: what the owners of the pods that are there say.
+//! The expected number of pods: the sum of what their controllers ask for.
 
 use crate::budget::Pod;
 use orlop_sdk::controller::{Item, Meta, OwnerReference};
+use orlop_sdk::serde_json::{Value, json};
 use serde::Deserialize;
 use std::collections::BTreeMap;
+
+/// The input with the `scale` of controllers that the host does not cache. It costs requests, so it is read on demand.
+const SCALES: &str = "scales";
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -18,52 +22,85 @@ struct Replicas {
     replicas: Option<i64>,
 }
 
-/// The owners of the pods, by uid: the owner that counts, and what it asks for.
-struct Owners(BTreeMap<String, Owner>);
-
-impl Owners {
-    fn of(item: &Item<'_>) -> Result<Self, String> {
-        let mut all = BTreeMap::new();
-        for input in ["replicaSets", "deployments", "statefulSets", "replicationControllers"] {
-            let owners: Vec<Owner> = item.input(input)?;
-            all.extend(owners.into_iter().map(|o| (o.metadata.uid.clone(), o)));
-        }
-        Ok(Self(all))
-    }
-
-    /// Uid and count of the object that says how many pods there shall be.
-    fn resolve(&self, reference: &OwnerReference) -> Option<(String, i64)> {
-        let owner = self.0.get(&reference.uid)?;
-        let deployment = owner.metadata.controller().filter(|above| above.kind == "Deployment");
-        let owner = deployment.map_or(Some(owner), |above| self.0.get(&above.uid))?;
-        Some((owner.metadata.uid.clone(), owner.spec.replicas.unwrap_or(1)))
-    }
+/// One entry of the input [`SCALES`].
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ScaleAnswer {
+    uid: String,
+    error: Option<String>,
+    scale: Owner,
 }
 
-/// What the owners of `pods` ask for together, and the names of pods without owner.
-///
-/// # Errors
-/// Where an owner is of a kind that does not say how many pods it wants.
-pub(crate) fn expected(item: &Item<'_>, pods: &[Pod]) -> Result<(i64, Vec<String>), String> {
-    let owners = Owners::of(item)?;
-    let mut counts = BTreeMap::new();
-    let mut unmanaged = Vec::new();
-    for pod in pods {
-        let Some(reference) = pod.metadata.controller() else {
-            unmanaged.push(pod.metadata.name.clone());
-            continue;
-        };
-        let Some((uid, count)) = owners.resolve(reference) else {
-            let group = reference.api_version.rsplit_once('/').map_or("", |(group, _)| group);
-            return Err(match (reference.kind.as_str(), group) {
-                ("DaemonSet", "apps") => {
-                    "daemonsets.apps does not implement the scale subresource".to_owned()
-                }
-                ("Job", "batch") => "jobs.batch does not implement the scale subresource".to_owned(),
-                _ => format!("found no controllers for pod {:?}", pod.metadata.name),
-            });
-        };
-        counts.insert(uid, count);
+/// The controllers of the pods, by uid.
+pub(crate) struct Owners {
+    cached: BTreeMap<String, Owner>,
+    scales: BTreeMap<String, ScaleAnswer>,
+    /// Whether [`Self::expected`] met a controller that is not cached.
+    pub(crate) needs_scales: bool,
+}
+
+/// The memo that asks the host for the scales.
+pub(crate) fn request() -> Value {
+    json!({"want": [SCALES]})
+}
+
+fn group(reference: &OwnerReference) -> &str {
+    reference.api_version.rsplit_once('/').map_or("", |(group, _)| group)
+}
+
+impl Owners {
+    pub(crate) fn of(item: &Item<'_>) -> Result<Self, String> {
+        let mut cached = BTreeMap::new();
+        for input in ["replicaSets", "deployments", "statefulSets", "replicationControllers"] {
+            let owners: Vec<Owner> = item.input(input)?;
+            cached.extend(owners.into_iter().map(|o| (o.metadata.uid.clone(), o)));
+        }
+        let scales: Vec<ScaleAnswer> = item.input(SCALES)?;
+        let scales = scales.into_iter().map(|answer| (answer.uid.clone(), answer)).collect();
+        Ok(Self { cached, scales, needs_scales: false })
     }
-    Ok((counts.values().sum(), unmanaged))
+
+    /// Uid and replicas of the object that decides how many pods there are; `None` if it does not exist.
+    fn resolve(&mut self, reference: &OwnerReference) -> Result<Option<(String, i64)>, String> {
+        if let Some(owner) = self.cached.get(&reference.uid) {
+            let is_deployment = |above: &&OwnerReference| {
+                above.kind == "Deployment" && matches!(group(above), "apps" | "extensions")
+            };
+            let deployment = owner.metadata.controller().filter(is_deployment);
+            let owner = deployment.map_or(Some(owner), |above| self.cached.get(&above.uid));
+            return Ok(owner.map(|owner| (owner.metadata.uid.clone(), owner.spec.replicas.unwrap_or(1))));
+        }
+        let unscalable = |resource: &str| Err(format!("{resource} does not implement the scale subresource"));
+        match (reference.kind.as_str(), group(reference)) {
+            ("DaemonSet", "apps") => return unscalable("daemonsets.apps"),
+            ("Job", "batch") => return unscalable("jobs.batch"),
+            _ => self.needs_scales = true,
+        }
+        match self.scales.get(&reference.uid) {
+            None => Ok(None),
+            Some(ScaleAnswer { error: Some(error), .. }) => Err(error.clone()),
+            // A Scale omits 0.
+            Some(answer) => Ok(Some((answer.uid.clone(), answer.scale.spec.replicas.unwrap_or(0)))),
+        }
+    }
+
+    /// What the controllers of `pods` ask for together, and the names of pods without one.
+    ///
+    /// # Errors
+    /// A controller does not exist, or its scale cannot be read.
+    pub(crate) fn expected(&mut self, pods: &[Pod]) -> Result<(i64, Vec<String>), String> {
+        let mut counts = BTreeMap::new();
+        let mut unmanaged = Vec::new();
+        for pod in pods {
+            let name = &pod.metadata.name;
+            let Some(reference) = pod.metadata.controller() else {
+                unmanaged.push(name.clone());
+                continue;
+            };
+            let (uid, count) =
+                self.resolve(reference)?.ok_or_else(|| format!("found no controllers for pod {name:?}"))?;
+            counts.insert(uid, count);
+        }
+        Ok((counts.values().sum(), unmanaged))
+    }
 }

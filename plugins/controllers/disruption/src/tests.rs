@@ -8,9 +8,14 @@ use orlop_sdk::serde_json::{self, Value, json};
 const NOW: i64 = 600_000;
 
 fn plan(spec: Value, status: Value, inputs: Value) -> Value {
+    plan_with(spec, status, inputs, &Value::Null)
+}
+
+fn plan_with(spec: Value, status: Value, inputs: Value, memo: &Value) -> Value {
     let budget = json!({"metadata": {"name": "b", "namespace": "d", "uid": "u", "generation": 2, "resourceVersion": "9"},
         "spec": spec, "status": status});
-    let request = json!({"now": NOW, "items": [{"key": {"namespace": "d", "name": "b"}, "object": budget, "inputs": inputs}]});
+    let request = json!({"now": NOW, "items": [{"key": {"namespace": "d", "name": "b"}, "object": budget,
+        "inputs": inputs, "memo": memo}]});
     let answer = serve(&Disruption, request.to_string().as_bytes()).unwrap();
     serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
 }
@@ -103,4 +108,30 @@ fn owners_that_say_no_number_fail_and_spare_nothing() {
     let alone = plan(json!({"maxUnavailable": 1}), json!({}), json!({"pods": [pod("a", Value::Null, true)]}));
     assert_eq!(counts(&alone), [0, 0, 1, 0]);
     assert_eq!(alone["writes"][1]["event"]["reason"], "UnmanagedPods");
+}
+
+#[test]
+fn a_custom_resource_counts_by_its_scale() {
+    let herd = owner("example.com/v1", "Herd", "h");
+    let pods = json!([pod("a", herd.clone(), true), pod("b", herd, true)]);
+    let spec = json!({"maxUnavailable": 2});
+    let first = plan(spec.clone(), json!({}), json!({"pods": pods}));
+    assert_eq!(first, json!({"memo": {"want": ["scales"]}, "afterMilliseconds": 1}));
+    let with = |scales: Value| {
+        plan_with(spec.clone(), json!({}), json!({"pods": pods, "scales": scales}), &first["memo"])
+    };
+    let scaled = with(json!([{"uid": "h", "scale": {"spec": {"replicas": 3}}}]));
+    assert_eq!(counts(&scaled), [3, 1, 2, 1]);
+    assert_eq!((&scaled["memo"], &scaled["afterMilliseconds"]), (&first["memo"], &json!(30_000)));
+    assert_eq!(counts(&with(json!([{"uid": "h", "scale": {"spec": {}}}]))), [0, 0, 2, 0]);
+    for (scales, message) in
+        [(json!([]), "found no controllers for pod \"a\""), (json!([{"uid": "h", "error": "no"}]), "no")]
+    {
+        let status = &with(scales)["writes"][0]["body"]["status"];
+        assert_eq!(status["conditions"][0]["message"], message);
+        assert_eq!(status["disruptionsAllowed"], 0);
+    }
+    // An absolute minimum needs no scale.
+    let absolute = plan(json!({"minAvailable": 1}), json!({}), json!({"pods": pods}));
+    assert_eq!((counts(&absolute), &absolute["memo"]), ([2, 1, 2, 1], &Value::Null));
 }

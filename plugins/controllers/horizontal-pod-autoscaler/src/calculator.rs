@@ -11,7 +11,7 @@ pub(crate) struct Tolerances {
 }
 
 impl Tolerances {
-    fn cover(self, ratio: f64) -> bool {
+    pub(crate) fn cover(self, ratio: f64) -> bool {
         1.0 - self.down <= ratio && ratio <= 1.0 + self.up
     }
 }
@@ -40,8 +40,8 @@ impl Goal {
     fn compare(&self, usages: &Usages) -> Result<(f64, Option<i32>, i64), String> {
         match self {
             Self::Average(goal) => {
-                let total: i64 = usages.values().map(|usage| usage.value).sum();
-                let average = total / (usages.len() as i64).max(1);
+                let total: i128 = usages.values().map(|usage| i128::from(usage.value)).sum();
+                let average = (total / (usages.len() as i128).max(1)) as i64;
                 Ok((average as f64 / *goal as f64, None, average))
             }
             Self::Utilization(goal, requests) => {

@@ -1,13 +1,14 @@
 //! The metrics of an autoscaler: what each of them is now, and how many replicas it asks for.
 
 use crate::calculator::{Goal, Proposal, Tolerances, propose};
-use crate::custom;
-use crate::model::{MetricsAnswer, Pod};
+use crate::model::{AdapterAnswer, MetricsAnswer, Pod};
 use crate::requests::requests;
-use crate::usage::{group, usages};
+use crate::usage::{Usages, group, usages};
 use orlop_sdk::apimachinery::Quantity;
 use orlop_sdk::apimachinery::quantity::Format;
 use serde_json::{Value, json};
+
+pub(crate) const NO_PODS: &str = "no pods returned by selector while calculating replica count";
 
 /// Why a metric says nothing.
 #[derive(Clone, Debug)]
@@ -38,7 +39,10 @@ pub(crate) struct Measured {
 /// What metrics are measured by.
 pub(crate) struct Sources<'a> {
     pub(crate) namespace: &'a str,
+    /// `spec.replicas` of the scale.
     pub(crate) replicas: i32,
+    /// `status.replicas` of the scale.
+    pub(crate) observed_replicas: i32,
     pub(crate) pods: &'a [Pod],
     pub(crate) metrics: &'a MetricsAnswer,
     pub(crate) tolerances: Tolerances,
@@ -46,7 +50,7 @@ pub(crate) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    pub(crate) fn measure(&self, metric: &Value) -> Result<Measured, Fault> {
+    pub(crate) fn measure(&self, metric: &Value, answer: &AdapterAnswer) -> Result<Measured, Fault> {
         let part = |key: &str| metric.get(key).unwrap_or(&Value::Null);
         match metric["type"].as_str().unwrap_or_default() {
             "Resource" => {
@@ -65,9 +69,9 @@ impl Sources<'_> {
                     Fault::new("FailedGetContainerResourceMetric", why, error)
                 })
             }
-            "Pods" => Err(custom::of_pods(part("pods"))),
-            "Object" => Err(custom::of_object(part("object"), self.namespace)),
-            "External" => Err(custom::external(part("external"), self.namespace)),
+            "Pods" => self.pods_metric(part("pods"), answer),
+            "Object" => self.object_metric(part("object"), answer),
+            "External" => self.external_metric(part("external"), answer),
             other => {
                 let why = format!("unknown metric source type {other:?}");
                 Err(Fault::new("InvalidMetricSourceType", why.clone(), why))
@@ -125,10 +129,19 @@ impl Sources<'_> {
         if self.metrics.items.is_empty() {
             return Err(unknown("no metrics returned from resource metrics API"));
         }
+        self.propose_from(usages(&self.metrics.items, resource, container), resource, goal)
+    }
+
+    /// The proposal for a metric of each pod. `resource` is empty for a custom metric.
+    pub(crate) fn propose_from(
+        &self,
+        mut usages: Usages,
+        resource: &str,
+        goal: impl Fn(&[Pod]) -> Result<Goal, String>,
+    ) -> Result<Proposal, String> {
         if self.pods.is_empty() {
-            return Err("no pods returned by selector while calculating replica count".to_owned());
+            return Err(NO_PODS.to_owned());
         }
-        let mut usages = usages(&self.metrics.items, resource, container);
         let groups = group(self.pods, &mut usages, resource, self.now);
         if usages.is_empty() {
             return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());

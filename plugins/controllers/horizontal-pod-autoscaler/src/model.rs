@@ -109,6 +109,7 @@ pub(crate) struct ScaleSpec {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ScaleStatus {
+    pub(crate) replicas: i32,
     pub(crate) selector: String,
 }
 
@@ -172,4 +173,19 @@ pub(crate) struct PodMetrics {
 pub(crate) struct ContainerMetrics {
     pub(crate) name: String,
     pub(crate) usage: Resources,
+}
+
+/// One entry of the input `adapterMetrics`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct AdapterAnswer {
+    pub(crate) error: Option<String>,
+    pub(crate) items: Vec<MetricValue>,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct MetricValue {
+    /// Name of the described object.
+    pub(crate) name: String,
+    pub(crate) value: Quantity,
 }

@@ -3,7 +3,7 @@
 use crate::calculator::Tolerances;
 use crate::limits::{Memory, Range, decide};
 use crate::metrics::{Fault, Measured, Sources};
-use crate::model::{Autoscaler, MetricsAnswer, Pod, ScaleAnswer, Spec, Status};
+use crate::model::{AdapterAnswer, Autoscaler, MetricsAnswer, Pod, ScaleAnswer, Spec, Status};
 use crate::status::{ABLE_TO_SCALE, SCALING_ACTIVE, SCALING_LIMITED};
 use orlop_sdk::apimachinery::Selector;
 use orlop_sdk::controller::{Event, Item, Plan, Write};
@@ -140,13 +140,17 @@ impl Look {
         let sources = Sources {
             namespace: &self.autoscaler.metadata.namespace.clone(),
             replicas,
+            observed_replicas: answer.scale.status.replicas,
             pods: &pods,
             metrics: &metrics,
             tolerances: tolerances(&self.autoscaler.spec),
             now: self.now,
         };
+        let adapters: Vec<AdapterAnswer> = item.input("adapterMetrics")?;
+        let adapters = adapters.into_iter().chain(std::iter::repeat_with(AdapterAnswer::default));
+        let specs = self.autoscaler.spec.metrics.iter().zip(adapters);
         let measured: Vec<Result<Measured, Fault>> =
-            self.autoscaler.spec.metrics.iter().map(|metric| sources.measure(metric)).collect();
+            specs.map(|(metric, answer)| sources.measure(metric, &answer)).collect();
         let unknown = json!({"type": ""});
         let status = |m: &Result<Measured, Fault>| m.as_ref().map_or(unknown.clone(), |m| m.status.clone());
         self.status.current_metrics = measured.iter().map(status).collect::<Vec<Value>>();

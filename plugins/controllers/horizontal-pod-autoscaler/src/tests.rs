@@ -10,6 +10,8 @@ struct Cluster {
     replicas: i64,
     scale_error: Option<&'static str>,
     metrics_error: Option<&'static str>,
+    /// The input `adapterMetrics`.
+    adapters: Value,
     /// Thousandths of a core that each pod uses; -1 where it is not known.
     usage: Vec<i64>,
     /// Pods that are not ready yet.
@@ -38,6 +40,7 @@ impl Cluster {
             replicas: usage.len() as i64,
             scale_error: None,
             metrics_error: None,
+            adapters: json!([]),
             usage: usage.to_vec(),
             starting: 0,
             refuses: false,
@@ -75,7 +78,7 @@ impl Cluster {
             Some(error) => json!({"error": error}),
             None => json!({"apiVersion": "apps/v1", "resource": "deployments", "scale": {
                 "metadata": {"name": "web", "namespace": "default", "uid": "d"},
-                "spec": {"replicas": self.replicas}, "status": {"selector": "app=web"}}}),
+                "spec": {"replicas": self.replicas}, "status": {"replicas": self.usage.len(), "selector": "app=web"}}}),
         };
         let metrics = match self.metrics_error {
             Some(error) => json!({"error": error}),
@@ -86,7 +89,8 @@ impl Cluster {
         let attempt = i64::from(!self.failure.is_null());
         let item = json!({"key": {"namespace": "default", "name": "web"}, "object": self.autoscaler,
             "memo": self.memo, "failure": self.failure, "attempt": attempt,
-            "inputs": {"scale": [scale], "pods": self.pods(), "metrics": [metrics], "autoscalers": autoscalers}});
+            "inputs": {"scale": [scale], "pods": self.pods(), "metrics": [metrics], "autoscalers": autoscalers,
+                "adapterMetrics": self.adapters}});
         let request = json!({"now": self.now, "items": [item]}).to_string();
         let answer = serve(&HorizontalPodAutoscaler, request.as_bytes()).unwrap();
         let plan = serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone();
@@ -278,10 +282,12 @@ fn every_source_has_its_words() {
         "target": {"type": "AverageValue", "averageValue": "1"}}});
     let pods = json!({"type": "Pods", "pods": {"metric": {"name": "p"}, "target": {"type": "AverageValue", "averageValue": "1"}}});
     let mut c = Cluster::new(json!({"metrics": [external, pods, cpu(50)]}), &[10, 10]);
+    c.adapters = json!([{"error": "the server could not find the requested resource"},
+        {"error": "no custom metrics API (custom.metrics.k8s.io) registered"}, {}]);
     let events = c.look();
     assert_eq!(
         events[0],
-        "FailedGetExternalMetric: unable to get external metric default/q/&LabelSelector{MatchLabels:map[string]string{a: b,},MatchExpressions:[]LabelSelectorRequirement{},}: unable to fetch metrics from external metrics API: the server could not find the requested resource (get q.external.metrics.k8s.io)"
+        "FailedGetExternalMetric: unable to get external metric default/q/&LabelSelector{MatchLabels:map[string]string{a: b,},MatchExpressions:[]LabelSelectorRequirement{},}: unable to fetch metrics from external metrics API: the server could not find the requested resource"
     );
     assert_eq!(
         events[1],
@@ -362,4 +368,76 @@ fn two_autoscalers_of_one_workload_do_nothing() {
         [format!("AmbiguousSelector: {error}"), format!("FailedComputeMetricsReplicas: {error}")]
     );
     assert_eq!((c.replicas, c.reason("ScalingActive")), (1, "False AmbiguousSelector".to_owned()));
+}
+
+/// Reconciles an autoscaler of four pods, with one adapter metric and no limit on the rate of change.
+fn with_adapter(kind: &str, target: &Value, values: &[&str], starting: usize) -> Cluster {
+    let mut source = json!({"metric": {"name": "m"}, "target": target});
+    if kind == "Object" {
+        source["describedObject"] = json!({"apiVersion": "v1", "kind": "Service", "name": "s"});
+    }
+    let free = json!({"stabilizationWindowSeconds": 0,
+        "policies": [{"type": "Pods", "value": 100, "periodSeconds": 15}]});
+    let spec = json!({"metrics": [{"type": kind, kind.to_lowercase(): source}],
+        "behavior": {"scaleUp": free, "scaleDown": free}});
+    let mut c = Cluster::new(spec, &[0; 4]);
+    let items: Vec<Value> =
+        values.iter().enumerate().map(|(i, v)| json!({"name": format!("web-{i}"), "value": v})).collect();
+    (c.adapters, c.starting) = (json!([{"items": items}]), starting);
+    c.look();
+    c
+}
+
+#[test]
+fn adapter_metrics_follow_upstream_arithmetic() {
+    let average = json!({"type": "AverageValue", "averageValue": "10"});
+    let total = json!({"type": "Value", "value": "10"});
+    let huge = "9223372036854775807m";
+    /// Metric type, target, reported values, pending pods, and the resulting replicas and current value.
+    type Case<'a> = (&'a str, &'a Value, &'a [&'a str], usize, i64, &'a str);
+    let cases: [Case<'_>; 16] = [
+        ("External", &average, &["30", "31"], 0, 7, "15250m"),
+        // Within the tolerance.
+        ("External", &average, &["43"], 0, 4, "10750m"),
+        ("External", &average, &["0"], 0, 1, "0"),
+        ("External", &average, &["-8"], 0, 1, "-2"),
+        ("External", &total, &["15"], 0, 6, "15"),
+        // Only ready pods count.
+        ("External", &total, &["25"], 2, 5, "25"),
+        ("External", &total, &["10500m"], 2, 4, "10500m"),
+        ("External", &total, &[huge, huge], 0, 10, huge),
+        ("Object", &average, &["20"], 0, 2, "5"),
+        ("Object", &total, &["20"], 0, 8, "20"),
+        ("Pods", &average, &["10", "20", "20", "10"], 0, 6, "15"),
+        // A pod without a value counts as 0 for a scale-up, and as the target for a scale-down.
+        ("Pods", &average, &["30", "30"], 0, 6, "30"),
+        ("Pods", &average, &["2", "2"], 0, 3, "2"),
+        ("Pods", &average, &["15", "15"], 0, 4, "15"),
+        // The value of a pending pod is ignored.
+        ("Pods", &average, &["20", "20", "20", "900"], 1, 6, "20"),
+        ("Pods", &average, &[huge; 4], 0, 10, huge),
+    ];
+    for (kind, target, values, starting, replicas, current) in cases {
+        let c = with_adapter(kind, target, values, starting);
+        let status = &c.autoscaler["status"]["currentMetrics"][0][kind.to_lowercase()];
+        let field = if target["type"] == "Value" { "value" } else { "averageValue" };
+        assert_eq!(
+            (c.replicas, &status["current"]),
+            (replicas, &json!({field: current})),
+            "{kind} {values:?}"
+        );
+        assert_eq!(status["metric"]["name"], "m");
+        assert_eq!(c.reason("ScalingActive"), "True ValidMetricFound");
+    }
+}
+
+#[test]
+fn an_adapter_without_a_usable_value_changes_nothing() {
+    let average = json!({"type": "AverageValue", "averageValue": "10"});
+    let cases: [(&str, &[&str]); 4] =
+        [("External", &[]), ("Pods", &[]), ("Object", &[]), ("Object", &["1", "2"])];
+    for (kind, values) in cases {
+        let c = with_adapter(kind, &average, values, 0);
+        assert_eq!((c.replicas, c.reason("ScalingActive")), (4, format!("False FailedGet{kind}Metric")));
+    }
 }

@@ -18,7 +18,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// One that is assumed.
+    /// A value without a timestamp.
     pub(crate) fn assumed(value: i64) -> Self {
         Self { value, ..Self::default() }
     }

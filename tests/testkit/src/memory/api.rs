@@ -27,6 +27,18 @@ impl ApiClient for MemoryApi {
         self.peek(at.gvr, at.namespace, at.name).ok_or_else(|| Status::not_found(at.gvr, at.name).into())
     }
 
+    /// Responds with the object named `NAME/SUBRESOURCE?PARAMETER=VALUE&…`; never responds if that has `hangs: true`.
+    async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
+        let given = parameters.iter().filter(|(_, value)| !value.is_empty());
+        let query: Vec<String> = given.map(|(name, value)| format!("{name}={value}")).collect();
+        let name = format!("{}/{}?{}", at.name, at.subresource, query.join("&"));
+        let response = self.get(ResourceRef::new(at.gvr, at.namespace, &name)).await?;
+        if response.to_value()["hangs"] == true {
+            std::future::pending::<()>().await;
+        }
+        Ok(response.bytes())
+    }
+
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
         self.intercepted(Verb::List, ResourceRef::new(gvr, &options.namespace, ""), Value::Null)?;
         let selector = Selector::parse(&options.label_selector, &options.field_selector)?;

@@ -1,0 +1,151 @@
+//! The input rule `adapterMetrics`: queries `custom.metrics.k8s.io` and `external.metrics.k8s.io` for an autoscaler.
+//!
+//! The paths and parameters are those of the clients in `k8s.io/metrics`.
+
+use crate::cache::Caches;
+use crate::live::{message, no_matches, within_timeout};
+use crate::paths;
+use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::names::path_segment;
+use orlop_apimachinery::{Gvr, Object, Quantity, Selector};
+use orlop_client::ResourceRef;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
+const CUSTOM: &str = "custom.metrics.k8s.io";
+/// The versions of [`CUSTOM`] that can be read; the last one is preferred among equals.
+const CUSTOM_VERSIONS: [&str; 2] = ["v1beta1", "v1beta2"];
+const EXTERNAL: &str = "external.metrics.k8s.io/v1beta1";
+/// Metrics of one object that are queried at the same time.
+const MAX_CONCURRENT: usize = 16;
+
+/// The fields that MetricValueList and ExternalMetricValueList have in common.
+#[derive(Deserialize)]
+struct ValueList {
+    items: Option<Vec<MetricValue>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct MetricValue {
+    described_object: Option<DescribedObject>,
+    value: Quantity,
+}
+
+#[derive(Deserialize)]
+struct DescribedObject {
+    name: Option<String>,
+}
+
+/// One entry for each MetricSpec in the list at `path` of `object`. `pods` is the label selector of the scale target.
+pub(crate) async fn metrics(caches: &Caches, object: Option<&Object>, path: &str, pods: &str) -> Vec<Value> {
+    let Some(object) = object else { return Vec::new() };
+    let Some(Value::Array(specs)) = paths::field(object, path) else { return Vec::new() };
+    let adapters = Adapters { caches, namespace: object.namespace(), pods };
+    let mut entries = Vec::with_capacity(specs.len());
+    for batch in specs.chunks(MAX_CONCURRENT) {
+        let mut queries = Vec::new();
+        for spec in batch {
+            queries.push(adapters.entry(spec));
+        }
+        entries.extend(futures::future::join_all(queries).await);
+    }
+    entries
+}
+
+/// Every query stays within the namespace of the autoscaler.
+struct Adapters<'a> {
+    caches: &'a Caches,
+    namespace: &'a str,
+    pods: &'a str,
+}
+
+impl Adapters<'_> {
+    async fn entry(&self, spec: &Value) -> Value {
+        let items = match spec["type"].as_str() {
+            Some("Pods") => self.of_pods(&spec["pods"]).await,
+            Some("Object") => self.of_object(&spec["object"]).await,
+            Some("External") => self.external(&spec["external"]).await,
+            _ => return json!({}),
+        };
+        items.map_or_else(|error| json!({"error": error}), |items| json!({"items": items}))
+    }
+
+    async fn of_pods(&self, source: &Value) -> Result<Vec<Value>, String> {
+        if self.pods.is_empty() {
+            return Err("the scale target has no selector".to_owned());
+        }
+        let (metric, selector) = identifier(source)?;
+        let gvr = self.custom("pods")?;
+        let at = ResourceRef::new(&gvr, self.namespace, "*").subresource(metric);
+        self.query(at, &[("labelSelector", self.pods), ("metricLabelSelector", &selector)]).await
+    }
+
+    async fn of_object(&self, source: &Value) -> Result<Vec<Value>, String> {
+        let (metric, selector) = identifier(source)?;
+        let described = &source["describedObject"];
+        let part = |key: &str| described[key].as_str().unwrap_or_default();
+        let (api_version, kind) = (part("apiVersion"), part("kind"));
+        let parameters = [("metricLabelSelector", selector.as_str())];
+        if kind == "Namespace" && split_api_version(api_version).0.is_empty() {
+            let gvr = self.custom("metrics")?;
+            return self.query(ResourceRef::new(&gvr, self.namespace, metric), &parameters).await;
+        }
+        let resource = self.caches.served().by_kind(api_version, kind).map(|r| r.gvr.group_resource());
+        let gvr = self.custom(&resource.ok_or_else(|| no_matches(api_version, kind).message)?)?;
+        let at = ResourceRef::new(&gvr, self.namespace, segment(part("name"))?).subresource(metric);
+        self.query(at, &parameters).await
+    }
+
+    async fn external(&self, source: &Value) -> Result<Vec<Value>, String> {
+        let (metric, selector) = identifier(source)?;
+        // The metric stands in the place of a resource, which client-go sends in lower case.
+        let gvr = Gvr::from_api_version(EXTERNAL, &metric.to_lowercase());
+        self.query(ResourceRef::new(&gvr, self.namespace, ""), &[("labelSelector", &selector)]).await
+    }
+
+    /// A resource of the custom metrics API, in the available version with the highest priority.
+    fn custom(&self, resource: &str) -> Result<Gvr, String> {
+        let services = self.caches.existing(&API_SERVICES);
+        let ranked = CUSTOM_VERSIONS.into_iter().filter_map(|version| {
+            let service = services.as_ref()?.cache.get("", &format!("{version}.{CUSTOM}"))?.to_value();
+            // The APIService that a CRD registers has no adapter behind it.
+            service["spec"]["service"].as_object()?;
+            let mut conditions = service["status"]["conditions"].as_array().into_iter().flatten();
+            let is_available = conditions.any(|c| c["type"] == "Available" && c["status"] == "True");
+            Some(((is_available, service["spec"]["versionPriority"].as_i64()), version))
+        });
+        let (_, version) = ranked
+            .max_by_key(|(rank, _)| *rank)
+            .ok_or_else(|| format!("no custom metrics API ({CUSTOM}) registered"))?;
+        Ok(Gvr::from_api_version(&format!("{CUSTOM}/{version}"), resource))
+    }
+
+    async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Vec<Value>, String> {
+        let body = within_timeout(self.caches.client.query(at, parameters)).await.map_err(message)?;
+        let list: ValueList =
+            serde_json::from_slice(&body).map_err(|e| format!("invalid response from the adapter: {e}"))?;
+        let item = |item: MetricValue| {
+            let name = item.described_object.and_then(|object| object.name).unwrap_or_default();
+            json!({"name": name, "value": item.value.to_string()})
+        };
+        Ok(list.items.into_iter().flatten().map(item).collect())
+    }
+}
+
+/// The name of a source's metric, and its selector as a query parameter.
+fn identifier(source: &Value) -> Result<(&str, String), String> {
+    let metric = &source["metric"];
+    let selector = Selector::from_label_selector(&metric["selector"]).map_err(|e| e.to_string())?;
+    Ok((segment(metric["name"].as_str().unwrap_or_default())?, selector.to_string()))
+}
+
+/// Rejects a name that would lead to another path.
+fn segment(name: &str) -> Result<&str, String> {
+    match path_segment(name).first() {
+        _ if name.is_empty() => Err("a name may not be empty".to_owned()),
+        Some(error) => Err(format!("invalid name {name:?}: {error}")),
+        None => Ok(name),
+    }
+}
