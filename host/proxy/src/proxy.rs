@@ -334,7 +334,7 @@ impl Proxy {
                 None,
             )
             .await?;
-            set_route_localnet();
+            set_route_localnet("1", "node ports are not reachable through 127.0.0.1");
         }
         // The informers live and die with this call.
         let cancel = cancel.child_token();
@@ -549,11 +549,13 @@ impl Proxy {
         result.map(|()| outside.publish(is_excluded))
     }
 
-    /// Removes every chain and rule that a proxy made, of both families. Twice changes nothing.
+    /// Removes every chain and rule that a proxy made, of both families, and disables `route_localnet`. Twice changes nothing.
     ///
     /// # Errors
     /// [`NetfilterError`]; retryable. Where iptables is not installed there is nothing to remove.
     pub async fn cleanup() -> Result<(), NetfilterError> {
+        // First, because it is only safe behind the rules.
+        set_route_localnet("0", "neighboring hosts can reach what listens on 127.0.0.1");
         for family in [Family::V4, Family::V6] {
             Mode::Iptables.clean_up(family).await?;
             Mode::Nftables.clean_up(family).await?;
@@ -568,12 +570,12 @@ fn networks(text: &str) -> impl Iterator<Item = IpNet> {
 
 /// Lets node ports be reached through 127.0.0.1, as kube-proxy does; `KUBE-FIREWALL` keeps others
 /// from reaching what listens there.
-fn set_route_localnet() {
+fn set_route_localnet(value: &str, otherwise: &str) {
     let path = Path::new("/proc/sys/net/ipv4/conf/all/route_localnet");
-    if std::fs::read_to_string(path).is_ok_and(|now| now.trim() == "1") {
+    if std::fs::read_to_string(path).is_ok_and(|now| now.trim() == value) {
         return;
     }
-    if let Err(error) = std::fs::write(path, "1") {
-        tracing::warn!(error = %ErrorChain(&error), "route_localnet could not be set; node ports are not reachable through 127.0.0.1");
+    if let Err(error) = std::fs::write(path, value) {
+        tracing::warn!(error = %ErrorChain(&error), "route_localnet could not be set to {value}; {otherwise}");
     }
 }

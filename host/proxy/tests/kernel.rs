@@ -385,6 +385,7 @@ fn restarts_flushes_and_cleanup() {
     });
     world.host.block(async { Proxy::cleanup().await.unwrap() });
     assert!(world.rules().contains("-A INPUT -j MINE"), "the rules of others stay");
+    assert_eq!(world.host.netns.command("cat /proc/sys/net/ipv4/conf/all/route_localnet"), "0\n");
 }
 
 fn many_services_and_none(mode: Mode) {
