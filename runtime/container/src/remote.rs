@@ -136,6 +136,7 @@ impl RemoteRuntime {
             futures::future::try_join_all(some.iter().map(|sandbox| self.remove_pod_sandbox(&sandbox.id)))
                 .await?;
         }
+        self.cgroups.remove_unused_slices("/kubepods").await?;
         self.withdraw_network()
     }
 

@@ -1,6 +1,6 @@
 //! The cgroups of pods, which CRI leaves to its client. Where the runtime asks systemd for those of containers, they are slices.
 
-use crate::cgroups::{self, CgroupStats, Cgroups, QUOTA_PERIOD};
+use crate::cgroups::{self, CgroupStats, Cgroups, QUOTA_PERIOD, Version};
 use crate::cri::{LinuxContainerResources, Result, RuntimeError};
 use crate::runc::{blocking, now};
 use std::process::Command;
@@ -45,6 +45,47 @@ impl PodCgroups {
             this.files.remove(&path)
         })
         .await
+    }
+
+    /// The cgroup v2 files that the kubelet sets for every container of `pod`: an OOM kill takes the whole container, and
+    /// there is no swap. The runtime's own field for swap does not cover a container without a memory limit, and systemd
+    /// resets what it leads to.
+    pub(super) fn container_defaults(&self, pod: &str) -> Vec<(String, String)> {
+        if self.files.version() != Version::V2 {
+            return Vec::new();
+        }
+        let swap = self.files.limits_swap(&self.path(pod)).then_some(("memory.swap.max", "0"));
+        let all = swap.into_iter().chain([("memory.oom.group", "1")]);
+        all.map(|(file, value)| (file.to_owned(), value.to_owned())).collect()
+    }
+
+    /// Stops the slices of `root` and its QoS classes and drops their runtime settings, unless another node has pods there.
+    pub(super) async fn remove_unused_slices(&self, root: &str) -> Result<()> {
+        let (this, root) = (self.clone(), root.to_owned());
+        blocking(move || {
+            for path in this.unused_slices(&root) {
+                systemctl(&["stop"], &path, &[])?;
+                this.files.prune(&path);
+                // Not `systemctl revert`, which would delete the administrator's drop-ins too.
+                let slice = path.rsplit('/').next().unwrap_or_default();
+                let settings = format!("/run/systemd/system.control/{slice}.d");
+                match std::fs::remove_dir_all(&settings) {
+                    Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                        return Err(RuntimeError::io(format!("remove {settings}"), error));
+                    }
+                    _ => {}
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn unused_slices(&self, root: &str) -> Vec<String> {
+        if !self.uses_systemd || !self.files.pids(&self.path(root)).is_empty() {
+            return Vec::new();
+        }
+        ["/burstable", "/besteffort", ""].map(|class| self.path(&format!("{root}{class}"))).into()
     }
 
     /// A process in the network of a pod: its oldest one, unless that is a monitor of the runtime. Blocks.
@@ -105,6 +146,25 @@ fn systemctl(command: &[&str], path: &str, more: &[String]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn containers_get_no_swap_and_unused_slices_are_found() {
+        let root = tempfile::tempdir().unwrap();
+        let mounts = cgroups::Mounts { v1: [].into(), unified: Some(root.path().to_owned()) };
+        let cgroups = PodCgroups { files: Cgroups::at(mounts), uses_systemd: true };
+        let defaults = || -> Vec<String> {
+            cgroups.container_defaults("/kubepods/poda").iter().map(|(k, v)| format!("{k}={v}")).collect()
+        };
+        let pod = root.path().join("kubepods.slice/kubepods-poda.slice");
+        std::fs::create_dir_all(&pod).unwrap();
+        assert_eq!(defaults(), ["memory.oom.group=1"], "the kernel does not account for swap");
+        std::fs::write(pod.join("memory.swap.max"), "max").unwrap();
+        assert_eq!(defaults(), ["memory.swap.max=0", "memory.oom.group=1"]);
+
+        assert_eq!(cgroups.unused_slices("/kubepods").last().unwrap(), "/kubepods.slice");
+        std::fs::write(pod.join("cgroup.procs"), "7\n").unwrap();
+        assert!(cgroups.unused_slices("/kubepods").is_empty());
+    }
 
     #[test]
     fn in_systemds_words() {

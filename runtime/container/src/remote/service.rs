@@ -4,7 +4,6 @@ use super::wire::{self, Number, Text};
 use super::{
     BRIEF, CONFIG, ENDLESS, IMAGE, IMAGE_ID, PATIENCE, RemoteRuntime, SANDBOX, decode, encode, streams,
 };
-use crate::cgroups::Version;
 use crate::cri::*;
 use crate::runc::now;
 use async_trait::async_trait;
@@ -179,9 +178,7 @@ impl Runtime for RemoteRuntime {
             )));
         }
         self.facts.check(&config)?;
-        if self.cgroups.files.version() == Version::V2 {
-            config.resources.unified.insert("memory.oom.group".to_owned(), "1".to_owned());
-        }
+        config.resources.unified.extend(self.cgroups.container_defaults(&pod.cgroup_parent));
         if let Some(folder) = pod.log_directory.join(&config.log_path).parent() {
             create(folder).await?;
         }
