@@ -64,6 +64,7 @@ mod schema;
 mod secret_tokens;
 mod selectors;
 mod server;
+mod standalone;
 mod status;
 mod storage;
 mod subresources;
@@ -87,6 +88,7 @@ pub use host_paths::HostPaths;
 pub use loopback::LoopbackClient;
 pub use pages::{PageRequest, Pages};
 pub use server::{ApiServer, Parts, StartError};
+pub use standalone::validate_pod;
 pub use storage::{cluster_info_key, stored_object};
 
 #[cfg(test)]

@@ -19,6 +19,8 @@ use tokio_util::sync::CancellationToken;
 static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
+pub mod metrics;
+
 const BOTH: [NodeCertificate; 2] = [NodeCertificate::Serving, NodeCertificate::Client];
 
 /// How long a request waits for its certificate. Controllers take milliseconds once they run; a human takes longer.
@@ -251,6 +253,7 @@ pub async fn keep(
                 Ok(()) => tracing::info!("this node has a certificate for its own port"),
                 Err(error) => {
                     wait = RETRY;
+                    metrics::count_failed_renewal(which);
                     let error = error.to_string();
                     if error != said {
                         tracing::warn!(error, "a certificate of this node was not renewed, trying again");

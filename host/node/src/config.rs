@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Taint;
 use rustls::pki_types::CertificateDer;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,16 +22,20 @@ pub struct NodeConfig {
     pub node_name: String,
     /// The address under which other nodes and the API server reach this one.
     pub node_ip: IpAddr,
-    /// The agent's own folder: `pods/<uid>/…` for volumes and managed files.
+    /// The agent's own directory: `pods/<uid>/…` for managed files and symlinks to volumes.
     pub root_dir: PathBuf,
-    /// Root of container logs: `<ns>_<name>_<uid>/<container>/<attempt>.log` below it.
+    /// This node's entries for the logs of its pods: `<ns>_<name>_<uid>`, usually symlinks into `log_root`.
     pub log_dir: PathBuf,
+    /// What log shippers know as `/var/log`, with `pods` and `containers` in it; absolute.
+    pub log_root: PathBuf,
     /// Where the volumes of the class `local-path` are; absolute.
     pub local_path_dir: PathBuf,
-    /// What storage drivers and device plugins know as `/var/lib/kubelet`; absolute.
+    /// What storage drivers, device plugins and backup agents know as `/var/lib/kubelet`; absolute.
     pub kubelet_dir: PathBuf,
     /// Folder of static pod manifests; `None` for no static pods.
     pub static_pod_dir: Option<PathBuf>,
+    /// Applies the API server's defaults and validation to a static pod. Returns warnings, or why it is invalid.
+    pub validate_pod: fn(&mut serde_json::Value) -> Result<Vec<String>, String>,
     /// Where more static pods come from.
     pub manifest_url: Option<ManifestUrl>,
     /// How often that is asked, and the folder read again even where inotify said nothing.
@@ -127,9 +131,11 @@ impl NodeConfig {
             node_ip,
             local_path_dir: root_dir.join("volumes"),
             log_dir: root_dir.join("logs"),
+            log_root: root_dir.join("var-log"),
             kubelet_dir: root_dir.join("kubelet"),
             root_dir,
             static_pod_dir: None,
+            validate_pod: |_| Ok(Vec::new()),
             manifest_url: None,
             static_pod_rescan: Duration::from_secs(20),
             pod_cidr: None,
@@ -161,6 +167,11 @@ impl NodeConfig {
     /// Folder of what is kept for a start without API servers.
     pub(crate) fn checkpoint_dir(&self) -> PathBuf {
         self.root_dir.join("checkpoint")
+    }
+
+    /// A directory on `nodefs`, the file system of `emptyDir` volumes.
+    pub(crate) fn nodefs(&self) -> &Path {
+        if self.kubelet_dir.is_dir() { &self.kubelet_dir } else { &self.root_dir }
     }
 
     /// Folder of one pod's files.

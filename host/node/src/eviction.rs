@@ -85,7 +85,7 @@ impl Evictor {
             (Signal::Pids, host_facts::pids()),
         ]);
         readings.extend(
-            [Signal::NodeFs, Signal::NodeFsInodes].into_iter().zip(host_facts::disk(&config.root_dir)),
+            [Signal::NodeFs, Signal::NodeFsInodes].into_iter().zip(host_facts::disk(config.nodefs())),
         );
         readings.extend(
             [Signal::ImageFs, Signal::ImageFsInodes].into_iter().zip(host_facts::disk(&self.images.path)),

@@ -90,8 +90,26 @@ pub(crate) fn memory_usage() -> MemoryUsage {
         available_bytes: field("MemAvailable:"),
         usage_bytes: usage,
         rss_bytes: field("AnonPages:"),
+        cache_bytes: field("Cached:"),
+        swap_bytes: field("SwapTotal:").saturating_sub(field("SwapFree:")),
         ..MemoryUsage::default()
     }
+}
+
+/// When the host booted.
+pub(crate) fn boot_time() -> Option<jiff::Timestamp> {
+    let stat = read("/proc/stat");
+    let seconds = stat.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
+    jiff::Timestamp::from_second(seconds).ok()
+}
+
+/// The interface of the IPv4 default route.
+pub(crate) fn default_interface() -> Option<String> {
+    read("/proc/self/net/route").lines().find_map(|line| {
+        let mut fields = line.split_whitespace();
+        let name = fields.next()?;
+        (fields.next()? == "00000000").then(|| name.to_owned())
+    })
 }
 
 fn now() -> i64 {

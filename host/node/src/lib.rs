@@ -46,6 +46,6 @@ pub use container::sysctls::{InvalidSysctl, SysctlAllowlist};
 pub use eviction::thresholds::{Eviction, Signal, Threshold};
 pub use images::collect::ImageCollection;
 pub use logs::rotate::LogRotation;
-pub use node::{Node, NodeError};
+pub use node::{Node, NodeError, remove_pod_files};
 pub use shutdown::Shutdown;
 pub use static_pods::url::ManifestUrl;

@@ -10,6 +10,7 @@ use std::path::Path;
 
 pub(crate) mod files;
 pub(crate) mod follow;
+pub(crate) mod layout;
 pub(crate) mod rotate;
 mod tail;
 

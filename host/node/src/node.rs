@@ -19,7 +19,8 @@ use crate::{devices, registration, shutdown, static_pods};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, Informer, ListOptions};
 use orlop_container::{Runtime, RuntimeError};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -50,6 +51,23 @@ pub enum NodeError {
     /// The runtime cannot say what it runs; retryable.
     #[error("the container runtime cannot be listed")]
     Runtime(#[source] RuntimeError),
+}
+
+/// Removes the logs and volumes that the pods of a stopped node have outside its directory `root_dir`. The data of
+/// PersistentVolumes stays. Idempotent; blocks.
+///
+/// # Errors
+/// The first failure, after everything else was tried.
+pub fn remove_pod_files(root_dir: &Path) -> io::Result<()> {
+    let remove_each = |directory: &str, remove: fn(&Path) -> io::Result<()>| {
+        let entries = std::fs::read_dir(root_dir.join(directory)).into_iter().flatten().flatten();
+        let results = entries.map(|entry| entry.path()).map(|path| {
+            remove(&path)
+                .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+        });
+        results.collect::<Vec<_>>().into_iter().collect::<io::Result<()>>()
+    };
+    remove_each("pods", crate::volumes::layout::reset).and(remove_each("logs", crate::logs::layout::remove))
 }
 
 /// The agent of one node.
@@ -93,7 +111,10 @@ impl Node {
         for path in [config.root_dir.join("pods"), config.log_dir.clone()] {
             std::fs::create_dir_all(&path).map_err(|source| NodeError::Folder { path, source })?;
         }
-        let capacity = host_facts::capacity(&config.root_dir);
+        let of_logs = config.clone();
+        // Only a panic ends it with an error, and that is logged.
+        let _ = tokio::task::spawn_blocking(move || crate::logs::layout::publish_all(&of_logs)).await;
+        let capacity = host_facts::capacity(config.nodefs());
         let (recorder, send_events) = Recorder::new(self.client.clone(), &config.node_name, cancel.clone());
         tasks.spawn(send_events);
 

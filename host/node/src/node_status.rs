@@ -19,6 +19,10 @@ use std::collections::BTreeMap;
 /// At most this many images are listed, the largest first, as upstream.
 const MAX_IMAGES: usize = 50;
 
+/// `status.declaredFeatures`, sorted. The scheduler and the API server keep pods that need another one off this node.
+const DECLARED_FEATURES: [&str; 2] =
+    ["InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"];
+
 /// `status.allocatable`
 pub(crate) fn allocatable(config: &NodeConfig, capacity: Capacity) -> Resources {
     resources(
@@ -184,6 +188,7 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
                 .collect(),
         ),
         node_info: Some(inputs.info.clone()),
+        declared_features: Some(DECLARED_FEATURES.map(str::to_owned).into()),
         runtime_handlers: features.map(handlers),
         features: features
             .map(|f| core::NodeFeatures { supplemental_groups_policy: Some(f.supplemental_groups_policy) }),
@@ -214,6 +219,7 @@ fn differs(old: &core::NodeStatus, new: &core::NodeStatus) -> bool {
             daemon_endpoints: s.daemon_endpoints.clone(),
             images: s.images.clone().filter(|i| !i.is_empty()),
             node_info: s.node_info.clone(),
+            declared_features: s.declared_features.clone(),
             ..Default::default()
         };
         for c in s.conditions.iter_mut().flatten() {

@@ -11,5 +11,6 @@ pub(crate) mod model;
 pub(crate) mod probe;
 pub(crate) mod publish;
 pub(crate) mod resize;
+pub(crate) mod restart_all;
 pub(crate) mod status;
 pub(crate) mod worker;

@@ -7,12 +7,13 @@
 
 use crate::api::{PODS, delete_pod};
 use crate::checkpoint::Checkpoint;
-use crate::pod::actions::{Shared, instance_of};
+use crate::pod::actions::{Shared, instance_of, log_link};
 use crate::pod::backoff;
 use crate::pod::model::Sandbox;
 use crate::pod::worker::{ApiSide, Failure, Handle, Seed, Update, Worker};
+use crate::server::health::Health;
 use crate::static_pods::{self, StaticPod};
-use crate::volumes::remove_pod_dir;
+use crate::{logs, volumes};
 use bytes::Bytes;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
@@ -23,10 +24,11 @@ use orlop_container::RuntimeError;
 use orlop_container::cri::{
     ContainerEventType, ContainerFilter, ContainerState, PodSandboxFilter, PodSandboxState,
 };
+use orlop_telemetry::metrics::{Histogram, exponential, histogram};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,6 +40,23 @@ use admission::Refusal;
 /// How often what the runtime has is compared with what the workers know, should an event have
 /// been lost.
 const RELIST: Duration = Duration::from_secs(60);
+
+/// How long such a comparison takes, and the time between two.
+static RELIST_METRICS: LazyLock<[Histogram; 2]> = LazyLock::new(|| {
+    let buckets = exponential(0.005, 2.0, 16);
+    [
+        histogram(
+            "kubelet_pleg_relist_duration_seconds",
+            "How long it took to list the runtime's pods.",
+            &buckets,
+        ),
+        histogram(
+            "kubelet_pleg_relist_interval_seconds",
+            "Time between two lists of the runtime's pods.",
+            &buckets,
+        ),
+    ]
+});
 
 /// How long a starting agent waits for the API before it goes on with the pods that it knows from disk.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -76,6 +95,7 @@ impl Queue {
 #[derive(Default)]
 pub(crate) struct Registry {
     handles: Mutex<HashMap<Box<str>, Arc<Handle>>>,
+    pub(crate) health: Health,
 }
 
 impl Registry {
@@ -235,6 +255,9 @@ impl Pods {
             let (namespace, pod_name) =
                 (label(crate::container::sandbox::POD_NAMESPACE), label(crate::container::sandbox::POD_NAME));
             let name = status.metadata.name.clone();
+            if let Some(link) = log_link(&self.shared, uid, &status) {
+                link.create();
+            }
             let instance = instance_of(&self.shared, uid, status).await;
             let found = self.seeds.entry(uid.as_str().into()).or_default();
             found.namespace = namespace;
@@ -283,9 +306,11 @@ impl Pods {
             };
             // Whatever happened may have made room.
             keys.extend(std::mem::take(&mut self.waiting));
+            *self.registry.health.round_began.lock() = Some(Instant::now());
             for key in self.by_age(keys) {
                 self.reconcile(&key).await;
             }
+            *self.registry.health.round_began.lock() = None;
             self.shared.pods_changed.notify_one();
         }
     }
@@ -556,7 +581,9 @@ impl Pods {
                 if self.registry.get(uid).is_some() {
                     continue;
                 }
-                if let Err(error) = remove_pod_dir(entry.path()).await {
+                let remove = if of_uid { logs::layout::remove } else { volumes::layout::remove };
+                let path = entry.path();
+                if let Ok(Err(error)) = tokio::task::spawn_blocking(move || remove(&path)).await {
                     tracing::warn!(%error, path = %entry.path().display(), "a folder of a past pod stayed");
                 }
             }
@@ -599,6 +626,7 @@ pub(crate) async fn follow_runtime(shared: Arc<Shared>, registry: Arc<Registry>,
     let mut relist = tokio::time::interval(RELIST);
     relist.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut events = shared.runtime.get_container_events();
+    let mut last_relist: Option<Instant> = None;
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -628,7 +656,14 @@ pub(crate) async fn follow_runtime(shared: Arc<Shared>, registry: Arc<Registry>,
                     compare(&shared, &registry).await;
                 }
             },
-            _ = relist.tick() => compare(&shared, &registry).await,
+            _ = relist.tick() => {
+                let ([duration, interval], began) = (&*RELIST_METRICS, Instant::now());
+                if let Some(last) = last_relist.replace(began) {
+                    interval.observe(began.duration_since(last).as_secs_f64());
+                }
+                compare(&shared, &registry).await;
+                duration.observe(began.elapsed().as_secs_f64());
+            }
         }
     }
 }

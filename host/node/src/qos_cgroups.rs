@@ -8,6 +8,8 @@ use crate::pod::model::spec_of;
 use crate::qos::{self, QosClass};
 use crate::quantity::cpu_millis;
 use orlop_container::cri::LinuxContainerResources;
+use orlop_telemetry::metrics::{HistogramVec, exponential, histograms};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 /// Minimum time between two updates, so that a burst of pods causes few.
@@ -42,6 +44,16 @@ fn demand(node: &Shared) -> (bool, i64) {
     (!pods.is_empty(), requests.fold(0, i64::saturating_add))
 }
 
+static DURATIONS: LazyLock<HistogramVec> = LazyLock::new(|| {
+    let help = "How long it took to change the cgroup of a QoS class.";
+    histograms(
+        "kubelet_cgroup_manager_duration_seconds",
+        help,
+        &["operation_type"],
+        &exponential(0.005, 2.0, 12),
+    )
+});
+
 async fn write(node: &Shared, burstable_millis: i64) {
     let allocatable = cpu_millis(Some(&node.allocatable)).unwrap_or(0);
     for (below, millis) in [("", allocatable), ("/burstable", burstable_millis), ("/besteffort", 0)] {
@@ -50,6 +62,7 @@ async fn write(node: &Shared, burstable_millis: i64) {
             cpu_shares: qos::cpu_shares(millis).unsigned_abs(),
             ..Default::default()
         };
+        let _timer = DURATIONS.with_label_values(&["update"]).start_timer();
         if let Err(error) = node.runtime.limit_cgroup(&cgroup, weight).await {
             tracing::warn!(cgroup, error = chain(&error), "cannot set the CPU weight");
         }

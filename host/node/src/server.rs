@@ -4,7 +4,8 @@
 
 mod auth;
 mod cadvisor;
-mod exposition;
+pub(crate) mod exposition;
+pub(crate) mod health;
 mod manifests;
 mod metrics;
 mod routes;

@@ -9,8 +9,9 @@ pub(crate) mod url;
 
 use crate::config::NodeConfig;
 use crate::logs::follow::Watch;
+use crate::pod::model::spec_of;
 use crate::pods::Key;
-use k8s_openapi::api::core::v1::{Pod, PodSpec, Toleration};
+use k8s_openapi::api::core::v1::{Pod, Toleration};
 use orlop_apimachinery::names::{dns1123_label, dns1123_subdomain};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -51,16 +52,19 @@ pub(crate) struct Manifest {
     pub(crate) pod: StaticPod,
     /// What its author should know even so; empty for nothing.
     pub(crate) remark: String,
+    /// What the API server would warn of: unknown fields.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Reads one manifest: JSON or YAML, one Pod.
 ///
 /// # Errors
 /// What is wrong with it, for the log.
-pub(crate) fn parse(text: &[u8], path: &Path, node: &str) -> Result<Manifest, String> {
+pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Manifest, String> {
+    let node = config.node_name.as_str();
     let mut documents = orlop_yaml::documents(text);
     let document = documents.next().ok_or("it is empty")?.map_err(|e| e.to_string())?;
-    let (value, duplicates) = document.to_value().map_err(|e| e.to_string())?;
+    let (mut value, duplicates) = document.to_value().map_err(|e| e.to_string())?;
     let mut remarks: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
     if documents.next().is_some() {
         remarks.push("only the first document is used".to_owned());
@@ -69,13 +73,18 @@ pub(crate) fn parse(text: &[u8], path: &Path, node: &str) -> Result<Manifest, St
     if (text_of("apiVersion"), text_of("kind")) != (Some("v1"), Some("Pod")) {
         return Err("apiVersion and kind must be v1 and Pod".to_owned());
     }
-    let mut pod: Pod = serde_json::from_value(value).map_err(|e| format!("not a valid Pod: {e}"))?;
-    let name = pod.metadata.name.filter(|n| !n.is_empty()).ok_or("metadata.name is missing")?;
-    if !name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"-.".contains(&b)) {
-        return Err(format!("metadata.name {name:?} is not a valid pod name"));
+    let of_metadata = |field: &str| value["metadata"][field].as_str().filter(|text| !text.is_empty());
+    let full = format!("{}-{}", of_metadata("name").ok_or("metadata.name is missing")?, node.to_lowercase());
+    let namespace = of_metadata("namespace").unwrap_or("default").to_owned();
+    value["metadata"]["name"] = json!(full);
+    if value["metadata"]["namespace"].is_null() || value["metadata"]["namespace"] == "" {
+        value["metadata"]["namespace"] = json!(namespace);
     }
-    let full = format!("{name}-{}", node.to_lowercase());
-    let namespace = pod.metadata.namespace.filter(|n| !n.is_empty()).unwrap_or_else(|| "default".to_owned());
+    if let Some(spec) = value.get_mut("spec").and_then(Value::as_object_mut) {
+        spec.insert("nodeName".to_owned(), json!(node));
+    }
+    let warnings = (config.validate_pod)(&mut value)?;
+    let mut pod: Pod = serde_json::from_value(value).map_err(|e| format!("not a valid Pod: {e}"))?;
     // Names become paths.
     if let Some(fault) = dns1123_label(&namespace).first().or(dns1123_subdomain(&full).first()) {
         return Err(format!("{namespace}/{full} cannot be the name of a pod: {fault}"));
@@ -92,12 +101,9 @@ pub(crate) fn parse(text: &[u8], path: &Path, node: &str) -> Result<Manifest, St
         SOURCE.to_owned(),
         if path.parent().is_some_and(|dir| dir.ends_with(RECEIVED)) { "http" } else { "file" }.to_owned(),
     );
-    pod.metadata.name = Some(full.clone());
-    pod.metadata.namespace = Some(namespace.clone());
     pod.metadata.uid = Some(uid.clone());
+    check(&pod)?;
     let spec = pod.spec.get_or_insert_default();
-    check(spec)?;
-    spec.node_name = Some(node.to_owned());
     spec.enable_service_links.get_or_insert(true);
     // It outlives taints of its node, as upstream.
     spec.tolerations.get_or_insert_default().push(Toleration {
@@ -110,11 +116,13 @@ pub(crate) fn parse(text: &[u8], path: &Path, node: &str) -> Result<Manifest, St
         key: (namespace.into(), full.into()),
         pod: StaticPod { uid: uid.into(), pod: Arc::new(pod) },
         remark: remarks.join("; "),
+        warnings,
     })
 }
 
 /// What a pod that the API server does not know cannot have.
-fn check(spec: &PodSpec) -> Result<(), String> {
+fn check(pod: &Pod) -> Result<(), String> {
+    let spec = spec_of(pod);
     if spec.containers.is_empty() {
         return Err("spec.containers must name at least one container".to_owned());
     }
@@ -131,9 +139,19 @@ fn check(spec: &PodSpec) -> Result<(), String> {
         return Err(format!("{name:?} cannot be the name of a container or volume"));
     }
     for volume in spec.volumes.iter().flatten() {
-        if volume.config_map.is_some() || volume.secret.is_some() || volume.projected.is_some() {
+        let mut projections = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
+        if volume.config_map.is_some()
+            || volume.secret.is_some()
+            || volume.csi.is_some()
+            || volume.persistent_volume_claim.is_some()
+            || volume.ephemeral.is_some()
+            || projections.any(|source| source.downward_api.is_none())
+        {
             return Err(format!("a static pod may not reference API objects (volume {:?})", volume.name));
         }
+    }
+    if crate::volumes::count_references(pod) > 0 || spec.resource_claims.iter().flatten().next().is_some() {
+        return Err("a static pod may not reference Secrets, ConfigMaps or ResourceClaims".to_owned());
     }
     if spec.service_account_name.as_ref().is_some_and(|name| !name.is_empty()) {
         return Err("a static pod may not have a service account".to_owned());
@@ -179,7 +197,7 @@ pub(crate) async fn follow(
         if watch.is_none() {
             watch = Watch::folder(&dir).ok();
         }
-        match read(&dir, &config.node_name, &mut faults) {
+        match read(&dir, &config, &mut faults) {
             Ok(now) => found = now,
             Err(error) => {
                 tracing::warn!(%error, path = %dir.display(), "the folder of static pods cannot be read");
@@ -188,7 +206,7 @@ pub(crate) async fn follow(
             }
         }
         // What the machine's own folder says wins.
-        let mut all = read(&more, &config.node_name, &mut more_faults).unwrap_or_default();
+        let mut all = read(&more, &config, &mut more_faults).unwrap_or_default();
         all.extend(found.clone());
         let all = Arc::new(all);
         out.send_if_modified(|current| current.replace(all.clone()) != Some(all));
@@ -213,7 +231,7 @@ pub(crate) async fn follow(
 
 fn read(
     dir: &Path,
-    node: &str,
+    config: &NodeConfig,
     faults: &mut BTreeMap<PathBuf, String>,
 ) -> io::Result<HashMap<Key, StaticPod>> {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(dir)?.filter_map(|e| e.ok().map(|e| e.path())).collect();
@@ -221,18 +239,19 @@ fn read(
     faults.retain(|path, _| paths.contains(path));
     let mut found = HashMap::new();
     for path in paths.into_iter().filter(|path| is_manifest(path)) {
-        let result = content(&path).and_then(|text| parse(&text, &path, node));
+        let result = content(&path).and_then(|text| parse(&text, &path, config));
         let fault = match result {
             Ok(Manifest { key, .. }) if found.contains_key(&key) => {
                 format!("another manifest already has the name {}/{}", key.0, key.1)
             }
-            Ok(Manifest { key, pod, remark }) => {
+            Ok(Manifest { key, pod, remark, mut warnings }) => {
                 found.insert(key, pod);
-                if remark.is_empty() {
+                warnings.extend(Some(remark).filter(|remark| !remark.is_empty()));
+                if warnings.is_empty() {
                     faults.remove(&path);
                     continue;
                 }
-                remark
+                warnings.join("; ")
             }
             Err(error) => error,
         };
@@ -269,10 +288,31 @@ mod tests {
     const GOOD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: web, labels: {a: b}}\n\
         spec: {containers: [{name: c, image: busybox}]}\n";
 
+    fn node(name: &str) -> NodeConfig {
+        NodeConfig::new(name, "192.0.2.1".parse().unwrap(), "/r")
+    }
+
+    #[test]
+    fn a_manifest_is_validated_under_its_full_name_and_references_no_api_object() {
+        let mut config = node("n");
+        let error = |text: &str, config: &NodeConfig| parse(text.as_bytes(), "".as_ref(), config).err();
+        for (field, is_allowed) in [
+            ("imagePullSecrets: [{name: s}]", false),
+            ("volumes: [{name: v, persistentVolumeClaim: {claimName: c}}]", false),
+            ("volumes: [{name: v, projected: {sources: [{serviceAccountToken: {path: t}}]}}]", false),
+            ("volumes: [{name: v, projected: {sources: [{downwardAPI: {}}]}}]", true),
+        ] {
+            let text = GOOD.replace("spec: {", &format!("spec: {{{field}, "));
+            assert_eq!(error(&text, &config).is_none(), is_allowed, "{field}");
+        }
+        config.validate_pod = |pod| Err(pod["metadata"]["name"].to_string());
+        assert_eq!(error(GOOD, &config).unwrap(), "\"web-n\"");
+    }
+
     #[test]
     fn manifests() {
         let path = Path::new("/m/web.yaml");
-        let parse = |text: &str, path: &Path| parse(text.as_bytes(), path, "Node1").unwrap();
+        let parse = |text: &str, path: &Path| parse(text.as_bytes(), path, &node("Node1")).unwrap();
         let Manifest { key, pod, .. } = parse(GOOD, path);
         assert_eq!((key.0.as_ref(), key.1.as_ref()), ("default", "web-node1"));
         assert_eq!(parse(GOOD, path).pod.uid, pod.uid);
@@ -301,7 +341,7 @@ mod tests {
         write(".g.yaml", GOOD);
         write("h.txt", GOOD);
         let mut faults = BTreeMap::new();
-        let found = read(dir.path(), "n", &mut faults).unwrap();
+        let found = read(dir.path(), &node("n"), &mut faults).unwrap();
         assert_eq!(found.len(), 1);
         let names: Vec<&str> = faults.keys().map(|p| p.file_name().unwrap().to_str().unwrap()).collect();
         assert_eq!(
@@ -326,7 +366,7 @@ mod tests {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
         let mut faults = BTreeMap::new();
-        let found = read(dir.path(), "n", &mut faults).unwrap();
+        let found = read(dir.path(), &node("n"), &mut faults).unwrap();
         let mut names: Vec<&str> = found.keys().map(|key| key.1.as_ref()).collect();
         names.sort_unstable();
         assert_eq!(names, ["a-n", "b-n", "c-n", "d-n"]);

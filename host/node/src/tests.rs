@@ -5,6 +5,7 @@ mod away;
 mod debug;
 mod pods;
 mod resize;
+mod restart_all;
 mod runtime;
 mod serving;
 mod shutdown;
@@ -119,6 +120,16 @@ impl Cluster {
             eventually(reason, || self.events().iter().any(|(r, m)| r == reason && m.contains(message)))
                 .await;
         assert!(found.is_ok(), "no event {reason} {message:?} in {:#?}", self.events());
+    }
+}
+
+impl Drop for Cluster {
+    /// Volumes in memory would stay mounted.
+    fn drop(&mut self) {
+        if let Some((cancel, _)) = &self.agent {
+            cancel.cancel();
+        }
+        let _ = crate::volumes::teardown::remove_tree(self.dir.path());
     }
 }
 

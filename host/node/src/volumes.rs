@@ -12,9 +12,11 @@ mod empty_dir;
 mod files;
 mod host;
 mod kind;
+pub(crate) mod layout;
 mod local;
 pub(crate) mod local_path;
-mod memory;
+pub(crate) mod memory;
+pub(crate) mod metrics;
 mod nested;
 mod nfs;
 mod ownership;
@@ -34,13 +36,14 @@ use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::tokens::Tokens;
 use k8s_openapi::api::core::v1::{Pod, Volume};
-use kind::{Access, Context, Place};
+use kind::{Access, Context, Identity, Place, Step};
 use orlop_client::ApiClient;
 use orlop_container::cri::ImageSpec;
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Why a volume could not be made: the message of the `FailedMount` event.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +60,22 @@ impl VolumeError {
 
 /// Where the volumes of a pod are on the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mounted(BTreeMap<String, Place>);
+pub(crate) struct Mounted {
+    places: BTreeMap<String, Place>,
+    /// The plugin of each volume.
+    plugins: BTreeMap<String, &'static str>,
+}
+
+/// A volume whose step is still to run.
+struct Pending {
+    name: String,
+    /// `None` for a claim.
+    plugin: Option<&'static str>,
+    place: Place,
+    step: Step,
+    /// How long it took to get this far.
+    took: Duration,
+}
 
 /// Images that are volumes of a container, by volume. The runtime mounts them.
 pub(crate) type ImageVolumes = BTreeMap<String, ImageSpec>;
@@ -121,15 +139,42 @@ pub(crate) fn count_references(pod: &Pod) -> usize {
 
 /// The kind of a volume whose files come from the API, as its folder is called.
 fn plugin_of_api(volume: &Volume) -> Option<&'static str> {
-    if volume.config_map.is_some() {
-        Some("configmap")
-    } else if volume.secret.is_some() {
-        Some("secret")
-    } else if volume.projected.is_some() {
-        Some("projected")
-    } else {
-        None
+    kind::plugin(volume).filter(|plugin| ["configmap", "secret", "projected"].contains(plugin))
+}
+
+/// Whether the volumes of a plugin are in the pod's directory.
+fn is_in_pod_dir(plugin: &str) -> bool {
+    !["csi", "host-path"].contains(&plugin)
+}
+
+/// Runs the step of a volume and makes it appear below the kubelet directory. Blocks.
+fn finish(config: &NodeConfig, uid: &str, volume: Pending, mounted: &mut Mounted) -> Result<(), VolumeError> {
+    let Pending { name, plugin, place, step, took } = volume;
+    let (began, pod_dir) = (Instant::now(), config.pod_dir(uid));
+    let result = step();
+    let identity = plugin.map(|plugin| Identity { plugin, name: name.clone() }).or_else(|| {
+        let note = pod_dir.join(layout::kind_dir("claim")).join(&name);
+        result.is_ok().then(|| claim::identity(&note, &place.path, &config.local_path_dir))
+    });
+    metrics::observe(
+        "volume_mount",
+        identity.as_ref().map(|it| it.plugin),
+        result.is_ok(),
+        took + began.elapsed(),
+    );
+    result.map_err(|why| VolumeError::set_up(&name, why))?;
+    if let Some(Identity { plugin, name: directory }) = identity {
+        // A `local` volume may be a block device.
+        if is_in_pod_dir(plugin)
+            && (plugin != "local-volume" || place.path.is_dir())
+            && let Err(error) = layout::expose(&pod_dir, plugin, &directory, &place.path)
+        {
+            tracing::warn!(uid, volume = name, %error, "cannot mount a volume below the kubelet directory");
+        }
+        mounted.plugins.insert(name.clone(), plugin);
     }
+    mounted.places.insert(name, place);
+    Ok(())
 }
 
 impl VolumeSet {
@@ -148,14 +193,23 @@ impl VolumeSet {
     }
 
     /// Whether the node has made the volume at `path`, for this pod or for a claim.
-    pub(crate) fn has_made(&self, uid: &str, path: &std::path::Path) -> bool {
+    pub(crate) fn has_made(&self, uid: &str, path: &Path) -> bool {
         path.parent() == Some(&self.config.local_path_dir)
             || path.starts_with(self.config.pod_dir(uid)) && !path.starts_with(self.path(uid, "nfs", ""))
     }
 
     /// Where a volume of that kind is.
     pub(crate) fn path(&self, uid: &str, plugin: &str, volume: &str) -> PathBuf {
-        self.config.pod_dir(uid).join("volumes").join(format!("kubernetes.io~{plugin}")).join(volume)
+        self.config.pod_dir(uid).join(layout::kind_dir(plugin)).join(volume)
+    }
+
+    /// Puts the pod's new volumes of these plugins below the kubelet directory. If that fails, they stay in the data directory.
+    fn publish(&self, uid: &str, plugins: &[&str]) {
+        let kubelet_dir = &self.config.kubelet_dir;
+        if let Err(error) = layout::publish(kubelet_dir, &self.config.pod_dir(uid), plugins) {
+            let path = kubelet_dir.display();
+            tracing::warn!(uid, %path, %error, "cannot put a pod's volumes below the kubelet directory; check --kubelet-dir");
+        }
     }
 
     /// Paths of the volumes whose files come from the API, where all of them are there already.
@@ -184,26 +238,30 @@ impl VolumeSet {
                     return Err(VolumeError { message: format!("MountVolume.SetUp failed : {message}") });
                 }
             };
-        let mut mounted = Mounted::default();
-        let mut steps = Vec::new();
+        let volumes = spec_of(pod).volumes.iter().flatten();
+        let plugins: Vec<&str> =
+            volumes.clone().filter_map(kind::plugin).filter(|p| is_in_pod_dir(p)).collect();
+        self.publish(uid, &plugins);
+        let mut pending = Vec::new();
         let budget = &Budget::of_volumes();
         // Images are mounted by the runtime.
-        for volume in spec_of(pod).volumes.iter().flatten().filter(|volume| volume.image.is_none()) {
-            let name = volume.name.as_str();
-            if let Some(path) = kept.get(name) {
-                mounted.0.insert(name.to_owned(), Place { path: path.clone(), access: Access::Managed });
-                continue;
-            }
-            let fail = |why: String| VolumeError::set_up(name, why);
+        for volume in volumes.filter(|volume| volume.image.is_none()) {
+            let (name, plugin, began) = (volume.name.as_str(), kind::plugin(volume), Instant::now());
+            let fail = |why: String| {
+                metrics::observe("volume_mount", plugin, false, began.elapsed());
+                VolumeError::set_up(name, why)
+            };
             let cx = Context { set: self, pod, uid, facts, sources: &sources, budget, name, bound: None };
-            let (place, step) = kind::of(volume).map_err(fail)?.prepare(&cx).await.map_err(fail)?;
-            mounted.0.insert(name.to_owned(), place);
-            steps.push((name.to_owned(), step));
+            let (place, step): (Place, Step) = match kept.get(name) {
+                Some(path) => (Place { path: path.clone(), access: Access::Managed }, Box::new(|| Ok(()))),
+                None => kind::of(volume).map_err(fail)?.prepare(&cx).await.map_err(fail)?,
+            };
+            pending.push(Pending { name: name.to_owned(), plugin, place, step, took: began.elapsed() });
         }
+        let (config, uid) = (self.config.clone(), uid.to_owned());
         tokio::task::spawn_blocking(move || {
-            for (name, step) in steps {
-                step().map_err(|why| VolumeError::set_up(&name, why))?;
-            }
+            let mut mounted = Mounted::default();
+            pending.into_iter().try_for_each(|volume| finish(&config, &uid, volume, &mut mounted))?;
             Ok(mounted)
         })
         .await
@@ -214,7 +272,7 @@ impl VolumeSet {
     pub(crate) async fn unmount(&self, pod: &Pod, uid: &str) -> io::Result<()> {
         self.objects.release(uid);
         self.tokens.release(uid);
-        // First, for the pins of subPaths hold on to the volumes.
+        // Before the drivers, because the mounts of subPaths keep their volumes busy.
         remove_pod_dir(self.config.pod_dir(uid)).await?;
         for why in self.csi.release(|of| of == uid, 2 * FIRST_READ).await {
             self.warn(pod, uid, "FailedUnmount", why);
@@ -224,6 +282,6 @@ impl VolumeSet {
 }
 
 /// Removes one pod's folder with all its mounts.
-pub(crate) async fn remove_pod_dir(dir: PathBuf) -> io::Result<()> {
-    tokio::task::spawn_blocking(move || teardown::remove_tree(&dir)).await.map_err(io::Error::other)?
+async fn remove_pod_dir(dir: PathBuf) -> io::Result<()> {
+    tokio::task::spawn_blocking(move || layout::remove(&dir)).await.map_err(io::Error::other)?
 }

@@ -169,7 +169,7 @@ pub(crate) struct NodeArgs {
     /// Sent with that request
     #[arg(long, value_name = "NAME:VALUE", requires = "manifest_url")]
     pub(crate) manifest_url_header: Vec<String>,
-    /// Where storage drivers and device plugins meet the node [default: /var/lib/kubelet, or DATA_DIR/node/kubelet with a --data-dir of your own]
+    /// Directory for pod volumes and for the sockets of storage drivers and device plugins [default: /var/lib/kubelet, or DATA_DIR/node/kubelet with a --data-dir of your own]
     #[arg(long, value_name = "DIR")]
     pub(crate) kubelet_dir: Option<PathBuf>,
     /// Where the volumes of the StorageClass `local-path` are made [default: DATA_DIR/volumes]

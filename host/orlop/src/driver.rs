@@ -2,6 +2,7 @@
 
 use crate::folders::Layout;
 use anyhow::{Context, Result, ensure};
+use orlop_container::cni::{CniConfig, CniNetwork};
 use orlop_container::cri::PodSandboxFilter;
 use orlop_container::{RemoteConfig, RemoteRuntime, Runtime};
 use std::path::{Path, PathBuf};
@@ -78,7 +79,7 @@ impl Driver {
             .with_context(|| format!("cannot write {}", layout.driver().display()))
     }
 
-    async fn has_pods(&self, layout: &Layout) -> bool {
+    pub(crate) async fn has_pods(&self, layout: &Layout) -> bool {
         let Self::Remote(socket) = self else {
             return fs::read_dir(layout.containers().join("sandboxes"))
                 .is_ok_and(|mut all| all.next().is_some());
@@ -88,6 +89,22 @@ impl Driver {
         let Ok(runtime) = RemoteRuntime::open(config).await else { return false };
         runtime.list_pod_sandbox(PodSandboxFilter::default()).await.is_ok_and(|all| !all.is_empty())
     }
+}
+
+/// Releases what the pods of the embedded runtime hold of CNI plugins, and forgets that it used those.
+///
+/// # Errors
+/// If the records cannot be read or removed. A plugin's failure is only reported: it may need an API server that is gone.
+pub(crate) async fn cleanup_cni(layout: &Layout) -> Result<()> {
+    let state_dir = layout.cni();
+    if !state_dir.exists() {
+        return Ok(());
+    }
+    let network = CniNetwork::open(CniConfig { state_dir, ..CniConfig::default() })?;
+    if let Err(error) = network.cleanup_all().await {
+        eprintln!("warning: a CNI plugin may still hold addresses of this node's pods: {error}");
+    }
+    fs::remove_dir_all(layout.cni()).with_context(|| format!("cannot remove {}", layout.cni().display()))
 }
 
 /// The runtime at a socket, as this node sees it.

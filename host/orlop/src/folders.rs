@@ -153,6 +153,11 @@ impl Layout {
         Ok(())
     }
 
+    /// The attachments of pods to CNI plugins. Exists while the embedded runtime uses those.
+    pub(crate) fn cni(&self) -> PathBuf {
+        self.data.join("cni")
+    }
+
     pub(crate) fn network_state(&self) -> PathBuf {
         self.data.join("network")
     }

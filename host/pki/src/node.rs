@@ -223,7 +223,11 @@ impl NodeKeys {
         Ok(Some(from + life.mul_f64(0.7 + 0.2 * spread.clamp(0.0, 1.0))))
     }
 
-    fn validity(&self, which: NodeCertificate) -> Result<Option<(SystemTime, SystemTime)>, PkiError> {
+    /// When the certificate becomes valid and when it expires; `None` if there is none.
+    ///
+    /// # Errors
+    /// [`PkiError`]
+    pub fn validity(&self, which: NodeCertificate) -> Result<Option<(SystemTime, SystemTime)>, PkiError> {
         let Some(pair) = read_pair(&self.folder, which.file())? else { return Ok(None) };
         let damaged = |why: &str| PkiError::Damaged {
             path: self.folder.join(format!("{}.crt", which.file())),

@@ -9,6 +9,7 @@ mod adopt;
 mod apparmor;
 mod cleanup;
 mod container;
+mod declared_volumes;
 mod exec;
 mod facts;
 mod mounts;

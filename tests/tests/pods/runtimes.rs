@@ -52,6 +52,40 @@ fn a_runtime_keeps_its_own_network() -> Result<()> {
     eventually("the cluster's DNS", || Ok(sh(&c, "p", lookup).ok())).map(drop)
 }
 
+#[test]
+fn cni_plugins_connect_the_pods_of_the_embedded_runtime() -> Result<()> {
+    let cni = tempfile::tempdir()?;
+    let ipam = json!({"type": "host-local", "subnet": "10.88.0.0/24", "dataDir": cni.path()});
+    let plugins = json!([
+        {"type": "bridge", "isDefaultGateway": true, "ipam": ipam},
+        {"type": "portmap", "capabilities": {"portMappings": true}},
+    ]);
+    let (file, network) = (
+        cni.path().join("10.conflist"),
+        json!({"cniVersion": "1.0.0", "name": "theirs", "plugins": plugins}),
+    );
+    std::fs::write(&file, network.to_string())?;
+    let mut c = Cluster::on(Driver::Runc, &["--cni", &format!("--cni-conf-dir={}", cni.path().display())])?;
+    c.apply(&sleeper("p", "", "ports: [{containerPort: 80, hostPort: 8080}]", "httpd -h /etc"))?;
+    runs(&c, "p")?;
+    let lease = cni.path().join("theirs").join(c.jsonpath(&["pod", "p"], "{.status.podIP}")?);
+    ensure!(lease.exists(), "{}", lease.display());
+    let lookup = "nslookup -type=a kubernetes.default.svc.cluster.local | grep -w 10.96.0.1";
+    eventually("the cluster's DNS", || Ok(sh(&c, "p", lookup).ok()))?;
+    let url = format!("http://{}:8080/passwd", c.netns().address());
+    eventually("the host port", || {
+        Ok(capture(c.command("curl").args(["-sfm5", "--noproxy", "*", &url]))?.success.then_some(()))
+    })?;
+
+    c.kill()?;
+    c.restart()?;
+    std::fs::remove_file(file)?;
+    c.wait_for(&["node", "node-1"], READY, "False")?;
+    c.kubectl(&["delete", "pod", "p", "--timeout=60s"])?;
+    ensure!(!lease.exists(), "the address is released with the configuration that allocated it");
+    Ok(())
+}
+
 on_both_drivers!(classes_choose_handlers_and_usage_is_told);
 
 fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
@@ -76,6 +110,8 @@ fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
     };
     ensure!(
         figure("container_spec_memory_limit_bytes") == Some(67_108_864.0)
+            && figure("container_oom_events_total") == Some(0.0)
+            && figure("container_start_time_seconds").is_some()
             && figure("container_network_transmit_bytes_total").is_some(),
         "{metrics}"
     );
@@ -87,10 +123,33 @@ fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
     let summary: serde_json::Value = serde_json::from_str(&of_node(&c, "stats/summary")?)?;
     ensure!(
         summary["pods"][0]["ephemeral-storage"]["inodesUsed"].as_u64() > Some(0)
+            && summary["pods"][0]["containers"][0]["startTime"].is_string()
+            && summary["pods"][0]["network"]["rxBytes"].is_u64()
+            && summary["node"]["network"]["interfaces"][0].is_object()
             && summary["node"]["fs"]["capacityBytes"].as_u64() > Some(0),
         "{summary}"
     );
-    Ok(())
+    files_are_where_the_kubelet_has_them(&c)
+}
+
+/// Also what a container mounts in an `emptyDir`.
+fn files_are_where_the_kubelet_has_them(c: &Cluster) -> Result<()> {
+    let container = "securityContext: {privileged: true}, volumeMounts: [{name: v, mountPath: /v, mountPropagation: Bidirectional}]";
+    let script = "mkdir /v/m; mount -t tmpfs x /v/m; touch /v/m/f; echo mounted";
+    c.apply(&sleeper("files", "volumes: [{name: v, emptyDir: {}}]", container, script))?;
+    runs(c, "files")?;
+    let uid = c.jsonpath(&["pod", "files"], "{.metadata.uid}")?;
+    let id = c.jsonpath(&["pod", "files"], "{.status.containerStatuses[0].containerID}")?;
+    let link = format!("/var/log/containers/files_default_main-{}.log", id.rsplit('/').next().context("ID")?);
+    eventually("the log", || {
+        Ok(std::fs::read_to_string(&link)?.contains(" stdout F mounted\n").then_some(()))
+    })?;
+    let log = std::fs::read_link(&link)?;
+    ensure!(log.as_os_str() == &*format!("/var/log/pods/default_files_{uid}/main/0.log"), "{log:?}");
+    let pod = c.dir().join("data/node/kubelet/pods").join(uid);
+    ensure!(pod.join("volumes/kubernetes.io~empty-dir/v/m/f").exists());
+    c.kubectl(&["delete", "pod", "files", "--timeout=60s"])?;
+    eventually("their removal", || Ok((!pod.exists() && !log.exists()).then_some(())))
 }
 
 #[test]

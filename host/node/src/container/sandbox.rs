@@ -75,13 +75,16 @@ fn port_mappings(spec: &PodSpec) -> Vec<PortMapping> {
 }
 
 /// The sandbox of a pod.
+///
+/// # Errors
+/// If its host name is too long.
 pub(crate) fn config(
     pod: &Pod,
     uid: &str,
     attempt: u32,
     node: &NodeConfig,
     dns: DnsConfig,
-) -> PodSandboxConfig {
+) -> Result<PodSandboxConfig, String> {
     let spec = spec_of(pod);
     let name = pod.metadata.name.clone().unwrap_or_default();
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();
@@ -95,11 +98,11 @@ pub(crate) fn config(
         .chain(spec.init_containers.iter().flatten())
         .any(|c| c.security_context.as_ref().is_some_and(|s| s.privileged == Some(true)));
     let context = spec.security_context.as_ref();
-    PodSandboxConfig {
+    Ok(PodSandboxConfig {
         hostname: if spec.host_network == Some(true) {
             String::new()
         } else {
-            files::uts_name(pod, &node.cluster_domain)
+            files::uts_name(pod, &node.cluster_domain)?
         },
         log_directory: node.pod_log_dir(&namespace, &name, uid),
         dns_config: Some(dns),
@@ -122,7 +125,7 @@ pub(crate) fn config(
             selinux_options: super::confinement::se_linux(spec, None),
         },
         metadata: PodSandboxMetadata { name, uid: uid.to_owned(), namespace, attempt },
-    }
+    })
 }
 
 #[cfg(test)]
@@ -141,7 +144,7 @@ mod tests {
         }))
         .unwrap();
         let node = NodeConfig::new("n", "192.0.2.1".parse().unwrap(), "/r");
-        let c = config(&pod, "u1", 2, &node, DnsConfig::default());
+        let c = config(&pod, "u1", 2, &node, DnsConfig::default()).unwrap();
         assert_eq!(c.hostname, "web");
         assert_eq!(c.cgroup_parent, "/kubepods/burstable/podu1");
         assert_eq!(c.log_directory.to_str(), Some("/r/logs/shop_web_u1"));

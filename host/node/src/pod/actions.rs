@@ -4,9 +4,9 @@ mod start;
 
 pub(crate) use start::{StartError, StartInputs, start};
 
-use super::lifecycle;
 use super::model::{Instance, PodModel, Role, State, spec_at, spec_of};
 use super::probe::{Answer, ProbeKind};
+use super::{lifecycle, restart_all};
 use crate::allocations::Allocations;
 use crate::checkpoint::Checkpoint;
 use crate::config::NodeConfig;
@@ -15,6 +15,7 @@ use crate::container::fields::PodFacts;
 use crate::container::{dns, sandbox};
 use crate::events::{Recorder, Severity, Subject};
 use crate::images::{self, ImageFailure};
+use crate::logs::layout::ContainerLink;
 use crate::objects::Objects;
 use crate::pods::Registry;
 use crate::quantity::Resources;
@@ -166,9 +167,18 @@ pub(crate) async fn instance_of(shared: &Shared, uid: &str, status: ContainerSta
         image: if user_image.is_empty() { status.image.image.into() } else { user_image.as_str().into() },
         image_ref: status.image_ref.into(),
         spec_hash: hash.and_then(|h| u64::from_str_radix(h, 16).ok()).unwrap_or(0),
+        epoch: status.annotations.get(restart_all::EPOCH).and_then(|e| e.parse().ok()).unwrap_or(0),
         user: status.user,
         hook_done: false,
     }
+}
+
+/// The symlink by which log shippers find a container's log.
+pub(crate) fn log_link(shared: &Shared, uid: &str, status: &ContainerStatus) -> Option<ContainerLink> {
+    let (namespace, name) =
+        (status.labels.get(sandbox::POD_NAMESPACE)?, status.labels.get(sandbox::POD_NAME)?);
+    let entry = shared.config.pod_log_dir(namespace, name, uid);
+    ContainerLink::new(&entry, &status.metadata.name, status.metadata.attempt, &status.id)
 }
 
 async fn last_words(shared: &Shared, uid: &str, status: &ContainerStatus) -> String {
@@ -216,8 +226,10 @@ pub(crate) async fn create_sandbox(
     for message in dns.warnings {
         shared.event(&pod, &uid, None, Severity::Warning, "DNSConfigForming", message);
     }
-    let mut config = sandbox::config(&pod, &uid, attempt, &shared.config, dns.config);
     let result = async {
+        let mut config = sandbox::config(&pod, &uid, attempt, &shared.config, dns.config)
+            .map_err(RuntimeError::InvalidArgument)?;
+        config.log_directory = logs::layout::publish(&shared.config, &config.log_directory);
         config.runtime_handler =
             runtime_handler(&shared, &pod, &uid).await.map_err(RuntimeError::Unavailable)?;
         if spec_of(&pod).host_users == Some(false) {
@@ -360,6 +372,9 @@ pub(crate) async fn remove_container(shared: Arc<Shared>, uid: Box<str>, at: usi
     let status = shared.runtime.container_status(&id).await.ok();
     let result = shared.runtime.remove_container(&id).await;
     if let (Ok(()), Some(status)) = (&result, status) {
+        if let Some(link) = log_link(&shared, &uid, &status) {
+            link.remove();
+        }
         let log = status.log_path;
         let message = message_file(&shared.config, &uid, &status.metadata.name, status.metadata.attempt);
         let gone = tokio::task::spawn_blocking(move || {
@@ -406,10 +421,8 @@ pub(crate) async fn forget(shared: Arc<Shared>, m: PodModel, api_uid: Option<Str
         }
     }
     let logs = shared.config.pod_log_dir(m.namespace(), m.name(), &m.uid);
-    if let Err(error) = tokio::fs::remove_dir_all(&logs).await
-        && error.kind() != std::io::ErrorKind::NotFound
-    {
-        tracing::debug!(%error, "a log folder stayed");
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || logs::layout::remove(&logs)).await {
+        tracing::warn!(namespace = m.namespace(), name = m.name(), %error, "cannot remove a pod's logs");
     }
     Outcome::Forgotten(Ok(()))
 }

@@ -8,6 +8,7 @@
 
 use super::model::{ContainerModel, FailedProbe, Farewell, Image, Op, PodModel, Role, SandboxOp, State};
 use super::model::{Stop, Volumes, spec_hash};
+use super::restart_all;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Container;
 
@@ -61,6 +62,8 @@ pub(crate) enum Why {
     SpecChanged,
     /// Its `resizePolicy` wants that for other resources.
     Resized,
+    /// A restart rule restarts all containers.
+    RestartAll,
     Unknown,
 }
 
@@ -230,6 +233,14 @@ fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     if lost {
         return;
     }
+    let mut superseded_runs = false;
+    for (at, c) in m.containers.iter().enumerate().filter(|(_, c)| m.is_superseded(c)) {
+        superseded_runs |= c.is_live() || c.op.is_some();
+        kill_by(c, at, now, Why::RestartAll, plan);
+    }
+    if superseded_runs {
+        return;
+    }
     let ready = sandbox_ready && m.volumes == Volumes::Ready;
     restart_unhealthy(m, now, plan);
     let (to_start, _) = next_to_start(m);
@@ -240,11 +251,11 @@ fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     });
     let ephemeral = m.containers.iter().enumerate().filter(|(_, c)| c.role == Role::Ephemeral);
     for (at, c) in ephemeral.filter(|(_, c)| c.current.is_none()) {
-        start(at, c, ready, now, plan);
+        start(m, at, c, ready, now, plan);
     }
     for at in to_start {
         let Some(c) = m.containers.get(at) else { continue };
-        if start(at, c, ready && !held, now, plan) {
+        if start(m, at, c, ready && !held, now, plan) {
             held |= has_hook(m, at);
         }
     }
@@ -283,7 +294,7 @@ fn create_sandbox(m: &PodModel, attempt: u32, now: Timestamp, plan: &mut Plan) {
 /// Whether anything would run in a new sandbox.
 fn wants_sandbox(m: &PodModel) -> bool {
     let ran_before = m.containers.iter().any(|c| c.current.is_some());
-    if !ran_before {
+    if !ran_before || m.containers.iter().any(|c| m.is_superseded(c)) {
         return true;
     }
     if m.restart_policy() == "Never" {
@@ -328,17 +339,12 @@ pub(crate) fn restarts(m: &PodModel, spec: &Container, c: &ContainerModel) -> bo
     match c.role {
         Role::Sidecar => return true,
         Role::Ephemeral => return false,
+        Role::Init | Role::Main if m.is_superseded(c) => return true,
         Role::Init | Role::Main => {}
     }
     let code = c.current.as_ref().map_or(0, |i| i.exit_code);
-    for rule in spec.restart_policy_rules.iter().flatten() {
-        if let Some(on) = &rule.exit_codes {
-            let listed = on.values.iter().flatten().any(|v| *v == code);
-            let matches = if on.operator == "NotIn" { !listed } else { listed };
-            if matches && rule.action == "Restart" {
-                return true;
-            }
-        }
+    if restart_all::action(spec, code).is_some() {
+        return true;
     }
     match (spec.restart_policy.as_deref().unwrap_or(m.restart_policy()), c.role) {
         ("Never", _) => false,
@@ -347,10 +353,10 @@ pub(crate) fn restarts(m: &PodModel, spec: &Container, c: &ContainerModel) -> bo
     }
 }
 
-/// Whether the current instance belongs to the current sandbox.
+/// Whether the current instance belongs to the current sandbox and epoch.
 fn in_sandbox(m: &PodModel, c: &ContainerModel) -> bool {
     match (&m.sandbox, &c.current) {
-        (Some(s), Some(i)) => i.sandbox_id == s.id,
+        (Some(s), Some(i)) => i.sandbox_id == s.id && (i.epoch >= m.epoch || c.role == Role::Ephemeral),
         _ => false,
     }
 }
@@ -423,7 +429,7 @@ fn restart_unhealthy(m: &PodModel, now: Timestamp, plan: &mut Plan) {
 }
 
 /// Brings one container closer to its start. Returns whether it starts now.
-fn start(at: usize, c: &ContainerModel, ready: bool, now: Timestamp, plan: &mut Plan) -> bool {
+fn start(m: &PodModel, at: usize, c: &ContainerModel, ready: bool, now: Timestamp, plan: &mut Plan) -> bool {
     if c.op.is_some() || c.is_live() {
         return false;
     }
@@ -432,7 +438,13 @@ fn start(at: usize, c: &ContainerModel, ready: bool, now: Timestamp, plan: &mut 
     {
         return false;
     }
-    if let Some(until) = backoff_until(c, now) {
+    let until = if m.is_superseded(c) {
+        let finished = c.current.as_ref().and_then(|i| i.finished_at);
+        finished.and_then(|at| at.saturating_add(restart_all::PAUSE).ok()).filter(|until| *until > now)
+    } else {
+        backoff_until(c, now)
+    };
+    if let Some(until) = until {
         plan.wake_at(until);
         return false;
     }

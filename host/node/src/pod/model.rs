@@ -57,6 +57,8 @@ pub(crate) struct Instance {
     pub(crate) image_ref: Box<str>,
     /// Hash of the part of the spec it was made from.
     pub(crate) spec_hash: u64,
+    /// See [`super::restart_all`].
+    pub(crate) epoch: u32,
     pub(crate) user: Option<ContainerUser>,
     /// The postStart hook is done (or there is none).
     pub(crate) hook_done: bool,
@@ -133,6 +135,8 @@ pub(crate) struct ContainerModel {
     /// Older ones, and whether their removal is under way.
     pub(crate) dead: Vec<(Box<str>, bool)>,
     pub(crate) op: Option<Op>,
+    /// The epoch of the instance that [`Op::Starting`] creates.
+    pub(crate) starting_epoch: u32,
     pub(crate) image: Image,
     pub(crate) pull_backoff: BackOff,
     /// When the last pull failed, and what it said.
@@ -151,6 +155,7 @@ impl ContainerModel {
             previous: None,
             dead: Vec::new(),
             op: None,
+            starting_epoch: 0,
             image: Image::Unknown,
             pull_backoff: BackOff::default(),
             pull_failure: None,
@@ -356,6 +361,8 @@ pub(crate) struct PodModel {
     /// Resources that the pod is to have and does not.
     pub(crate) wanted: Option<Wanted>,
     pub(crate) resizing: Option<Resizing>,
+    /// See [`super::restart_all`].
+    pub(crate) epoch: u32,
 }
 
 impl PodModel {
@@ -392,6 +399,7 @@ impl PodModel {
             start_time: None,
             wanted: None,
             resizing: None,
+            epoch: 0,
         };
         model.take_ephemeral();
         model

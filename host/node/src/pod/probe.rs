@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 
 pub(crate) mod grpc;
 pub(crate) mod http;
+pub(crate) mod metrics;
 
 /// Which probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@
 use super::backoff::go_duration;
 use super::decide::{backoff_until, finished, next_to_start, restarts};
 use super::model::{ContainerModel, Image, Instance, PodModel, Role, State, spec_at, spec_of};
+use super::restart_all;
 use crate::qos;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
@@ -107,6 +108,7 @@ fn container_status(m: &PodModel, at: usize, now: Timestamp) -> Option<core::Con
         state = waiting(reason, message);
     }
     let ready = match c.role {
+        _ if m.is_superseded(c) => false,
         Role::Init => c.current.as_ref().is_some_and(|i| i.state == State::Exited && i.exit_code == 0),
         Role::Sidecar | Role::Main => c.is_started() && c.health.ready,
         Role::Ephemeral => false,
@@ -186,11 +188,14 @@ fn blocked_on(
         }
         _ => {}
     }
-    let waits = backoff_until(c, now).is_some() && c.op.is_none();
+    let waits = backoff_until(c, now).is_some() && c.op.is_none() && !m.is_superseded(c);
     if let Some(failure) = &c.start_failure
         && (!waits || failure.retry_at > now)
     {
         return Some((failure.reason, Some(failure.message.to_string())));
+    }
+    if m.is_superseded(c) {
+        return Some(("RestartingAllContainers", Some("A restart rule restarts all containers".to_owned())));
     }
     waits.then(|| ("CrashLoopBackOff", Some(crash_loop_message(m, c, &spec.name))))
 }
@@ -331,6 +336,7 @@ fn conditions(
         .iter()
         .enumerate()
         .filter(|(_, c)| match c.role {
+            Role::Init | Role::Sidecar if m.is_superseded(c) => true,
             Role::Init => !c.current.as_ref().is_some_and(|i| i.state == State::Exited && i.exit_code == 0),
             Role::Sidecar => !c.is_started() && !mains_began,
             Role::Main | Role::Ephemeral => false,
@@ -340,7 +346,7 @@ fn conditions(
     let has_init = m.containers.iter().any(|c| c.role.is_init());
     if phase == Phase::Succeeded {
         all.set("Initialized", Ok(()), Some("PodCompleted"));
-    } else if !has_init || incomplete.is_empty() || (mains_began && init_done) {
+    } else if !has_init || incomplete.is_empty() || (mains_began && (init_done || m.epoch > 0)) {
         all.set("Initialized", Ok(()), None);
     } else {
         let message = format!("containers with incomplete status: {}", names(&incomplete));
@@ -351,7 +357,8 @@ fn conditions(
         .containers
         .iter()
         .enumerate()
-        .filter(|(_, c)| matches!(c.role, Role::Main | Role::Sidecar) && !(c.is_started() && c.health.ready))
+        .filter(|(_, c)| matches!(c.role, Role::Main | Role::Sidecar))
+        .filter(|(_, c)| m.is_superseded(c) || !(c.is_started() && c.health.ready))
         .filter_map(|(at, _)| m.container_spec(at).map(|s| s.name.as_str()))
         .collect();
     let containers_ready = match phase {
@@ -372,10 +379,19 @@ fn conditions(
 
     match old.iter().find(|c| c.type_ == "PodScheduled") {
         Some(scheduled) => all.out.push(core::PodCondition {
-            observed_generation: scheduled.observed_generation.or(m.pod.metadata.generation),
+            observed_generation: m.pod.metadata.generation.or(scheduled.observed_generation),
             ..scheduled.clone()
         }),
         None => all.set("PodScheduled", Ok(()), None),
+    }
+    let restarts_all = m.is_restarting_all();
+    if m.may_restart_all() && !restarts_all {
+        let reason = match phase {
+            Phase::Succeeded => "PodCompleted",
+            Phase::Failed => "PodFailed",
+            Phase::Pending | Phase::Running => "",
+        };
+        all.set(restart_all::CONDITION, no(reason), None);
     }
     let mut tell = |kind: &str, reason: Option<&str>, message: Option<&str>| {
         all.set(kind, Ok(()), reason);
@@ -383,6 +399,10 @@ fn conditions(
             condition.message = message.map(str::to_owned);
         }
     };
+    if restarts_all {
+        let message = "container exited with restart policy rule";
+        tell(restart_all::CONDITION, Some("RestartAllContainersStarted"), Some(message));
+    }
     if let Some(message) = &m.disruption {
         tell("DisruptionTarget", Some("TerminationByKubelet"), Some(message));
     }

@@ -34,7 +34,7 @@ mod seed;
 mod suspend;
 
 pub(crate) use handle::{ApiSide, Failure, Handle, Published, PublishedContainer, Update};
-use measures::Starting;
+use measures::{Starting, Syncs};
 use pace::Pace;
 pub(crate) use seed::Seed;
 
@@ -63,6 +63,7 @@ pub(crate) struct Worker {
     deletion_grace: Option<i64>,
     volume_tries: u32,
     starting: Starting,
+    syncs: Syncs,
     start_turns: Arc<Semaphore>,
 }
 
@@ -88,6 +89,7 @@ impl Worker {
             deletion_grace: None,
             volume_tries: 0,
             starting,
+            syncs: Syncs::new(!ran),
             start_turns: Arc::new(Semaphore::new(MAX_PARALLEL_STARTS)),
         };
         worker.adopt(seed);
@@ -136,6 +138,7 @@ impl Worker {
     fn step(&mut self, now: Timestamp) -> Option<Timestamp> {
         let mut wake;
         let mut rounds = 0;
+        self.model.advance_epoch();
         loop {
             self.run_probes(now);
             let plan = decide(&self.model, now);
@@ -147,6 +150,7 @@ impl Worker {
                 break;
             }
         }
+        self.syncs.observe(&self.model);
         self.refresh_volumes(now);
         let resize = self.resize(now);
         let mut earliest = |at: Option<Timestamp>| wake = wake.into_iter().chain(at).min();
@@ -296,9 +300,11 @@ impl Worker {
             let (Some(probe), spec) = (state.kind.of(spec).cloned(), spec.clone()) else { continue };
             state.in_flight = true;
             let (shared, id) = (self.shared.clone(), state.container_id.clone());
-            let (at, kind) = (state.at, state.kind);
+            let (at, kind, handle) = (state.at, state.kind, self.handle.clone());
             self.ops.push(Box::pin(async move {
+                let began = std::time::Instant::now();
                 let answer = probe::ask(shared.runtime.as_ref(), &probe, &spec, &id, ip).await;
+                handle.probes.lock().observe(&spec.name, kind, &answer, began.elapsed());
                 Outcome::Probed { at, kind, id, answer }
             }));
         }

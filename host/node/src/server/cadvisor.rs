@@ -7,6 +7,7 @@ use super::exposition::{Exposition, labels};
 use super::routes::Refusal;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
+use crate::pod::worker::Published;
 use crate::{host_facts, qos};
 use axum::extract::State;
 use orlop_container::cri::{
@@ -15,19 +16,17 @@ use orlop_container::cri::{
 
 pub(super) async fn metrics(State(server): State<Server>) -> Result<String, Refusal> {
     let (node, mut out) = (&server.shared, Exposition::default());
-    let capacity = host_facts::capacity(&node.config.root_dir);
+    let capacity = host_facts::capacity(node.config.nodefs());
     out.add("machine_cpu_cores", "", capacity.cpu_millis / 1000);
     out.add("machine_memory_bytes", "", capacity.memory);
     let machine = labels(&[("id", "/")]);
     usage(&mut out, &machine, host_facts::cpu_usage(), host_facts::memory_usage());
     network(&mut out, &machine, &orlop_container::usage::network_of("self"));
     for stats in super::stats::usage(&server).await? {
-        let (m, Some(pod)) =
-            (&stats.metadata, server.registry.get(&stats.metadata.uid).map(|pod| pod.published().pod))
-        else {
-            continue;
-        };
-        let cgroup = qos::cgroup_parent(&node.config.cgroup_root, &pod, &m.uid);
+        let m = &stats.metadata;
+        let Some(published) = server.registry.get(&m.uid).map(|pod| pod.published()) else { continue };
+        let pod = &published.pod;
+        let cgroup = qos::cgroup_parent(&node.config.cgroup_root, pod, &m.uid);
         let about = |container: &str, image: &str, name: &str| {
             let id = format!("{cgroup}/{name}");
             labels(&[
@@ -40,22 +39,41 @@ pub(super) async fn metrics(State(server): State<Server>) -> Result<String, Refu
             ])
         };
         usage(&mut out, &about("", "", ""), stats.cpu, stats.memory);
+        if let Some(since) = published.status.as_ref().and_then(|status| status.start_time.as_ref()) {
+            out.add("container_start_time_seconds", &about("", "", ""), since.0.as_second());
+        }
+        for (container, id) in
+            oom_killed(&published).filter(|(_, id)| stats.containers.iter().all(|c| c.id != *id))
+        {
+            let spec = all_containers(spec_of(pod)).find(|spec| spec.name == container);
+            let image = spec.and_then(|spec| spec.image.clone()).unwrap_or_default();
+            out.add("container_oom_events_total", &about(container, &image, id), 1);
+        }
         // The network is that of the sandbox, which has an image upstream.
         network(&mut out, &about("", "sandbox", &stats.id), &stats.network);
         for c in &stats.containers {
-            let Some(spec) = all_containers(spec_of(&pod)).find(|spec| spec.name == c.metadata.name) else {
+            let Some(spec) = all_containers(spec_of(pod)).find(|spec| spec.name == c.metadata.name) else {
                 continue;
             };
-            let limits = crate::container::config::resources(spec_of(&pod), &spec, node.memory_capacity);
-            container(
-                &mut out,
-                &about(&spec.name, spec.image.as_deref().unwrap_or_default(), &c.id),
-                c,
-                &limits,
-            );
+            let limits = crate::container::config::resources(spec_of(pod), &spec, node.memory_capacity);
+            let of = about(&spec.name, spec.image.as_deref().unwrap_or_default(), &c.id);
+            container(&mut out, &of, c, &limits);
+            if let Some(since) = published.started_at(&c.id) {
+                out.add("container_start_time_seconds", &of, since.as_second());
+            }
         }
     }
     Ok(out.text())
+}
+
+/// Names and IDs of the containers that the OOM killer has ended. Their cgroups are gone, but alerts must see the kill.
+fn oom_killed(pod: &Published) -> impl Iterator<Item = (&str, &str)> {
+    pod.container_statuses().flat_map(|status| {
+        let ends =
+            status.state.iter().chain(&status.last_state).filter_map(|state| state.terminated.as_ref());
+        ends.filter(|end| end.reason.as_deref() == Some("OOMKilled"))
+            .filter_map(|end| Some((status.name.as_str(), end.container_id.as_ref()?.rsplit("://").next()?)))
+    })
 }
 
 fn usage(out: &mut Exposition, of: &str, cpu: CpuUsage, memory: MemoryUsage) {
@@ -64,6 +82,13 @@ fn usage(out: &mut Exposition, of: &str, cpu: CpuUsage, memory: MemoryUsage) {
         &(labels(&[("cpu", "total")]) + of),
         cpu.usage_core_nano_seconds as f64 / 1e9,
     );
+    for (name, nanos) in [
+        ("container_cpu_user_seconds_total", cpu.user_nano_seconds),
+        ("container_cpu_system_seconds_total", cpu.system_nano_seconds),
+    ] {
+        nanos.into_iter().for_each(|nanos| out.add(name, of, nanos as f64 / 1e9));
+    }
+    memory.oom_kills.into_iter().for_each(|kills| out.add("container_oom_events_total", of, kills));
     out.add("container_last_seen", of, cpu.timestamp / 1_000_000_000);
     out.add("container_memory_usage_bytes", of, memory.usage_bytes);
     out.add("container_memory_working_set_bytes", of, memory.working_set_bytes);

@@ -34,7 +34,7 @@ pub(super) async fn push(State(server): State<Server>, body: Body) -> Answer {
     let too_large =
         |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("a manifest has {MOST_BYTES} bytes at most\n"));
     let text = axum::body::to_bytes(body, MOST_BYTES as usize).await.map_err(too_large)?;
-    let manifest = parse(&text, "".as_ref(), &server.shared.config.node_name).map_err(bad)?;
+    let manifest = parse(&text, "".as_ref(), &server.shared.config).map_err(bad)?;
     if !manifest.remark.is_empty() {
         return Err(bad(format!("send one Pod, with each field once: {}", manifest.remark)));
     }

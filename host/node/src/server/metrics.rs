@@ -32,11 +32,24 @@ pub(super) async fn metrics(State(server): State<Server>) -> String {
             }
         }
     }
+    crate::volumes::metrics::add(&mut out, &all);
     for (signal, count) in server.shared.evictions.lock().iter() {
         out.add("kubelet_evictions", &labels(&[("eviction_signal", signal)]), count);
     }
     let more = server.shared.config.server.as_ref().map(|own| (own.metrics)()).unwrap_or_default();
     text(&server.shared.config.node_name, &all) + &out.text() + &more + &Snapshot::take().text(Which::Node)
+}
+
+pub(super) async fn probes(State(server): State<Server>) -> String {
+    let mut out = Exposition::default();
+    for handle in server.registry.all() {
+        let published = handle.published();
+        // Its successor may have the same name, and so the same labels.
+        if !published.over && !handle.is_leaving() {
+            handle.probes.lock().add(&mut out, &published.pod, &handle.uid);
+        }
+    }
+    out.text()
 }
 
 fn text(node: &str, pods: &[Published]) -> String {

@@ -1,7 +1,7 @@
 //! What each path of the node's API answers.
 
 use super::streams::{self, Wants};
-use super::{Server, auth, cadvisor, manifests, metrics, stats, system_logs};
+use super::{Server, auth, cadvisor, health, manifests, metrics, stats, system_logs};
 use crate::logs::{LogOptions, follow};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::worker::{Handle, PublishedContainer};
@@ -105,7 +105,7 @@ struct PodPath {
 /// The whole API; nothing of it answers before [`auth`] has let the request in.
 pub(super) fn router(server: Server) -> Router {
     Router::new()
-        .route("/healthz", get(|| async { "ok" }))
+        .route("/healthz", get(health::healthz))
         .route("/pods", get(|State(server): State<Server>| async move { server.pods(false) }))
         .route("/runningpods", get(|State(server): State<Server>| async move { server.pods(true) }))
         .route("/runningpods/", get(|State(server): State<Server>| async move { server.pods(true) }))
@@ -125,6 +125,8 @@ pub(super) fn router(server: Server) -> Router {
         .route("/manifests", get(manifests::list).post(manifests::push))
         .route("/manifests/{namespace}/{name}", delete(manifests::remove))
         .route("/metrics/cadvisor", get(cadvisor::metrics))
+        .route("/metrics/probes", get(metrics::probes))
+        .route("/metrics/slis", get(health::slis))
         .route("/metrics/resource", get(stats::resource_metrics))
         .fallback(|| async { (StatusCode::NOT_FOUND, "404 page not found") })
         .layer(from_fn_with_state(server.clone(), auth::authorize))

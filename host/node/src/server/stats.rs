@@ -4,6 +4,7 @@ use super::Server;
 use super::routes::{Answer, Query, Refusal, json_answer};
 use crate::eviction::storage::Storage;
 use crate::host_facts;
+use crate::pod::worker::Published;
 use crate::usage::Usage;
 use crate::volumes::space;
 use axum::extract::State;
@@ -12,7 +13,8 @@ use http::StatusCode;
 use jiff::Timestamp;
 use nix::sys::statvfs::{Statvfs, statvfs};
 use orlop_container::cri::{
-    CpuUsage, FilesystemUsage, MemoryUsage, PodSandboxFilter, PodSandboxState, PodSandboxStats,
+    CpuUsage, FilesystemUsage, MemoryUsage, NetworkInterfaceUsage, PodSandboxFilter, PodSandboxState,
+    PodSandboxStats,
 };
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -53,23 +55,40 @@ fn memory(m: &MemoryUsage) -> Value {
     out
 }
 
-fn pod(rates: &Usage, p: &PodSandboxStats, everything: bool) -> Value {
-    let containers = p.containers.iter().map(
-        |c| json!({"name": c.metadata.name, "cpu": cpu(rates, &c.id, c.cpu), "memory": memory(&c.memory)}),
-    );
+/// All interfaces, and the counters of the default one beside them.
+fn network(interfaces: &[NetworkInterfaceUsage], default: &str) -> Value {
+    let counters = |n: &NetworkInterfaceUsage| {
+        json!({
+            "name": n.name, "rxBytes": n.rx_bytes, "rxErrors": n.rx_errors,
+            "txBytes": n.tx_bytes, "txErrors": n.tx_errors
+        })
+    };
+    let mut out = interfaces.iter().find(|n| n.name == default).map_or_else(|| json!({"name": ""}), counters);
+    out["time"] = json!(Timestamp::now());
+    out["interfaces"] = interfaces.iter().map(counters).collect();
+    out
+}
+
+fn published(server: &Server, p: &PodSandboxStats) -> Published {
+    server.registry.get(&p.metadata.uid).map(|pod| pod.published()).unwrap_or_default()
+}
+
+fn pod(server: &Server, p: &PodSandboxStats, everything: bool) -> Value {
+    let (rates, published) = (&server.shared.usage, published(server, p));
+    let containers = p.containers.iter().map(|c| {
+        json!({
+            "name": c.metadata.name, "startTime": published.started_at(&c.id),
+            "cpu": cpu(rates, &c.id, c.cpu), "memory": memory(&c.memory),
+        })
+    });
     let mut out = json!({
         "podRef": {"name": p.metadata.name, "namespace": p.metadata.namespace, "uid": p.metadata.uid},
+        "startTime": published.status.as_ref().map(|status| &status.start_time),
         "cpu": cpu(rates, &p.id, p.cpu), "memory": memory(&p.memory),
         "containers": containers.collect::<Vec<_>>(),
     });
     if everything {
-        let interfaces = p.network.iter().map(|n| {
-            json!({
-                "name": n.name, "rxBytes": n.rx_bytes, "rxErrors": n.rx_errors,
-                "txBytes": n.tx_bytes, "txErrors": n.tx_errors
-            })
-        });
-        out["network"] = json!({"interfaces": interfaces.collect::<Vec<_>>()});
+        out["network"] = network(&p.network, "eth0");
         out["process_stats"] = json!({"process_count": p.pids});
     }
     out
@@ -89,7 +108,6 @@ async fn add_storage(server: &Server, stats: &PodSandboxStats, out: &mut Value) 
     let storage = Storage::measure(&server.shared, &pod.pod, stats).await;
     let used = |(bytes, inodes): (u64, u64)| json!({"time": Timestamp::now(), "usedBytes": bytes, "inodesUsed": inodes});
     let folder = |usage: &FilesystemUsage| used((usage.used_bytes, usage.inodes_used));
-    out["startTime"] = json!(pod.status.as_ref().map(|status| &status.start_time));
     out["ephemeral-storage"] = used(storage.total());
     for (at, c) in stats.containers.iter().enumerate() {
         out["containers"][at]["rootfs"] = storage.layers.get(&c.metadata.name).map(folder).into();
@@ -115,9 +133,9 @@ pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answe
     let everything = !query.flag(&["only_cpu_and_memory"]);
     let rates = &server.shared.usage;
     let stats = usage(&server).await?;
-    let mut pods: Vec<Value> = stats.iter().map(|p| pod(rates, p, everything)).collect();
+    let mut pods: Vec<Value> = stats.iter().map(|p| pod(&server, p, everything)).collect();
     let mut node = json!({
-        "nodeName": server.shared.config.node_name,
+        "nodeName": server.shared.config.node_name, "startTime": host_facts::boot_time(),
         "cpu": cpu(rates, "", host_facts::cpu_usage()), "memory": memory(&host_facts::memory_usage()),
     });
     if everything {
@@ -127,9 +145,12 @@ pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answe
         .await;
         let (root, (left, all)) = (&server.shared.config.root_dir, host_facts::pids());
         let images = server.shared.runtime.image_folder().await;
-        node["fs"] = statvfs(root).map(|s| filesystem(&s)).unwrap_or_default();
+        node["fs"] = statvfs(server.shared.config.nodefs()).map(|s| filesystem(&s)).unwrap_or_default();
         node["runtime"]["imageFs"] =
             statvfs(images.as_ref().unwrap_or(root)).map(|s| filesystem(&s)).unwrap_or_default();
+        node["runtime"]["containerFs"] = node["runtime"]["imageFs"].clone();
+        let default = host_facts::default_interface().unwrap_or_else(|| "eth0".to_owned());
+        node["network"] = network(&orlop_container::usage::network_of("self"), &default);
         node["rlimit"] = json!({"maxpid": all, "curproc": all - left});
     }
     Ok(json_answer(&json!({"node": node, "pods": pods})))
@@ -175,6 +196,15 @@ pub(super) async fn resource_metrics(State(server): State<Server>) -> Answer {
         for Sample { labels, cpu, memory } in samples {
             let at = cpu.timestamp / 1_000_000;
             let _ = writeln!(out, "{scope}_memory_working_set_bytes{labels} {memory} {at}");
+        }
+    }
+    out.push_str("# TYPE container_start_time_seconds gauge\n");
+    for p in &pods {
+        let published = published(&server, p);
+        for (c, since) in p.containers.iter().filter_map(|c| Some((c, published.started_at(&c.id)?))) {
+            let (name, since) = (&c.metadata.name, since.as_second());
+            let _ =
+                writeln!(out, "container_start_time_seconds{{container=\"{name}\",{}}} {since}", of_pod(p));
         }
     }
     Ok(out.into_response())

@@ -70,3 +70,20 @@ async fn containers_get_other_resources() {
     assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 1, "once is enough");
     c.stop().await;
 }
+
+#[tokio::test]
+async fn a_running_init_container_is_resized() {
+    let init =
+        |cpu: &str| json!([{"name": "i", "image": "busybox:1", "resources": {"requests": {"cpu": cpu}}}]);
+    let reported =
+        |pod: &Value| pod["status"]["initContainerStatuses"][0]["resources"]["requests"]["cpu"].clone();
+    let mut c = Cluster::new();
+    c.start();
+    c.create("web", json!({"initContainers": init("100m"), "containers": one()["containers"]}));
+    c.until("web", "it runs", |pod| reported(pod) == "100m").await;
+    let id = c.runtime.running("i").remove(0);
+    c.api.modify(&PODS, "default", "web", |pod| pod["spec"]["initContainers"] = init("200m")).unwrap();
+    c.until("web", "it is resized", |pod| reported(pod) == "200m").await;
+    assert_eq!((c.runtime.config_of(&id).resources.cpu_shares, c.runtime.running("i")), (204, vec![id]));
+    c.stop().await;
+}

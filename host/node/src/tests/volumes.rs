@@ -52,3 +52,27 @@ async fn volumes_of_the_first_release_keep_working() {
     c.until_ready("kept").await;
     c.stop().await;
 }
+
+#[tokio::test]
+async fn volumes_and_logs_are_where_the_kubelet_has_them_and_go_with_the_pod() {
+    let mut c = Cluster::new();
+    let data = bind(&c, "pv", &json!({CREATE_ON: "node-a"}));
+    let foreign = [c.config.kubelet_dir.join("pods/other"), c.config.log_root.join("pods/a_b_other")];
+    foreign.iter().for_each(|directory| std::fs::create_dir_all(directory).unwrap());
+    let mut spec = user_of("pv");
+    spec["volumes"].as_array_mut().unwrap().push(json!({"name": "work", "emptyDir": {}}));
+    c.start();
+    let uid = c.create("web", spec);
+    c.until_ready("web").await;
+    std::fs::write(data.join("f"), "kept").unwrap();
+    let pod = c.config.kubelet_dir.join("pods").join(&uid);
+    let logs = c.config.log_root.join(format!("pods/default_web_{uid}"));
+    let link = c.config.log_root.join(format!("containers/web_default_c-{}.log", c.runtime.running("c")[0]));
+    assert!(pod.join("volumes/kubernetes.io~local-volume/pv/f").exists());
+    assert!(pod.join("volumes/kubernetes.io~empty-dir/work").is_dir());
+    assert_eq!(std::fs::read_link(&link).unwrap(), logs.join("c/0.log"));
+    c.delete("web").await;
+    eventually("its files are gone", || !(pod.exists() || logs.exists() || link.is_symlink())).await.unwrap();
+    assert!(data.join("f").exists() && foreign.iter().all(|directory| directory.exists()));
+    c.stop().await;
+}

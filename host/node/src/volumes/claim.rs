@@ -3,7 +3,7 @@
 //! Where it is, is noted in the folder of the pod once it is set up, so that the pod keeps it while no master answers, and after
 //! its claim was deleted.
 
-use super::kind::{self, Access, Context, Kind, Place, Prepared};
+use super::kind::{self, Access, Context, Identity, Kind, Place, Prepared};
 use crate::api::{CLAIMS, NODES, VOLUMES};
 use crate::notes;
 use crate::pod::ephemeral::all_containers;
@@ -14,7 +14,11 @@ use k8s_openapi::api::core::v1::{
 };
 use orlop_apimachinery::{NodeSelector, Object};
 use serde::{Deserialize, Serialize};
+use std::path::Path;
 use std::sync::Arc;
+
+/// Extension of the note that has the name of a `local` PersistentVolume.
+const LOCAL: &str = "local";
 
 /// The PersistentVolume of a claim.
 #[derive(Serialize, Deserialize)]
@@ -93,6 +97,9 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     let place = Place { path: path.clone(), access };
     let step = move || {
         step()?;
+        if bound.spec.local.is_some() {
+            notes::write(&note.with_extension(LOCAL), &bound.name)?;
+        }
         if is_remote {
             return notes::write(&description, &bound);
         }
@@ -100,6 +107,19 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         std::os::unix::fs::symlink(path, note)
     };
     Ok((place, Box::new(step)))
+}
+
+/// What the claim with this note was set up as, at `path`. Blocks.
+pub(super) fn identity(note: &Path, path: &Path, local_path_dir: &Path) -> Identity {
+    if let Some(bound) = notes::read::<Bound>(&note.with_extension("json")) {
+        return Identity { plugin: if bound.spec.nfs.is_some() { "nfs" } else { "csi" }, name: bound.name };
+    }
+    // Release 0.1 did not note the name, but the directory of a `local-path` volume has it.
+    let directory = path.file_name().filter(|_| path.parent() == Some(local_path_dir));
+    match notes::read(&note.with_extension(LOCAL)).or_else(|| Some(directory?.to_str()?.to_owned())) {
+        Some(name) => Identity { plugin: "local-volume", name },
+        None => Identity { plugin: "host-path", name: String::new() },
+    }
 }
 
 /// The volume of a claim, where the two name each other and it is for this node.

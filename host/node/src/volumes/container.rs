@@ -1,10 +1,9 @@
 //! What one container gets of the volumes of its pod.
 
 use super::kind::{Access, Place};
-use super::{ImageVolumes, Mounted, VolumeSet, nested, subpath, teardown};
+use super::{ImageVolumes, Mounted, VolumeSet, layout, nested, subpath, teardown};
 use crate::container::config::message_path;
 use k8s_openapi::api::core::v1::{Container, VolumeDevice, VolumeMount};
-use nix::mount::MsFlags;
 use orlop_container::cri::{Device, Mount, MountPropagation};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,12 +12,12 @@ impl Mounted {
     fn place(&self, volume: &str, container: &Container) -> Result<&Place, String> {
         let missing =
             || format!("cannot find volume {volume:?} to mount into container {:?}", container.name);
-        self.0.get(volume).ok_or_else(missing)
+        self.places.get(volume).ok_or_else(missing)
     }
 
     /// Where a volume is.
     pub(crate) fn path(&self, volume: &str) -> Option<&Path> {
-        self.0.get(volume).map(|place| place.path.as_path())
+        self.places.get(volume).map(|place| place.path.as_path())
     }
 
     /// The block devices of a container.
@@ -48,6 +47,7 @@ impl VolumeSet {
     ) -> Result<Vec<Mount>, String> {
         let mut mounts = Vec::new();
         let mut pins = Vec::new();
+        let mut shared = Vec::new();
         for (i, vm) in container.volume_mounts.iter().flatten().enumerate() {
             let sub = match (vm.sub_path.as_deref(), vm.sub_path_expr.as_deref()) {
                 (Some(sub), _) if !sub.is_empty() => Some(sub.to_owned()),
@@ -85,12 +85,13 @@ impl VolumeSet {
                     ));
                 }
             }
-            if vm.mount_propagation.as_deref().is_some_and(|mode| mode != "None")
-                && host.starts_with(&self.config.kubelet_dir)
-            {
-                share(&self.config.kubelet_dir).map_err(|e| {
-                    format!("cannot let mounts pass through {}: {e}", self.config.kubelet_dir.display())
-                })?;
+            let is_own = host.starts_with(self.config.pod_dir(uid));
+            // Runtimes look the path up in the mount table, so it must not lead through symlinks.
+            let resolved = host.parent().filter(|_| is_own).and_then(|kind| kind.canonicalize().ok());
+            let host = &resolved.zip(host.file_name()).map_or(host.clone(), |(kind, name)| kind.join(name));
+            if vm.mount_propagation.as_deref().is_some_and(|mode| mode != "None") {
+                let kubelet_dir = Some(&self.config.kubelet_dir).filter(|dir| host.starts_with(dir));
+                shared.extend(if is_own { Some(host) } else { kubelet_dir }.cloned());
             }
             let host_path = match sub {
                 None => host.clone(),
@@ -117,12 +118,17 @@ impl VolumeSet {
                 ..Mount::default()
             });
         }
-        let is_ours =
-            |vm: &VolumeMount| mounted.0.get(&vm.name).is_some_and(|place| place.access == Access::Managed);
+        let is_ours = |vm: &VolumeMount| {
+            mounted.places.get(&vm.name).is_some_and(|place| place.access == Access::Managed)
+        };
         let ours: Vec<bool> = container.volume_mounts.iter().flatten().map(is_ours).collect();
         let managed = ["/etc/hosts".to_owned(), message_path(container).to_owned()];
         let name = container.name.clone();
         tokio::task::spawn_blocking(move || {
+            for dir in shared {
+                layout::share(&dir)
+                    .map_err(|e| format!("cannot enable mount propagation for {}: {e}", dir.display()))?;
+            }
             for (volume, sub, target, volume_name) in pins {
                 // A pin of an earlier start may show a folder that was replaced since.
                 repin(&volume, &sub, &target).map_err(|e| {
@@ -149,21 +155,6 @@ impl VolumeSet {
         .await
         .map_err(|e| e.to_string())?
     }
-}
-
-/// Makes what a storage driver mounts in its container show on the node. With systemd all mounts are like that.
-fn share(dir: &Path) -> io::Result<()> {
-    static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-    let _turn = TURN.lock();
-    if orlop_container::mount_table::is_shared(dir)? {
-        return Ok(());
-    }
-    let mount =
-        |flags| nix::mount::mount(Some(dir), dir, None::<&str>, flags | MsFlags::MS_REC, None::<&str>);
-    if !teardown::is_mount(dir)? {
-        mount(MsFlags::MS_BIND)?;
-    }
-    Ok(mount(MsFlags::MS_SHARED)?)
 }
 
 fn repin(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {

@@ -33,6 +33,14 @@ pub(super) struct Place {
     pub(super) access: Access,
 }
 
+/// The plugin and the name under which the kubelet would set a volume up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Identity {
+    pub(super) plugin: &'static str,
+    /// For a claim, that of its PersistentVolume.
+    pub(super) name: String,
+}
+
 /// What touches the disk. It may block, and to do it again changes nothing.
 pub(super) type Step = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
@@ -127,6 +135,21 @@ pub(super) fn of_persistent(v: &PersistentVolumeSpec) -> Result<&dyn Kind, Strin
         .or(some(&v.nfs))
         .or(some(&v.csi))
         .ok_or_else(|| unsupported(&serde_json::json!(v)))
+}
+
+/// The name of a volume's plugin in the kubelet, after `kubernetes.io/`; a claim has none of its own.
+pub(super) fn plugin(v: &Volume) -> Option<&'static str> {
+    let plugins = [
+        (v.config_map.is_some(), "configmap"),
+        (v.csi.is_some(), "csi"),
+        (v.downward_api.is_some(), "downward-api"),
+        (v.empty_dir.is_some(), "empty-dir"),
+        (v.host_path.is_some(), "host-path"),
+        (v.nfs.is_some(), "nfs"),
+        (v.projected.is_some(), "projected"),
+        (v.secret.is_some(), "secret"),
+    ];
+    plugins.into_iter().find_map(|(is, name)| is.then_some(name))
 }
 
 fn unsupported(volume: &serde_json::Value) -> String {

@@ -24,11 +24,12 @@ pub(super) fn is_mounted(folder: &Path) -> io::Result<bool> {
 
 /// Mounts a tmpfs of at most `size` bytes (0: half the machine's memory) that is never swapped out where the
 /// kernel can see to that. Idempotent.
-pub(super) fn mount_at(folder: &Path, size: i64) -> io::Result<()> {
+pub(crate) fn mount_at(folder: &Path, size: i64) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     if is_mounted(folder)? {
         return Ok(());
     }
+    let _stable = super::teardown::MOUNTS.read();
     let options = if size > 0 { format!("mode=1777,size={size}") } else { "mode=1777".to_owned() };
     let once = |options: &str| mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::empty(), Some(options));
     match once(&format!("{options},noswap")) {

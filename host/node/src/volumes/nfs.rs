@@ -2,10 +2,11 @@
 
 use super::kind::{Access, Context, Kind, Place, Prepared};
 use super::teardown::is_mount;
+use crate::pod::model::spec_of;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::NFSVolumeSource;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Command;
 
@@ -15,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 #[async_trait]
 impl Kind for NFSVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
-        let (path, read_only) = (cx.path("nfs"), self.read_only == Some(true) || cx.is_read_only());
+        let (path, read_only) = (mount_point(cx), self.read_only == Some(true) || cx.is_read_only());
         let server = if self.server.parse::<std::net::Ipv6Addr>().is_ok() {
             format!("[{}]", self.server)
         } else {
@@ -37,6 +38,17 @@ impl Kind for NFSVolumeSource {
             Box::new(|| Ok(())),
         ))
     }
+}
+
+/// A claim is mounted under the name of its PersistentVolume, except in a pod of release 0.1 or if that name is taken.
+fn mount_point(cx: &Context<'_>) -> PathBuf {
+    let path = cx.path("nfs");
+    let Some(bound) = cx.bound else { return path };
+    cx.set.publish(cx.uid, &["nfs"]);
+    let mut volumes = spec_of(cx.pod).volumes.iter().flatten();
+    let is_taken = volumes.any(|other| other.name == bound.name && other.name != cx.name);
+    let is_published = path.parent().is_some_and(Path::is_symlink);
+    if is_published && !is_taken { path.with_file_name(&bound.name) } else { path }
 }
 
 async fn mount(source: &str, target: &Path, options: &str) -> io::Result<()> {

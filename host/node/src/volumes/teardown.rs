@@ -8,6 +8,9 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
+/// Written while the mounts below a directory are replaced by copies, and read by whoever mounts or unmounts there.
+pub(super) static MOUNTS: parking_lot::RwLock<()> = parking_lot::RwLock::new(());
+
 /// Whether something is mounted at `path`, without asking what is there: its server may be gone.
 pub(crate) fn is_mount(path: &Path) -> io::Result<bool> {
     let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(true) };
@@ -19,19 +22,25 @@ pub(crate) fn is_mount(path: &Path) -> io::Result<bool> {
     Ok(mount_table::below(&path)?.iter().any(|p| p.as_os_str().as_bytes() == path.as_os_str().as_bytes()))
 }
 
-/// Unmounts what is mounted below `dir` and removes it. Idempotent.
+/// Unmounts what is mounted below `dir` and removes it. If `dir` is a symlink, only that is removed. Idempotent.
 pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
-    let dir = match dir.canonicalize() {
-        Ok(dir) => dir,
+    let (parent, name) = dir.parent().zip(dir.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    let dir = match parent.canonicalize() {
+        Ok(parent) => parent.join(name),
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(e) => return Err(e),
     };
+    let stable = MOUNTS.read();
     for point in mount_table::below(&dir)?.iter().rev() {
         // The mount goes at once, but the call may then wait for a server that is gone.
         let (point, (tell, told)) = (point.clone(), std::sync::mpsc::channel());
         std::thread::Builder::new()
             .spawn(move || tell.send(umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)))?;
-        told.recv_timeout(std::time::Duration::from_secs(5)).unwrap_or(Ok(()))?;
+        match told.recv_timeout(std::time::Duration::from_secs(5)).unwrap_or(Ok(())) {
+            // It went with a peer that was unmounted before.
+            Err(nix::Error::EINVAL | nix::Error::ENOENT) => {}
+            result => result?,
+        }
     }
     if !mount_table::below(&dir)?.is_empty() {
         return Err(io::Error::new(
@@ -39,6 +48,7 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
             "something is still mounted in the pod's folder",
         ));
     }
+    drop(stable);
     orlop_container::tree::remove(&dir)
 }
 

@@ -9,6 +9,9 @@ use std::time::Duration;
 /// See the module.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct DiskArgs {
+    /// Directory in which container logs are written to `pods/`, with symlinks in `containers/`
+    #[arg(long, value_name = "DIR", default_value = "/var/log")]
+    pub(crate) container_log_root: std::path::PathBuf,
     /// Size at which a container's log is rotated; a negative one never rotates
     #[arg(long, value_name = "QUANTITY", default_value = "10Mi", allow_negative_numbers = true, value_parser = max_size)]
     pub(crate) container_log_max_size: Size,

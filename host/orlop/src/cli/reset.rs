@@ -18,7 +18,7 @@ pub(crate) struct ResetArgs {
     keep_images: bool,
 }
 
-/// Removes containers, images, mounts, network devices, iptables rules and cgroups. Objects and
+/// Removes containers, images, logs, mounts, network devices, iptables rules and cgroups. Objects and
 /// keys stay. Tries everything before it fails; may be run again.
 ///
 /// # Errors
@@ -47,6 +47,7 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
             )
         })?;
     }
+    let cni = runtime.block_on(driver::cleanup_cni(layout));
     let cleanup = if keep_images { orlop_container::cleanup_pods } else { orlop_container::cleanup_all };
     let containers = cleanup(&layout.containers(), &layout.run()).context("cannot remove every container");
     let rules =
@@ -56,8 +57,11 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     let network =
         runtime.block_on(Network::cleanup_all(layout.network(None))).context("cannot remove the pod network");
     let cgroups = remove_cgroups(layout).context("cannot remove the cgroups of pods");
-    let volumes = crate::folders::remove_mounts_below(&layout.node());
-    containers.and(rules).and(policies).and(network).and(volumes).and(cgroups)
+    // The node's directory stays if this fails: nothing else records which files are its own.
+    let volumes = orlop_node::remove_pod_files(&layout.node())
+        .context("cannot remove the logs and volumes of pods")
+        .and_then(|()| crate::folders::remove_mounts_below(&layout.node()));
+    containers.and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }
 
 /// Also of pods that the runtime had not begun yet: each has a folder for logs before it has a cgroup.

@@ -61,6 +61,7 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, tasks: &Tasks) -> Resu
     tasks.tracker.spawn(client.follow_masters(told, tasks.cancel.clone()));
 
     tasks.tracker.spawn(orlop_join::follow::follow(client.clone(), keys.clone(), tasks.cancel.clone()));
+    certificates::metrics::report(&keys);
     let (renewing, cancel) = (keys.clone(), tasks.cancel.clone());
     let (name, ip, renewer) = (settings.name.clone(), settings.ip, client.clone());
     tasks.tracker.spawn(async move {

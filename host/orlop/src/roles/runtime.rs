@@ -4,11 +4,12 @@ use super::Tasks;
 use super::pod_network::PodBridge;
 use super::settings::NodeSettings;
 use crate::cli::runtime::registries;
-use crate::driver::{self, Driver};
+use crate::driver::{self, Driver, cleanup_cni};
 use crate::embedded;
 use anyhow::{Context, Result, ensure};
+use orlop_container::cni::CniNetwork;
 use orlop_container::{
-    Registries, RemoteConfig, RemoteRuntime, RuncConfig, RuncRuntime, Runtime, RuntimeError,
+    PodNetwork, Registries, RemoteConfig, RemoteRuntime, RuncConfig, RuncRuntime, Runtime, RuntimeError,
 };
 use orlop_doctor::Code;
 use std::path::Path;
@@ -31,10 +32,21 @@ impl Chosen {
         let (args, layout) = (&settings.args.runtime, &settings.layout);
         let driver = Driver::choose(args.runtime.as_ref(), layout).await?;
         let Driver::Remote(socket) = &driver else {
-            ensure!(!args.cni, "--cni takes containerd or CRI-O: name its socket by --runtime");
+            if args.cni != layout.cni().exists() {
+                let (with, other) = if args.cni { ("without", "with") } else { ("with", "without") };
+                ensure!(
+                    !driver.has_pods(layout).await,
+                    "this node has pods that were started {with} --cni: drain it and run `orlop reset` before it runs {other} --cni"
+                );
+                cleanup_cni(layout).await?;
+            }
             driver.remember(layout)?;
-            return Ok(Self { remote: None, has_network: false });
+            return Ok(Self { remote: None, has_network: args.cni });
         };
+        ensure!(
+            args.cni_conf_dir.is_none() && args.cni_bin_dir.is_empty(),
+            "{driver} has CNI's directories in its own configuration: remove --cni-conf-dir and --cni-bin-dir"
+        );
         ensure!(
             args.runtime_handler.is_empty()
                 && args.registry_mirror.is_empty()
@@ -85,8 +97,18 @@ impl Chosen {
             }
             return Ok(remote);
         }
+        let network: Arc<dyn PodNetwork> = if self.has_network {
+            let cni = Arc::new(CniNetwork::open(args.cni_config(layout)?).context("cannot use --cni")?);
+            let of_task = cni.clone();
+            tasks
+                .tracker
+                .spawn(tasks.cancel.clone().run_until_cancelled_owned(async move { of_task.run().await }));
+            cni
+        } else {
+            Arc::new(bridge)
+        };
         let config = RuncConfig {
-            network: Some(Arc::new(bridge)),
+            network: Some(network),
             registries: Registries {
                 insecure: args.insecure_registry,
                 mirrors: args.registry_mirror,

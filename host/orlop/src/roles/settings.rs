@@ -227,6 +227,7 @@ pub(super) fn detect(layout: &Layout) -> Detected {
 
 fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Result<NodeConfig> {
     let mut config = NodeConfig::new(name, ip, layout.node());
+    config.log_root = std::path::absolute(&args.disk.container_log_root)?;
     config.log_rotation = args.disk.log_rotation();
     config.image_collection = args.disk.image_collection()?;
     config.resolv_conf = args.resolv_conf.clone().into();
@@ -239,6 +240,7 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
         format!("cannot use {} for volumes; choose a folder by --local-path-dir", volumes.display())
     })?;
     config.static_pod_dir = Some(manifests);
+    config.validate_pod = orlop_apiserver::validate_pod;
     config.sysctls = SysctlAllowlist::with_unsafe(&args.allowed_unsafe_sysctls)
         .context("cannot use --allowed-unsafe-sysctls")?;
     args.resources.apply(&mut config)?;

@@ -54,11 +54,20 @@ impl Cgroups {
         } else {
             of_cpu("usage_usec") * 1000
         };
+        let modes = if v1 { text("cpuacct", "cpuacct.stat") } else { cpu_stat.clone() };
+        let in_mode = |mode: &str| match v1 {
+            // In hundredths of a second.
+            true => optional_field(&modes, mode).map(|ticks| ticks * 10_000_000),
+            false => optional_field(&modes, &format!("{mode}_usec")).map(|micros| micros * 1000),
+        };
+        let events = text("memory", if v1 { "memory.oom_control" } else { "memory.events" });
         let pids = self.folder("pids", path).and_then(|f| read_number(&f.join("pids.current"))).unwrap_or(0);
         Some(CgroupStats {
             cpu: CpuUsage {
                 timestamp: now,
                 usage_core_nano_seconds: cpu,
+                user_nano_seconds: in_mode("user"),
+                system_nano_seconds: in_mode("system"),
                 periods: of_cpu("nr_periods"),
                 throttled_periods: of_cpu("nr_throttled"),
                 throttled_nano_seconds: if v1 {
@@ -79,6 +88,7 @@ impl Cgroups {
                 rss_bytes: field(if v1 { "total_rss" } else { "anon" }),
                 page_faults: field(&format!("{prefix}pgfault")),
                 major_page_faults: field(&format!("{prefix}pgmajfault")),
+                oom_kills: optional_field(&events, "oom_kill"),
             },
             pids,
         })
@@ -86,10 +96,13 @@ impl Cgroups {
 }
 
 fn flat_field(text: &str, name: &str) -> u64 {
+    optional_field(text, name).unwrap_or(0)
+}
+
+fn optional_field(text: &str, name: &str) -> Option<u64> {
     text.lines()
         .find_map(|line| line.split_once(' ').filter(|(key, _)| *key == name))
         .and_then(|(_, value)| value.trim().parse().ok())
-        .unwrap_or(0)
 }
 
 fn read_number(path: &Path) -> Option<u64> {

@@ -139,6 +139,10 @@ pub struct CpuUsage {
     pub timestamp: i64,
     /// CPU time used since creation, ns.
     pub usage_core_nano_seconds: u64,
+    /// The part in user mode, ns; `None` where it is not known.
+    pub user_nano_seconds: Option<u64>,
+    /// The part in the kernel, likewise.
+    pub system_nano_seconds: Option<u64>,
     /// Periods in which it ran under a quota.
     pub periods: u64,
     /// Those in which it used the quota up.
@@ -168,6 +172,8 @@ pub struct MemoryUsage {
     pub page_faults: u64,
     /// Major page faults.
     pub major_page_faults: u64,
+    /// Processes that the OOM killer has killed; `None` where it is not known.
+    pub oom_kills: Option<u64>,
 }
 
 /// CRI's FilesystemUsage.

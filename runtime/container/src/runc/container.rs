@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE};
+use serde_json::json;
 
 use super::records::{ContainerRecord, SandboxRecord, VERSION, save};
 use super::sandbox::KILLED;
 use super::selinux::Labels;
 use super::users::{self, Mapped};
-use super::{Container, Inner, Phase, apparmor, blocking, facts, mounts, new_id, now, shim, volumes};
+use super::{
+    Container, Inner, Phase, apparmor, blocking, declared_volumes, facts, mounts, new_id, now, shim, volumes,
+};
 use crate::cri::{
     ContainerConfig, ContainerEventType, ContainerState, ContainerStatus, LinuxContainerResources,
     NamespaceMode, SecurityProfile,
@@ -118,6 +121,15 @@ fn prepare(
             .map_err(|e| RuntimeError::io(format!("create {}", parent.display()), e))?;
     }
     let mut spec = spec(inner, pod, &config, &image.config, &user, &rootfs, &cgroup)?;
+    let declared =
+        declared_volumes::create(&folder, &rootfs, image.config.volumes.keys(), &config.mounts, users)?;
+    if let Some(mounts) = spec["mounts"].as_array_mut() {
+        // First, so that they hide no other mount, whichever symlinks lead to it.
+        let binds = declared.iter().map(|(source, destination)| {
+            json!({"destination": destination, "type": "bind", "source": source, "options": ["rbind", "rprivate", "rw"]})
+        });
+        mounts.splice(..0, binds);
+    }
     if let Some(profile) = profile {
         spec["process"]["apparmorProfile"] = profile.into();
     }
@@ -125,6 +137,7 @@ fn prepare(
         let of_pod =
             ["hostname", "resolv.conf", "shm"].map(|name| inner.folders.sandbox_run(&pod.id).join(name));
         let own = config.mounts.iter().filter(|mount| mount.selinux_relabel).map(|mount| &mount.host_path);
+        let own = own.chain(declared.iter().map(|(source, _)| source));
         own.chain(&of_pod).filter(|path| path.exists()).try_for_each(|path| labels.relabel(path))?;
         spec["process"]["selinuxLabel"] = labels.process.into();
         spec["linux"]["mountLabel"] = labels.files.into();
@@ -196,9 +209,10 @@ fn spec(
         },
         _ => 0,
     };
-    let own_network = pod_options.network == NamespaceMode::Pod;
+    let hostname = super::sandbox::hostname(&pod.config);
     let mut files = vec![(run.join("resolv.conf"), "/etc/resolv.conf")];
-    if own_network {
+    // Release 0.1 wrote none for a pod on the host's network.
+    if run.join("hostname").exists() {
         files.push((run.join("hostname"), "/etc/hostname"));
     }
     let shm = (pod_options.ipc == NamespaceMode::Pod).then(|| run.join("shm"));
@@ -220,7 +234,7 @@ fn spec(
         user,
         rootfs,
         cgroup_path: cgroup,
-        hostname: if own_network { &pod.config.hostname } else { "" },
+        hostname: &hostname,
         shm: shm.as_deref(),
         files: &files,
         pid_of,

@@ -87,6 +87,14 @@ fn own_network(config: &PodSandboxConfig) -> bool {
     config.security_context.namespace_options.network == NamespaceMode::Pod
 }
 
+/// For `/etc/hostname` and `HOSTNAME`: a pod on the host's network has the host's name.
+pub(crate) fn hostname(config: &PodSandboxConfig) -> String {
+    if own_network(config) {
+        return config.hostname.clone();
+    }
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
 /// CRI's RunPodSandbox.
 pub(crate) async fn run(inner: &Arc<Inner>, config: PodSandboxConfig) -> Result<String, RuntimeError> {
     let id = new_id()?;
@@ -146,7 +154,7 @@ async fn make(inner: &Arc<Inner>, record: &mut SandboxRecord) -> Result<Connecti
     {
         let netns = inner.folders.sandbox_run(&record.id).join(NETNS);
         record.ips = network
-            .attach(&key(record), &netns, &record.config.port_mappings)
+            .attach_sandbox(&key(record), &netns, &record.config)
             .await
             .map_err(|source| RuntimeError::Network { id: record.id.clone(), source })?;
     }
@@ -181,9 +189,7 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
         fs::write(folder.join(name), text)
             .map_err(|e| RuntimeError::io(format!("write {name} of a sandbox"), e))
     };
-    if own_network(config) {
-        write("hostname", format!("{}\n", config.hostname).as_bytes())?;
-    }
+    write("hostname", format!("{}\n", hostname(config)).as_bytes())?;
     match resolv_conf(config) {
         Some(text) => write("resolv.conf", text.as_bytes())?,
         None => write("resolv.conf", &fs::read("/etc/resolv.conf").unwrap_or_default())?,

@@ -9,6 +9,15 @@ fn is_recent(usage: &FilesystemUsage) -> bool {
     now().abs_diff(usage.timestamp) / 1_000_000 < usage.inodes_used.clamp(1000, 60_000)
 }
 
+/// The writable layer of the container with this directory, and the volumes that its image declares.
+fn written(directory: &std::path::Path) -> FilesystemUsage {
+    let (mut usage, volumes) =
+        (measure(&directory.join("upper")), measure(&directory.join(super::declared_volumes::DIRECTORY)));
+    usage.used_bytes += volumes.used_bytes;
+    usage.inodes_used += volumes.inodes_used;
+    usage
+}
+
 /// Usage of a container; `None` when it does not run. Blocks.
 pub(crate) fn container(inner: &Inner, container: &Container) -> Option<ContainerStats> {
     if !matches!(*container.phase.borrow(), Phase::Running { .. }) {
@@ -18,7 +27,7 @@ pub(crate) fn container(inner: &Inner, container: &Container) -> Option<Containe
     let stats = inner.cgroups.stats(&record.cgroup, now())?;
     let known = inner.writable.lock().get(&record.id).cloned().filter(is_recent);
     let writable = known.unwrap_or_else(|| {
-        let usage = measure(&inner.folders.container(&record.id).join("upper"));
+        let usage = written(&inner.folders.container(&record.id));
         inner.writable.lock().insert(record.id.clone(), usage.clone());
         usage
     });
@@ -63,7 +72,7 @@ pub(crate) fn image_fs(inner: &Inner) -> ImageFsInfo {
         FilesystemUsage { timestamp: now(), mountpoint: folder.clone(), ..Default::default() };
     let ids: Vec<String> = inner.containers.lock().keys().cloned().collect();
     for id in ids {
-        let usage = measure(&folder.join(id).join("upper"));
+        let usage = written(&folder.join(id));
         container_filesystem.used_bytes += usage.used_bytes;
         container_filesystem.inodes_used += usage.inodes_used;
     }

@@ -1,6 +1,6 @@
 //! Makes and starts a container: its environment, mounts and files.
 
-use super::{Outcome, Shared, chain, instance_of};
+use super::{Outcome, Shared, chain, instance_of, log_link};
 use crate::checkpoint::EnvironmentSources;
 use crate::container::config::{Inputs, container_config, message_file, message_path, verify_non_root};
 use crate::container::env::{Environment, Names, Sources, environment, references, used_config_maps};
@@ -13,6 +13,7 @@ use crate::volumes::Mounted;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, Service};
 use orlop_container::cri::{Mount, NamespaceMode};
 use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,6 +107,7 @@ pub(crate) struct StartInputs {
     pub(crate) role: Role,
     pub(crate) index: usize,
     pub(crate) attempt: u32,
+    pub(crate) epoch: u32,
     pub(crate) image_ref: Box<str>,
     pub(crate) sandbox_id: Box<str>,
     pub(crate) ips: Vec<IpAddr>,
@@ -183,6 +185,9 @@ async fn try_start(
         },
     )
     .map_err(StartError::config)?;
+    if inputs.epoch > 0 {
+        config.annotations.insert(crate::pod::restart_all::EPOCH.to_owned(), inputs.epoch.to_string());
+    }
     config.devices = inputs.mounted.devices(spec).map_err(StartError::config)?;
     shared
         .allocations
@@ -208,6 +213,9 @@ async fn try_start(
     shared.event(pod, uid, about, Severity::Normal, "Created", "Container created");
     let started = shared.runtime.start_container(&id).await;
     let status = shared.runtime.container_status(&id).await;
+    if let Some(link) = status.as_ref().ok().and_then(|status| log_link(shared, uid, status)) {
+        link.create();
+    }
     let instance = match status {
         Ok(status) => Some(instance_of(shared, uid, status).await),
         Err(_) => None,
@@ -250,10 +258,8 @@ async fn managed_files(
         let mut mounts = Vec::new();
         if let Some(path) = hosts_path {
             let text = if host_network {
-                files::host_network_hosts(
-                    &std::fs::read_to_string("/etc/hosts").unwrap_or_default(),
-                    &aliases,
-                )
+                let of_node = std::fs::read("/etc/hosts").unwrap_or_default();
+                files::host_network_hosts(&String::from_utf8_lossy(&of_node), &aliases)
             } else {
                 own_hosts
             };
@@ -261,6 +267,7 @@ async fn managed_files(
             if std::fs::read(&path).ok().as_deref() != Some(text.as_bytes()) {
                 // In place: other containers have this very file mounted.
                 std::fs::write(&path, text)?;
+                std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644))?;
             }
             mounts.push(Mount {
                 container_path: "/etc/hosts".into(),
@@ -270,7 +277,6 @@ async fn managed_files(
             });
         }
         if with_message {
-            use std::os::unix::fs::PermissionsExt;
             if let Some(parent) = message.parent() {
                 std::fs::create_dir_all(parent)?;
             }

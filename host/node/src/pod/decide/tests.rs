@@ -45,6 +45,7 @@ fn instance(m: &PodModel, at_: usize, attempt: u32, state: State, code: i32) -> 
         image: "i".into(),
         image_ref: "i".into(),
         spec_hash: m.container_spec(at_).map_or(0, spec_hash),
+        epoch: 0,
         user: None,
         hook_done: true,
     }

@@ -40,6 +40,7 @@ fn put(m: &mut PodModel, at_: usize, attempt: u32, state: State, code: i32) {
         image: spec.image.clone().unwrap_or_default().into(),
         image_ref: "sha256:0".into(),
         spec_hash: spec_hash(&spec),
+        epoch: 0,
         user: None,
         hook_done: true,
     };

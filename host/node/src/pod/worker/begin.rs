@@ -118,6 +118,7 @@ impl Worker {
             return false;
         };
         let target = self.model.target_of(at).map(|(name, id)| id.ok_or_else(|| name.into()));
+        let epoch = self.model.epoch;
         let Some(c) = self.model.containers.get_mut(at) else { return false };
         let Image::Present(image_ref) = &c.image else { return false };
         let inputs = StartInputs {
@@ -125,6 +126,7 @@ impl Worker {
             role: c.role,
             index: c.index,
             attempt,
+            epoch,
             image_ref: image_ref.clone(),
             sandbox_id: sandbox.id,
             ips: sandbox.ips,
@@ -133,12 +135,12 @@ impl Worker {
             turns: self.start_turns.clone(),
             target,
         };
-        if let Some(exited) = c.current.as_ref().filter(|i| i.state == State::Exited)
+        if let Some(exited) = c.current.as_ref().filter(|i| i.state == State::Exited && i.epoch == epoch)
             && let Some(finished) = exited.finished_at
         {
             c.backoff.next(finished, now);
         }
-        c.op = Some(Op::Starting);
+        (c.op, c.starting_epoch) = (Some(Op::Starting), epoch);
         let (shared, pod, uid) = (self.shared.clone(), self.model.pod.clone(), self.model.uid.clone());
         self.measure("Start container", Some(at), actions::start(shared, pod, uid, inputs));
         true
@@ -157,6 +159,7 @@ impl Worker {
                 Why::Startup => format!("Container {name} failed startup probe, will be restarted"),
                 Why::Resized => format!("Container {name} resize requires restart"),
                 Why::SpecChanged => format!("Container {name} definition changed, will be restarted"),
+                Why::RestartAll => format!("Stopping container {name} to restart all containers"),
                 Why::Unknown => {
                     format!("Container {name} is in unknown state, try killing it before restart")
                 }

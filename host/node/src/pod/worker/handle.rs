@@ -1,6 +1,8 @@
 //! The outside of a pod worker: what others tell it, and what it tells them.
 
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use crate::pod::probe::metrics::ProbeMetrics;
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,6 +62,26 @@ pub(crate) struct Published {
     pub(crate) over: bool,
 }
 
+impl Published {
+    /// Those of all three kinds of containers.
+    pub(crate) fn container_statuses(&self) -> impl Iterator<Item = &ContainerStatus> {
+        self.status.iter().flat_map(|s| {
+            s.container_statuses
+                .iter()
+                .chain(&s.init_container_statuses)
+                .chain(&s.ephemeral_container_statuses)
+                .flatten()
+        })
+    }
+
+    /// When the running container with this ID in the runtime started.
+    pub(crate) fn started_at(&self, id: &str) -> Option<Timestamp> {
+        let status =
+            self.container_statuses().find(|s| s.container_id.as_ref().is_some_and(|it| it.ends_with(id)))?;
+        Some(status.state.as_ref()?.running.as_ref()?.started_at.as_ref()?.0)
+    }
+}
+
 /// One container of a [`Published`] pod.
 #[derive(Clone, Debug)]
 pub(crate) struct PublishedContainer {
@@ -78,6 +100,7 @@ pub(crate) struct Handle {
     pub(super) inbox: Mutex<Inbox>,
     pub(super) wake: Notify,
     pub(crate) published: watch::Sender<Published>,
+    pub(crate) probes: Mutex<ProbeMetrics>,
     left: AtomicBool,
     /// Set when the host shuts down: the longest grace period, in seconds.
     pub(super) suspend_within: OnceLock<i64>,
@@ -94,6 +117,7 @@ impl Handle {
             inbox: Mutex::default(),
             wake: Notify::new(),
             published: watch::Sender::new(Published { pod, over, ..Published::default() }),
+            probes: Mutex::default(),
             left: AtomicBool::new(false),
             suspend_within: OnceLock::new(),
             suspended: CancellationToken::new(),

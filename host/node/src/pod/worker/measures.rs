@@ -2,6 +2,7 @@
 
 use super::Worker;
 use crate::pod::actions::{Outcome, chain};
+use crate::pod::model::{ContainerModel, Image, Instance, PodModel, Role, State, Volumes};
 use k8s_openapi::api::core::v1::PodStatus;
 use orlop_telemetry::metrics::{
     Histogram, HistogramVec, IntCounter, IntCounterVec, counter, counters, exponential, histogram, histograms,
@@ -17,6 +18,8 @@ struct Metrics {
     pods: IntCounter,
     pod_errors: IntCounter,
     start: Histogram,
+    syncs: HistogramVec,
+    terminated: IntCounterVec,
 }
 
 static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
@@ -36,6 +39,17 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
         ),
         pods: counter("kubelet_started_pods_total", "Sandboxes that were to be started."),
         pod_errors: counter("kubelet_started_pods_errors_total", "Sandboxes that did not start."),
+        terminated: counters(
+            "kubelet_terminated_containers_total",
+            "Containers that have terminated.",
+            &["container_type", "exit_code", "reason"],
+        ),
+        syncs: histograms(
+            "kubelet_pod_worker_duration_seconds",
+            "How long a pod's worker was busy until it had nothing more to do.",
+            by,
+            &exponential(0.005, 2.5, 14),
+        ),
         start: histogram(
             "kubelet_pod_start_duration_seconds",
             "From the first sight of a pod until it runs.",
@@ -66,6 +80,51 @@ impl Starting {
         self.trace.take_if(|_| {
             status.conditions.iter().flatten().any(|c| c.type_ == "Ready" && c.status == "True")
         });
+    }
+}
+
+/// Counts an instance that has exited since its container was last seen.
+pub(super) fn count_termination(c: &ContainerModel, seen: &Instance) {
+    let is_news = c.current.as_ref().is_none_or(|known| {
+        known.attempt < seen.attempt || known.id == seen.id && known.state != State::Exited
+    });
+    if seen.state != State::Exited || !is_news {
+        return;
+    }
+    let kind = match c.role {
+        Role::Main => "container",
+        Role::Init | Role::Sidecar => "init_container",
+        Role::Ephemeral => "ephemeral_container",
+    };
+    METRICS.terminated.with_label_values(&[kind, seen.exit_code.to_string().as_str(), &*seen.reason]).inc();
+}
+
+/// Times the periods in which a worker has operations on volumes, sandbox, images or containers under way.
+pub(super) struct Syncs {
+    /// Whether the next one creates the pod.
+    is_new: bool,
+    since: Option<Instant>,
+}
+
+impl Syncs {
+    pub(super) fn new(is_new: bool) -> Self {
+        Self { is_new, since: None }
+    }
+
+    pub(super) fn observe(&mut self, m: &PodModel) {
+        let is_busy = matches!(m.volumes, Volumes::Busy | Volumes::Leaving)
+            || m.sandbox_op.is_some()
+            || m.containers.iter().any(|c| c.op.is_some() || matches!(c.image, Image::Busy(_)));
+        if is_busy {
+            self.since.get_or_insert_with(Instant::now);
+        } else if let Some(since) = self.since.take() {
+            let operation = match std::mem::take(&mut self.is_new) {
+                _ if m.stop.is_some() => "kill",
+                true => "create",
+                false => "sync",
+            };
+            METRICS.syncs.with_label_values(&[operation]).observe(since.elapsed().as_secs_f64());
+        }
     }
 }
 

@@ -308,12 +308,14 @@ impl Worker {
     fn observe(&mut self, at: usize, instance: Instance, now: Timestamp) {
         let Some(spec) = self.model.container_spec(at).cloned() else { return };
         let Some(c) = self.model.containers.get_mut(at) else { return };
+        measures::count_termination(c, &instance);
         c.observe(instance, &spec);
         let waits = super::super::decide::backoff_until(c, now).is_some();
+        self.model.advance_epoch();
         let stopping = self.model.stop.is_some();
         if waits && !stopping {
             let Some(c) = self.model.containers.get(at) else { return };
-            if super::super::decide::restarts(&self.model, &spec, c) {
+            if super::super::decide::restarts(&self.model, &spec, c) && !self.model.is_superseded(c) {
                 let pod_name =
                     format!("{}_{}({})", self.model.name(), self.model.namespace(), self.model.uid);
                 let message = format!("Back-off restarting failed container {} in pod {pod_name}", spec.name);

@@ -124,6 +124,7 @@ impl Worker {
             image: status.image.as_str().into(),
             image_ref: status.image_id.as_str().into(),
             spec_hash: spec_hash(spec),
+            epoch: 0,
             user: None,
             hook_done: true,
         });
