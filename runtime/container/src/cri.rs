@@ -200,6 +200,16 @@ pub trait PodNetwork: Send + Sync + 'static {
         ports: &[PortMapping],
     ) -> Result<Vec<IpAddr>, NetworkError>;
 
+    /// As [`Self::attach`], for a network that needs more of the sandbox than its ports.
+    async fn attach_sandbox(
+        &self,
+        pod: &PodKey,
+        netns: &std::path::Path,
+        config: &PodSandboxConfig,
+    ) -> Result<Vec<IpAddr>, NetworkError> {
+        self.attach(pod, netns, &config.port_mappings).await
+    }
+
     /// Takes back what `attach` gave. The namespace may be gone already. Idempotent.
     async fn detach(&self, pod: &PodKey, netns: &std::path::Path) -> Result<(), NetworkError>;
 

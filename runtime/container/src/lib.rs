@@ -3,6 +3,7 @@
 //! [`cri`] is the contract with the node; [`runc`] is the embedded driver behind it, [`remote`] the one for containerd and CRI-O.
 
 pub mod cgroups;
+pub mod cni;
 pub mod cri;
 pub mod error;
 pub mod image;

@@ -449,7 +449,7 @@ pub struct ContainerSecurityContext {
     pub namespace_options: NamespaceOption,
     /// Numeric user; wins over `run_as_username`.
     pub run_as_user: Option<i64>,
-    /// Numeric group; needs a user.
+    /// Numeric group.
     pub run_as_group: Option<i64>,
     /// User name, looked up in the image.
     pub run_as_username: String,

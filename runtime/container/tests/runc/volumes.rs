@@ -63,3 +63,18 @@ async fn what_is_not_in_an_image_is_named() {
     let error = f.runtime.create_container(&pod, config).await.unwrap_err().to_string();
     assert!(error.contains("example.com/none:1"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_the_image_declares_is_writable_below_a_read_only_root() {
+    let f = Fixture::new().await;
+    let layers = [crate::support::busybox_layer(), tar(&[folder("data"), file("data/seed", b"seed\n")])];
+    let run = serde_json::json!({"Volumes": {"/data": {}, "/etc": {}, "/new": {}}});
+    f.import(IMAGE, &parts(&layers, Packing::Plain, run)).await;
+    let pod = f.run_pod("declared").await;
+    let mut config = shell("main", "set -e; cat /data/seed /etc/hostname; echo x > /data/f; echo x > /new/f");
+    config.image = ImageSpec::new(IMAGE);
+    config.security_context.readonly_rootfs = true;
+    let id = f.run_container(&pod, config).await;
+    assert_eq!(f.wait_exit(&id).await.exit_code, 0, "{}", f.log(&id).await);
+    assert_eq!(f.log_text(&id).await, "seed\ndeclared\n");
+}
