@@ -3,16 +3,21 @@
 
 use crate::gvk::{Gvr, split_api_version};
 use crate::managed_fields::field_set::{FieldSet, PathElement, render};
-use crate::managed_fields::typed::{self, View};
+use crate::managed_fields::typed::{self, Emptied, View};
 use crate::managed_fields::{
     Entry, Managed, ManagedFieldsError, STRIPPED, Writer, associative, compare, without_managed,
 };
+use crate::schema::decode::parse_json;
 use crate::schema::{SchemaSet, TypeId};
 use crate::status::{Cause, Details, Reason, Status};
 use serde_json::{Map, Value};
 
 /// Conflicts that one response lists.
 const MAX_CONFLICTS: usize = 1000;
+/// Owns the fields of an object that has no managers when it is first applied.
+const BEFORE_FIRST_APPLY: &str = "before-first-apply";
+/// Bytes that the annotations of an object may have together.
+const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 
 /// A field that the manager wants to change and another owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,8 +99,9 @@ fn describe(entry: &Entry) -> String {
 }
 
 /// Applies `config` on `live` (`None` where the object does not exist yet) and returns the new
-/// object with its `managedFields`, before defaulting. `config` must be normalised against the
-/// schema. Where nothing changes, the result equals `live`.
+/// object with its `managedFields`, before defaulting. `config` must have the types of the schema.
+/// Its nulls and empty lists are owned and merged like other values, so the result must be normalized. Where nothing
+/// changes, the result equals `live`.
 ///
 /// `reset` are fields that this endpoint does not let its callers own.
 ///
@@ -110,7 +116,7 @@ pub fn apply(
     force: bool,
     reset: Option<&FieldSet>,
 ) -> Result<Value, ApplyError> {
-    if config.get("metadata").and_then(|m| m.get("managedFields")).is_some() {
+    if config.get("metadata").and_then(|m| m.get("managedFields")).is_some_and(|list| !list.is_null()) {
         return Err(ApplyError::BadRequest("metadata.managedFields must be nil".to_owned()));
     }
     let faults = associative::faults(set, id, config);
@@ -120,6 +126,17 @@ pub fn apply(
     let mut managed =
         live.map_or_else(|| Ok(Managed::default()), Managed::decode).map_err(ApplyError::Stored)?;
     let old = live.map_or_else(|| Value::Object(Map::new()), without_managed);
+    if live.is_some() && managed.entries.is_empty() {
+        let added = compare(set, id, &Value::Null, &old).without(&STRIPPED, reset);
+        managed.entries.push(Entry {
+            manager: BEFORE_FIRST_APPLY.to_owned(),
+            applies: false,
+            api_version: writer.api_version.to_owned(),
+            subresource: writer.subresource.to_owned(),
+            time: writer.now.to_owned(),
+            fields: added.modified.join(added.added),
+        });
+    }
     let root = typed::root(set, id);
     let mut wanted = typed::field_set(set, id, config).difference(&STRIPPED);
     if let Some(reset) = reset {
@@ -128,7 +145,11 @@ pub fn apply(
     let own = managed.position(writer, true);
     let last = own.and_then(|at| managed.entries.get(at)).map(|e| e.fields.clone()).unwrap_or_default();
     let merged = typed::merge(set, root, &old, config);
-    let object = prune(set, root, id, merged, &managed, own, &last, &wanted);
+    let object = match prune(set, root, id, &merged, &managed, own, &last, &wanted) {
+        // A section that is applied empty stays, even if its last field has just been removed.
+        Some(pruned) => typed::merge(set, root, &pruned, config),
+        None => merged,
+    };
     let comparison = compare(set, id, &old, &object).without(&STRIPPED, reset);
     let changed = comparison.modified.union(&comparison.added);
     // What kubectl applied on the client's side before, it may go on changing.
@@ -194,7 +215,7 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 fn client_side_applied(set: &SchemaSet, id: TypeId, live: &Value) -> FieldSet {
     let annotation =
         live.get("metadata").and_then(|m| m.get("annotations")).and_then(|a| a.get(LAST_APPLIED));
-    let last = annotation.and_then(Value::as_str).and_then(|text| set.decode(id, text.as_bytes()).ok());
+    let last = annotation.and_then(Value::as_str).and_then(|text| parse_json(text.as_bytes()).ok());
     let Some(last) = last.map(|decoded| decoded.value) else { return FieldSet::default() };
     let difference = compare(set, id, &last, live);
     typed::field_set(set, id, &last)
@@ -203,20 +224,32 @@ fn client_side_applied(set: &SchemaSet, id: TypeId, live: &Value) -> FieldSet {
         .difference(&difference.removed)
 }
 
-/// Where the annotation of client-side apply exists, it follows what kubectl applies now.
+/// Where the annotation of client-side apply exists, it follows what kubectl applies now. The text is the one that
+/// kubectl would write, or `kubectl diff` would report it.
 fn keep_annotation(object: &mut Value, config: &Value) {
-    let annotation = object
-        .get_mut("metadata")
-        .and_then(|m| m.get_mut("annotations"))
-        .and_then(|a| a.get_mut(LAST_APPLIED));
-    let Some(annotation) = annotation else { return };
+    let annotations = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
+    let Some(annotations) = annotations.filter(|all| all.get(LAST_APPLIED).is_some_and(|text| text != ""))
+    else {
+        return;
+    };
     let mut applied = config.clone();
-    if let Some(annotations) =
-        applied.get_mut("metadata").and_then(|m| m.get_mut("annotations")).and_then(Value::as_object_mut)
-    {
+    if let Some(metadata) = applied.get_mut("metadata").and_then(Value::as_object_mut) {
+        match metadata.get_mut("annotations") {
+            Some(Value::Object(own)) => own.remove(LAST_APPLIED),
+            _ => metadata.remove("annotations"),
+        };
+    }
+    // Go escapes these characters, which occur only in strings.
+    let mut text = format!("{applied}\n");
+    for escaped in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
+        text = text.replace(escaped, &format!("\\u{:04x}", u32::from(escaped)));
+    }
+    annotations.insert(LAST_APPLIED.to_owned(), text.into());
+    let bytes: usize =
+        annotations.iter().map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum();
+    if bytes > MAX_ANNOTATION_BYTES {
         annotations.remove(LAST_APPLIED);
     }
-    *annotation = format!("{applied}\n").into();
 }
 
 fn find_conflicts(managed: &Managed, own: Option<usize>, changed: &FieldSet) -> Vec<Conflict> {
@@ -234,27 +267,28 @@ fn find_conflicts(managed: &Managed, own: Option<usize>, changed: &FieldSet) -> 
     conflicts
 }
 
-/// Takes away what the manager owned by its last apply and neither it nor anybody else wants now.
+/// Takes away what the manager owned by its last apply and neither it nor anybody else wants now. `None` if
+/// there is no such field.
 #[expect(clippy::too_many_arguments, reason = "one step of apply, named for its own sake")]
 fn prune(
     set: &SchemaSet,
     root: View<'_>,
     id: TypeId,
-    merged: Value,
+    merged: &Value,
     managed: &Managed,
     own: Option<usize>,
     last: &FieldSet,
     wanted: &FieldSet,
-) -> Value {
-    if last.is_empty() {
-        return merged;
+) -> Option<Value> {
+    if last.difference(wanted).is_empty() {
+        return None;
     }
     let named = |fields: &FieldSet| typed::with_named_fields(set, root, fields);
     let remove = |gone: &FieldSet| {
-        typed::remove(set, root, &merged, gone).unwrap_or_else(|| Value::Object(Map::new()))
+        typed::remove(set, root, merged, gone, Emptied::Null).unwrap_or_else(|| Value::Object(Map::new()))
     };
     let last = named(last);
-    let everything = named(&typed::field_set(set, id, &merged));
+    let everything = named(&typed::field_set(set, id, merged));
     let pruned = remove(&last);
     // What others own, or what this manager still wants, comes back. An object's name is nobody's, and always wanted:
     // without it all metadata would go with the last field of it that the manager gave up.
@@ -268,7 +302,10 @@ fn prune(
     let pruned = remove(&everything.difference(&kept.union(&named(&owned))));
     // So does what nobody owns and what lay below a removed item.
     let kept = named(&typed::field_set(set, id, &pruned));
-    remove(&everything.difference(&kept).intersection(&last))
+    let gone = everything.difference(&kept).intersection(&last);
+    Some(
+        typed::remove(set, root, merged, &gone, Emptied::Remove).unwrap_or_else(|| Value::Object(Map::new())),
+    )
 }
 
 /// Convenience for tests and callers that build reset sets: `["status"]` and the like.

@@ -256,6 +256,10 @@ pub fn track_update(
             _ => stored(),
         }
     };
+    // An existing object without managers is tracked again from its next apply.
+    if live.is_some() && managed.entries.is_empty() {
+        return managed.encode(new);
+    }
     let empty = json!({});
     let comparison = compare(set, id, live.unwrap_or(&empty), new).without(&STRIPPED, reset);
     let own = managed.position(writer, false);

@@ -68,7 +68,7 @@ impl<'t> Iterator for Members<'t> {
 }
 
 /// Behind the string whose first character stands at `at`.
-fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
+pub(crate) fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
     loop {
         // Eight characters at a time, to the first that may end it.
         while let Some(word) = text.get(at..).and_then(|rest| rest.first_chunk()) {
@@ -97,7 +97,7 @@ const fn places(word: u64, byte: u8) -> u64 {
 }
 
 /// Behind the value that begins at `at`.
-fn value_end(text: &[u8], at: usize) -> Option<usize> {
+pub(crate) fn value_end(text: &[u8], at: usize) -> Option<usize> {
     match text.get(at)? {
         b'"' => string_end(text, at + 1),
         b'{' | b'[' => container_end(text, at + 1),

@@ -18,6 +18,7 @@ pub mod decode;
 mod load;
 pub mod openapi;
 pub mod protobuf;
+mod unset;
 mod zeros;
 
 pub use decode::{DecodeError, Decoded};
@@ -83,7 +84,7 @@ pub struct Field {
     pub node: Node,
 }
 
-/// A field on the wire of protobuf.
+/// How the Go type of a built-in kind holds and encodes a field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wire {
     /// Its number; before it those of the structs that are embedded in one another around it. Zeros behind, and for none.
@@ -92,6 +93,20 @@ pub struct Wire {
     pub optional: bool,
     /// A struct that is never absent: Go has it in place.
     pub in_place: bool,
+    /// What JSON shows if the field is not set. A struct that is in place is always shown.
+    pub unset: Unset,
+}
+
+/// How Go encodes a field that is not set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Unset {
+    /// It is left out (`omitempty`).
+    #[default]
+    Omitted,
+    /// As `null`: times, and pointers and lists without `omitempty`.
+    Null,
+    /// As the zero value of its type: quantities, and scalars without `omitempty`.
+    Zero,
 }
 
 /// A type in its place, with what the place says of merging and defaulting.

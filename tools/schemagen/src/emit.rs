@@ -165,6 +165,9 @@ fn one(
             None if matches!(name.as_str(), "apiVersion" | "kind") => {}
             None => eprintln!("no protobuf number: {} {name}", member.name),
         }
+        if let Some(unset) = golang.unset(&member.name, name, &expression) {
+            write!(schema, " unset={unset}")?;
+        }
         schema.push('\n');
         writeln!(docs, "{name}\t{}", text(property))?;
     }

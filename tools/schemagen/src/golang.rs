@@ -1,4 +1,5 @@
-//! Reads from Kubernetes' Go types how fields are in protobuf: their numbers, and where zero is not absence.
+//! Reads from Kubernetes' Go types how fields are encoded: their protobuf numbers, where zero is not absence, and what
+//! JSON shows of a field that is not set.
 
 use anyhow::{Context, Result};
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ struct Field {
     number: u8,
     /// Zero is left out of JSON.
     omitted: bool,
+    /// Even the zero of a struct is left out.
+    omit_zero: bool,
 }
 
 /// The fields of every struct, by its full name without `io.k8s.`.
@@ -49,18 +52,41 @@ impl Types {
                 return Some(format!("{}{inner}{}{in_place}", one.number, if kept { "?" } else { "" }));
             }
             if one.name.is_empty() {
-                let inner = match one.kind.trim_start_matches('*').split_once('.') {
-                    Some(("metav1", name)) => format!("apimachinery.pkg.apis.meta.v1.{name}"),
-                    Some((_, name)) => format!("api.core.v1.{name}"),
-                    None => format!("{}.{}", owner.rsplit_once('.')?.0, one.kind),
-                };
-                if let Some(rest) = self.attribute(&inner, field, is_struct) {
+                if let Some(rest) = self.attribute(&embedded(owner, one)?, field, is_struct) {
                     return Some(format!("{}/{rest}", one.number));
                 }
             }
         }
         None
     }
+
+    /// The attribute `unset` of a field with this type expression; `None` if JSON leaves the field out or it is a
+    /// struct.
+    pub fn unset(&self, owner: &str, field: &str, expression: &str) -> Option<&'static str> {
+        let fields = self.0.get(owner)?;
+        let Some(one) = fields.iter().find(|one| one.name == field) else {
+            let mut inline = fields.iter().filter(|one| one.name.is_empty());
+            return inline.find_map(|one| self.unset(&embedded(owner, one)?, field, expression));
+        };
+        let is_nil = one.kind.starts_with('*') || expression.starts_with(['[', '{']) || expression == "bytes";
+        match expression {
+            _ if one.omit_zero => None,
+            _ if is_nil => (!one.omitted).then_some("null"),
+            // These are structs in Go, which `omitempty` does not leave out.
+            "time" | "microtime" | "any" => Some("null"),
+            "quantity" | "intstr" | "duration" => Some("zero"),
+            _ => (!one.omitted && !expression.starts_with('#')).then_some("zero"),
+        }
+    }
+}
+
+/// The full name of a struct that is embedded in `owner`.
+fn embedded(owner: &str, field: &Field) -> Option<String> {
+    Some(match field.kind.trim_start_matches('*').split_once('.') {
+        Some(("metav1", name)) => format!("apimachinery.pkg.apis.meta.v1.{name}"),
+        Some((_, name)) => format!("api.core.v1.{name}"),
+        None => format!("{}.{}", owner.rsplit_once('.')?.0, field.kind),
+    })
 }
 
 fn parse(package: &str, text: &str, types: &mut BTreeMap<String, Vec<Field>>) {
@@ -93,5 +119,6 @@ fn field(line: &str) -> Option<Field> {
         kind,
         number,
         omitted,
+        omit_zero: options.contains(&"omitzero"),
     })
 }

@@ -131,7 +131,7 @@ fn update_records_what_changed() {
         fields_of(&created, "kubectl-create"),
         json!({"f:metadata": {"f:labels": {".": {}, "f:app": {}}},
             "f:spec": {"f:replicas": {}, "f:template": {"f:spec": {"f:containers": {
-                ".": {}, "k:{\"name\":\"a\"}": {".": {}, "f:image": {}, "f:name": {}}}}}}})
+                "k:{\"name\":\"a\"}": {".": {}, "f:image": {}, "f:name": {}, "f:resources": {}}}}}}})
     );
     let mut scaled = created.clone();
     scaled["spec"]["replicas"] = 3.into();
@@ -239,6 +239,69 @@ fn kubectl_takes_over_from_its_client_side_apply() {
         applied(Some(&scaled), &next, "kubectl", false).unwrap_err().to_string(),
         "Apply failed with 1 conflict: conflict with \"scaler\" using apps/v1: .spec.replicas"
     );
+}
+
+#[test]
+fn an_empty_section_keeps_its_defaults() {
+    let config = |replicas, strategy: Value| {
+        let mut config = deployment(replicas, json!([{"name": "a"}]));
+        config["spec"]["strategy"] = strategy;
+        config
+    };
+    let mut first = config(1, json!({"rollingUpdate": {}}));
+    first["spec"]["paused"] = true.into();
+    let mut live = applied(None, &first, "m", false).unwrap();
+    live["spec"]["strategy"]["rollingUpdate"]["maxSurge"] = "25%".into();
+    assert_eq!(applied(Some(&live), &first, "m", false).unwrap(), live);
+    // Also while another field is given up.
+    let next = applied(Some(&live), &config(2, json!({"rollingUpdate": {}})), "m", false).unwrap();
+    assert_eq!((&next["spec"]["strategy"], next["spec"].get("paused")), (&live["spec"]["strategy"], None));
+
+    let live = applied(None, &config(1, json!({"rollingUpdate": {"maxSurge": 1}})), "m", false).unwrap();
+    let emptied = applied(Some(&live), &config(1, json!({"rollingUpdate": {}})), "m", false).unwrap();
+    assert_eq!(emptied["spec"]["strategy"], json!({"rollingUpdate": {}}));
+}
+
+#[test]
+fn null_and_empty_lists_are_applied() {
+    let live = deployment(1, json!([{"name": "a", "args": ["x"], "env": [{"name": "A"}]}]));
+    let live = updated(None, live, "creator");
+    let config = deployment(1, json!([{"name": "a", "args": [], "env": null}]));
+    let refused = applied(Some(&live), &config, "m", false).unwrap_err().to_string();
+    assert!(refused.contains("1 conflict") && refused.ends_with(".args"), "{refused}");
+    let forced = applied(Some(&live), &config, "m", true).unwrap();
+    assert_eq!(
+        forced["spec"]["template"]["spec"]["containers"],
+        json!([{"name": "a", "args": [], "env": [{"name": "A"}]}])
+    );
+}
+
+#[test]
+fn an_object_without_managers_is_tracked_from_its_first_apply() {
+    let live = deployment(1, json!([{"name": "a"}]));
+    let live = updated(Some(&live), deployment(2, json!([{"name": "a"}])), "scaler");
+    assert_eq!(live["metadata"].get("managedFields"), None);
+    let refused = applied(Some(&live), &deployment(3, json!([{"name": "a"}])), "m", false).unwrap_err();
+    assert!(
+        refused.to_string().contains("\"before-first-apply\" using apps/v1: .spec.replicas"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn the_last_applied_configuration_is_written_as_kubectl_writes_it() {
+    let mut created = deployment(1, json!([{"name": "a"}]));
+    created["metadata"]["annotations"] = json!({LAST_APPLIED: "{}"});
+    let live = updated(None, created, "kubectl-client-side-apply");
+    let config =
+        deployment(1, json!([{"name": "a", "args": ["a && b"], "resources": {"limits": {"cpu": 0.5}}}]));
+    let result = applied(Some(&live), &config, "kubectl", true).unwrap();
+    let text = result["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap();
+    assert!(text.contains(r"a \u0026\u0026 b") && text.contains(r#""cpu":0.5"#), "{text}");
+    // It is dropped rather than making the object invalid.
+    let large = deployment(1, json!([{"name": "a", "args": ["x".repeat(MAX_ANNOTATION_BYTES)]}]));
+    let result = applied(Some(&live), &large, "kubectl", true).unwrap();
+    assert_eq!(result["metadata"]["annotations"].get(LAST_APPLIED), None);
 }
 
 #[test]

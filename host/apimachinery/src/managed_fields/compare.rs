@@ -31,27 +31,23 @@ impl Comparison {
     }
 }
 
-/// Structs that upstream's Go types hold by value: they are there in the emptiest object, so
-/// nobody adds them.
-const BY_VALUE: [&str; 7] =
-    ["metadata", "spec", "status", "template", "strategy", "updateStrategy", "jobTemplate"];
-
 /// Compares two objects of a type. `metadata.managedFields` is not looked at.
+///
+/// A field that Go encodes even if it is not set exists wherever its parent does, so nobody adds or removes it.
 #[must_use]
 pub fn compare(set: &SchemaSet, id: TypeId, old: &Value, new: &Value) -> Comparison {
-    let empty = Value::Object(Map::new());
-    let (old, new) = (old.as_object().map_or(&empty, |_| old), new.as_object().map_or(&empty, |_| new));
-    fields(set, typed::root(set, id), Place { root: true, metadata: false, by_value: true }, old, new)
+    let empty = Map::new();
+    let (old, new) = (old.as_object().unwrap_or(&empty), new.as_object().unwrap_or(&empty));
+    fields(set, typed::root(set, id), Place::Root, Some(old), Some(new))
 }
 
 /// Where a value stands.
-#[derive(Clone, Copy)]
-struct Place {
-    root: bool,
-    /// It is the object's own metadata.
-    metadata: bool,
-    /// Everything on the way here is held by value.
-    by_value: bool,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Root,
+    /// The object's own metadata.
+    Metadata,
+    Other,
 }
 
 /// What became of the path that ends here.
@@ -99,47 +95,47 @@ fn value(
     if old == new {
         return (Change::None, Comparison::default());
     }
-    let container = match view {
-        View::Leaf => false,
-        View::Struct(_) | View::Map(_) => old.or(new).is_some_and(Value::is_object),
-        View::Set | View::Keyed(..) => old.or(new).is_some_and(Value::is_array),
-    };
-    let same_kind = match (old, new) {
-        (Some(old), Some(new)) => old.is_object() == new.is_object() && old.is_array() == new.is_array(),
-        _ => true,
-    };
-    if !container || !same_kind || (is_empty(old) && is_empty(new)) {
-        return (Change::of(old, new), Comparison::default());
-    }
+    // Null is an empty container of either kind.
+    let all =
+        |is_kind: fn(&Value) -> bool| [old, new].into_iter().flatten().all(|v| v.is_null() || is_kind(v));
     let below = match view {
-        View::Struct(_) | View::Map(_) => {
-            let empty = Value::Object(Map::new());
-            fields(set, view, place, old.unwrap_or(&empty), new.unwrap_or(&empty))
+        View::Struct(_) | View::Map(_) if all(Value::is_object) => {
+            fields(set, view, place, old.and_then(Value::as_object), new.and_then(Value::as_object))
         }
-        _ => items(set, view, old, new),
+        View::Set | View::Keyed(..) if all(Value::is_array) => items(set, view, old, new),
+        _ => return (Change::of(old, new), Comparison::default()),
     };
+    if is_empty(old) && is_empty(new) {
+        return (Change::of(old, new), below);
+    }
     // A container that comes or goes is itself a change.
     let own = if old.is_some() && new.is_some() { Change::None } else { Change::of(old, new) };
     (own, below)
 }
 
-fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: &Value, new: &Value) -> Comparison {
-    let empty = Map::new();
-    let (old, new) = (old.as_object().unwrap_or(&empty), new.as_object().unwrap_or(&empty));
-    let nothing = Value::Object(Map::new());
+type Members<'v> = Option<&'v Map<String, Value>>;
+
+fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: Members<'_>, new: Members<'_>) -> Comparison {
+    let declared = match view {
+        View::Struct(one) => Some(one),
+        _ => None,
+    };
+    let has = |members: Members<'_>, key: &str| members.is_some_and(|members| members.contains_key(key));
+    let in_old = old.into_iter().flat_map(Map::keys).map(String::as_str);
+    let in_new = new.into_iter().flat_map(Map::keys).map(String::as_str).filter(|key| !has(old, key));
+    // These come and go with their parent.
+    let unset = declared.filter(|_| old.is_none() || new.is_none()).into_iter().flat_map(|one| &one.fields);
+    let unset = unset.filter(|field| field.unset().is_some()).map(|field| &*field.name);
     let mut result = Comparison::default();
-    for key in old.keys().chain(new.keys().filter(|k| !old.contains_key(*k))) {
-        if place.metadata && key == "managedFields" {
+    for key in in_old.chain(in_new).chain(unset.filter(|key| !has(old, key) && !has(new, key))) {
+        if place == Place::Metadata && key == "managedFields" {
             continue;
         }
-        let (mut before, mut after) = (old.get(key), new.get(key));
-        let by_value = place.by_value && matches!(view, View::Struct(_)) && BY_VALUE.contains(&key.as_str());
-        if by_value {
-            before = before.or(Some(&nothing));
-            after = after.or(Some(&nothing));
-        }
-        let inner = typed::view(set, view.child(key), before.or(after).unwrap_or(&nothing));
-        let place = Place { root: false, metadata: place.root && key == "metadata", by_value };
+        let field = declared.and_then(|one| one.field(key));
+        let [before, after] = [old, new].map(|members| members?.get(key).or_else(|| field?.unset()));
+        let sample = before.filter(|value| !value.is_null()).or(after).unwrap_or(&Value::Null);
+        let inner = typed::view(set, field.map(|field| &field.node).or_else(|| view.child(key)), sample);
+        let place = if place == Place::Root && key == "metadata" { Place::Metadata } else { Place::Other };
         result.put(|| PathElement::field(key), value(set, inner, place, before, after));
     }
     result
@@ -148,20 +144,20 @@ fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: &Value, new: &Valu
 fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Value>) -> Comparison {
     let (old, new) = (Items::of(set, view, old), Items::of(set, view, new));
     let extra = new.order.iter().filter(|element| !old.items.contains_key(element));
-    let place = Place { root: false, metadata: false, by_value: false };
     let mut result = Comparison::default();
     for element in old.order.iter().chain(extra) {
         let (before, after) = (old.get(element), new.get(element));
         let found = if before.len() > 1 || after.len() > 1 {
-            let list = |items: &[&Value]| items.iter().copied().cloned().collect::<Value>();
-            (Change::of(Some(&list(before)), Some(&list(after))), Comparison::default())
+            let list =
+                |items: &[&Value]| (!items.is_empty()).then(|| items.iter().copied().cloned().collect());
+            (Change::of(list(before).as_ref(), list(after).as_ref()), Comparison::default())
         } else {
             let (before, after) = (before.first().copied(), after.first().copied());
             let inner = match (view.item(), before.or(after)) {
                 (Some(node), Some(item)) => typed::view(set, Some(node), item),
                 _ => View::Leaf,
             };
-            value(set, inner, place, before, after)
+            value(set, inner, Place::Other, before, after)
         };
         result.put(|| element.clone(), found);
     }

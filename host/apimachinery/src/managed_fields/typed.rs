@@ -50,7 +50,7 @@ pub(crate) fn view<'a>(set: &'a SchemaSet, node: Option<&'a Node>, value: &Value
             Some(ListType::Map) => View::Keyed(item, merge),
             Some(ListType::Atomic) | None => View::Leaf,
         },
-        Resolved::Shape(Shape::Any) if value.is_object() => View::Map(None),
+        Resolved::Shape(Shape::Any) if value.is_object() && merge.atomic != Some(true) => View::Map(None),
         Resolved::Shape(_) => View::Leaf,
     }
 }
@@ -142,8 +142,23 @@ pub(crate) fn with_named_fields(set: &SchemaSet, view: View<'_>, fields: &FieldS
     result
 }
 
+/// What [`remove`] does with a field of which nothing is left.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Emptied {
+    /// It is removed too.
+    Remove,
+    /// It stays as null, and so in the value's field set.
+    Null,
+}
+
 /// A value without the items of a set; `None` where nothing is left of a value that had something.
-pub(crate) fn remove(set: &SchemaSet, view: View<'_>, value: &Value, gone: &FieldSet) -> Option<Value> {
+pub(crate) fn remove(
+    set: &SchemaSet,
+    view: View<'_>,
+    value: &Value,
+    gone: &FieldSet,
+    emptied: Emptied,
+) -> Option<Value> {
     match (view, value) {
         (View::Struct(_) | View::Map(_), Value::Object(object)) => {
             if object.is_empty() {
@@ -156,10 +171,10 @@ pub(crate) fn remove(set: &SchemaSet, view: View<'_>, value: &Value, gone: &Fiel
                     continue;
                 }
                 let inner = match gone.below(&element) {
-                    Some(gone) => remove(set, self::view(set, view.child(key), inner), inner, gone),
+                    Some(gone) => remove(set, self::view(set, view.child(key), inner), inner, gone, emptied),
                     None => Some(inner.clone()),
                 };
-                if let Some(inner) = inner {
+                if let Some(inner) = inner.or((emptied == Emptied::Null).then_some(Value::Null)) {
                     kept.insert(key.clone(), inner);
                 }
             }
@@ -176,7 +191,9 @@ pub(crate) fn remove(set: &SchemaSet, view: View<'_>, value: &Value, gone: &Fiel
                     continue;
                 }
                 match gone.below(&element) {
-                    Some(gone) => kept.extend(remove(set, self::view(set, view.item(), item), item, gone)),
+                    Some(gone) => {
+                        kept.extend(remove(set, self::view(set, view.item(), item), item, gone, emptied));
+                    }
                     None => kept.push(item.clone()),
                 }
             }
@@ -194,7 +211,10 @@ pub(crate) fn merge(set: &SchemaSet, view: View<'_>, live: &Value, applied: &Val
             for (key, value) in new {
                 let node = view.child(key);
                 let merged = match old.get(key) {
-                    Some(before) => merge(set, self::view(set, node, value), before, value),
+                    Some(before) => {
+                        let sample = if value.is_null() { before } else { value };
+                        merge(set, self::view(set, node, sample), before, value)
+                    }
                     None => value.clone(),
                 };
                 result.insert(key.clone(), merged);
@@ -204,6 +224,9 @@ pub(crate) fn merge(set: &SchemaSet, view: View<'_>, live: &Value, applied: &Val
         (View::Set | View::Keyed(..), Value::Array(old), Value::Array(new)) => {
             Value::Array(merge_lists(set, view, old, new))
         }
+        // Null is an empty container here: it adds nothing, and removes nothing that others have set.
+        (View::Struct(_) | View::Map(_), Value::Object(old), Value::Null) if !old.is_empty() => live.clone(),
+        (View::Set | View::Keyed(..), Value::Array(old), Value::Null) if !old.is_empty() => live.clone(),
         _ => applied.clone(),
     }
 }

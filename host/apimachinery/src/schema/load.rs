@@ -1,6 +1,6 @@
 //! Reads structure files; the format is described beside `tools/schemagen`.
 
-use super::{Field, Kind, ListType, Merge, Node, SchemaSet, Shape, StructType, Text, TypeId, Wire};
+use super::{Field, Kind, ListType, Merge, Node, SchemaSet, Shape, StructType, Text, TypeId, Unset, Wire};
 use crate::gvk::Gvk;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -137,7 +137,7 @@ fn wire(text: &str) -> Option<Wire> {
     for (at, number) in numbers.split('/').enumerate() {
         *path.get_mut(at)? = number.parse().ok()?;
     }
-    Some(Wire { path, optional, in_place })
+    Some(Wire { path, optional, in_place, unset: Unset::Omitted })
 }
 
 impl Types {
@@ -171,7 +171,16 @@ impl Types {
         let mut on_wire = Wire::default();
         for attribute in words {
             if let Some(value) = attribute.strip_prefix("pb=") {
-                on_wire = wire(value).ok_or_else(|| fail(line, "not a protobuf number"))?;
+                let numbers = wire(value).ok_or_else(|| fail(line, "not a protobuf number"))?;
+                on_wire = Wire { unset: on_wire.unset, ..numbers };
+                continue;
+            }
+            if let Some(value) = attribute.strip_prefix("unset=") {
+                on_wire.unset = match value {
+                    "null" => Unset::Null,
+                    "zero" => Unset::Zero,
+                    _ => return Err(fail(line, "unset must be null or zero")),
+                };
                 continue;
             }
             any = true;

@@ -1,0 +1,245 @@
+//! Fields that are not set, as Go encodes them.
+//!
+//! Stored objects leave such fields out. Go writes some of them as `null`, `0`, `""` or `{}`, and clients in other
+//! languages rely on the keys being there. It also leaves out zeros that a stored `status` may contain.
+
+use super::{Field, Resolved, SchemaSet, Shape, StructType, TypeId, Unset};
+use crate::raw;
+use serde_json::{Map, Value};
+use std::sync::LazyLock;
+
+impl SchemaSet {
+    /// The canonical JSON of an object as kube-apiserver encodes it. Items of lists have no `apiVersion` and `kind`.
+    ///
+    /// The text is read once, and no tree is built. `None` if it is not compact JSON.
+    #[must_use]
+    pub fn encode_json(&self, id: TypeId, json: &[u8], is_list_item: bool) -> Option<Vec<u8>> {
+        let mut writer = Writer { set: self, text: json, at: 0, out: Vec::with_capacity(json.len() + 256) };
+        let skipped: &[&[u8]] = if is_list_item { &[b"apiVersion", b"kind"] } else { &[] };
+        writer.object(self.get(id)?, skipped)?;
+        (writer.at == json.len()).then_some(writer.out)
+    }
+
+    /// Where `new` and `old` differ only in whether an unset field is written out, makes `new` agree with `old`. An
+    /// object that a client reads and sends back is then unchanged.
+    pub fn align_unset(&self, id: TypeId, new: &mut Value, old: &Value) {
+        self.align(&Shape::Struct(id), new, old);
+    }
+
+    fn align(&self, shape: &Shape, new: &mut Value, old: &Value) {
+        match (self.resolve(shape), new, old) {
+            (Resolved::Struct(_, one), Value::Object(new), Value::Object(old)) => {
+                new.retain(|name, value| match (one.field(name), old.get(name)) {
+                    (Some(field), Some(before)) => {
+                        if value != before {
+                            self.align(&field.node.shape, value, before);
+                        }
+                        true
+                    }
+                    (Some(field), None) => field.wire.unset != Unset::Zero || field.unset() != Some(value),
+                    (None, _) => true,
+                });
+                for field in one.fields.iter().filter(|field| field.wire.unset == Unset::Zero) {
+                    if let Some(zero) = old.get(&*field.name).filter(|value| field.unset() == Some(value)) {
+                        new.entry(&*field.name).or_insert_with(|| zero.clone());
+                    }
+                }
+            }
+            (Resolved::Shape(Shape::List(item)), Value::Array(new), Value::Array(old)) => {
+                new.iter_mut().zip(old).for_each(|(new, old)| self.align(&item.shape, new, old));
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Field {
+    /// What Go encodes if the field is not set; `None` if it is left out. The fields of a struct are not filled in.
+    #[must_use]
+    pub fn unset(&self) -> Option<&'static Value> {
+        static STRUCT: LazyLock<Value> = LazyLock::new(|| Map::new().into());
+        static TEXT: LazyLock<Value> = LazyLock::new(|| "".into());
+        static QUANTITY: LazyLock<Value> = LazyLock::new(|| "0".into());
+        static DURATION: LazyLock<Value> = LazyLock::new(|| "0s".into());
+        static NUMBER: LazyLock<Value> = LazyLock::new(|| 0.into());
+        Some(match (self.wire.unset, &self.node.shape) {
+            (_, Shape::Struct(_)) if self.wire.in_place => &STRUCT,
+            (Unset::Omitted, _) => return None,
+            (Unset::Null, _) => &Value::Null,
+            (Unset::Zero, Shape::String) => &TEXT,
+            (Unset::Zero, Shape::Quantity) => &QUANTITY,
+            (Unset::Zero, Shape::Duration) => &DURATION,
+            (Unset::Zero, Shape::Bool) => &Value::Bool(false),
+            (Unset::Zero, _) => &NUMBER,
+        })
+    }
+
+    /// Whether Go leaves the field out if it has this JSON text.
+    fn omits(&self, text: &[u8]) -> bool {
+        let is_zero = match self.node.shape {
+            Shape::String | Shape::Bytes => text == b"\"\"",
+            Shape::Bool => text == b"false",
+            Shape::Int32 | Shape::Int64 => text == b"0",
+            Shape::List(_) => text == b"[]",
+            Shape::Map(_) => text == b"{}",
+            _ => false,
+        };
+        // Types without protobuf numbers have no Go type.
+        let is_plain = !self.required && !self.wire.optional && self.wire.path != [0; 3];
+        is_zero && is_plain && self.wire.unset == Unset::Omitted
+    }
+}
+
+struct Writer<'a> {
+    set: &'a SchemaSet,
+    text: &'a [u8],
+    at: usize,
+    out: Vec<u8>,
+}
+
+/// Every step returns `None` if the text is not compact JSON.
+impl Writer<'_> {
+    fn take(&mut self, byte: u8) -> bool {
+        let is_next = self.text.get(self.at) == Some(&byte);
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    fn copy_to(&mut self, end: usize) -> Option<()> {
+        self.out.extend_from_slice(self.text.get(self.at..end)?);
+        self.at = end;
+        Some(())
+    }
+
+    fn value(&mut self, shape: &Shape) -> Option<()> {
+        match (self.set.resolve(shape), self.text.get(self.at)?) {
+            (Resolved::Struct(_, one), b'{') => self.object(one, &[]),
+            (Resolved::Shape(Shape::List(item)), b'[') => {
+                self.copy_to(self.at + 1)?;
+                while !self.take(b']') {
+                    self.value(&item.shape)?;
+                    if self.take(b',') {
+                        self.out.push(b',');
+                    }
+                }
+                self.out.push(b']');
+                Some(())
+            }
+            _ => self.copy_to(raw::value_end(self.text, self.at).filter(|end| *end > self.at)?),
+        }
+    }
+
+    fn object(&mut self, one: &StructType, skipped: &[&[u8]]) -> Option<()> {
+        self.take(b'{').then_some(())?;
+        self.out.push(b'{');
+        // One bit for each field that is present. No type has more than 128 fields.
+        let mut present = 0_u128;
+        while !self.take(b'}') {
+            let (text, member) = (self.text, self.out.len());
+            text.get(self.at).filter(|quote| **quote == b'"')?;
+            let colon = raw::string_end(text, self.at + 1)?;
+            let key = text.get(self.at + 1..colon - 1)?;
+            self.copy_to(colon + 1)?;
+            let value = self.out.len();
+            let index = one.fields.binary_search_by(|field| field.name.as_bytes().cmp(key)).ok();
+            let field = index.and_then(|index| one.fields.get(index));
+            present |= index.map_or(0, bit);
+            self.value(field.map_or(&Shape::Any, |field| &field.node.shape))?;
+            let value = self.out.get(value..)?;
+            if skipped.contains(&key) || field.is_some_and(|field| field.omits(value)) {
+                self.out.truncate(member);
+            } else {
+                self.out.push(b',');
+            }
+            self.take(b',');
+        }
+        self.close(one, present);
+        Some(())
+    }
+
+    /// Adds the fields that are not `present`, and ends the object.
+    fn close(&mut self, one: &StructType, present: u128) {
+        for (index, field) in one.fields.iter().enumerate() {
+            let Some(unset) = field.unset().filter(|_| present & bit(index) == 0) else { continue };
+            self.out.push(b'"');
+            self.out.extend_from_slice(field.name.as_bytes());
+            self.out.extend_from_slice(b"\":");
+            match (self.set.resolve(&field.node.shape), unset) {
+                (Resolved::Struct(_, inner), Value::Object(_)) => {
+                    self.out.push(b'{');
+                    self.close(inner, 0);
+                }
+                (_, Value::Null) => self.out.extend_from_slice(b"null"),
+                _ => self.out.extend_from_slice(unset.to_string().as_bytes()),
+            }
+            self.out.push(b',');
+        }
+        self.out.pop_if(|last| *last == b',');
+        self.out.push(b'}');
+    }
+}
+
+fn bit(index: usize) -> u128 {
+    u32::try_from(index).ok().and_then(|index| 1_u128.checked_shl(index)).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::schema::tests::{id, set};
+    use serde_json::{Value, json};
+
+    fn encoded(name: &str, object: &Value, is_list_item: bool) -> Value {
+        let text = set().encode_json(id(name), object.to_string().as_bytes(), is_list_item).unwrap();
+        serde_json::from_slice(&text).unwrap()
+    }
+
+    #[test]
+    fn unset_fields_are_encoded_as_go_does() {
+        let event = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": "e"}, "count": 0,
+            "involvedObject": {"kind": "Pod"}, "lastTimestamp": "2026-01-01T00:00:00Z"});
+        assert_eq!(
+            encoded("api.core.v1.Event", &event, true),
+            json!({"metadata": {"name": "e"}, "involvedObject": {"kind": "Pod"}, "source": {}, "eventTime": null,
+                "firstTimestamp": null, "lastTimestamp": "2026-01-01T00:00:00Z", "reportingComponent": "",
+                "reportingInstance": ""})
+        );
+        assert_eq!(encoded("api.core.v1.Event", &event, false)["kind"], "Event");
+        assert_eq!(
+            encoded("api.core.v1.Service", &json!({"spec": {"ports": []}}), false),
+            json!({"metadata": {}, "spec": {}, "status": {"loadBalancer": {}}})
+        );
+        let status = json!({"conditions": [{"type": "a\"}", "status": "True"}], "replicas": 0, "readyReplicas": 0,
+            "collisionCount": 0});
+        assert_eq!(
+            encoded("api.apps.v1.StatefulSetStatus", &status, false),
+            json!({"conditions": [{"type": "a\"}", "status": "True", "lastTransitionTime": null}], "replicas": 0,
+                "availableReplicas": 0, "collisionCount": 0})
+        );
+    }
+
+    #[test]
+    fn broken_text_is_not_encoded() {
+        for text in ["", "{", "{\"spec\":{\"ports\":[", "{\"spec\":{\"ports\":[}}", "{ }", "{}x", "[]"] {
+            assert_eq!(set().encode_json(id("api.core.v1.Service"), text.as_bytes(), false), None, "{text}");
+        }
+        assert!(set().iter().all(|(_, one)| one.fields.len() <= 128));
+    }
+
+    #[test]
+    fn what_was_read_and_sent_back_is_unchanged() {
+        let env = |source: Value| json!({"name": "c", "env": [{"name": "A", "valueFrom": {"resourceFieldRef": source}}]});
+        let absent = env(json!({"resource": "limits.cpu"}));
+        let zero = env(json!({"resource": "limits.cpu", "divisor": "0"}));
+        let set_to_one = env(json!({"resource": "limits.cpu", "divisor": "1"}));
+        for (new, old, expected) in [
+            (&zero, &absent, &absent),
+            (&absent, &zero, &zero),
+            (&set_to_one, &absent, &set_to_one),
+            (&absent, &set_to_one, &absent),
+        ] {
+            let mut new = new.clone();
+            set().align_unset(id("api.core.v1.Container"), &mut new, old);
+            assert_eq!(new, *expected);
+        }
+    }
+}
