@@ -240,6 +240,9 @@ impl Core {
             change.keep(context, target, object);
             return managed::record(cx, row, object, old, kind, query, target.subresource_name());
         }
+        if let Some((id, old)) = old.and_then(|old| Some((schema::of_kind(&row.gvk())?, old))) {
+            orlop_registry::schemas().align_unset(id, object, old);
+        }
         managed::record(cx, row, object, old, kind, query, "")?;
         if let Change::Create = change {
             self.label_with_topology(row, object)?;

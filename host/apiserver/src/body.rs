@@ -6,6 +6,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame, SizeHint};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::schema::TypeId;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -27,6 +28,8 @@ pub(crate) struct Chain {
 enum Later {
     Bytes(Bytes),
     Object(Arc<Object>),
+    /// An item of a list of a built-in type.
+    Item(Arc<Object>, TypeId),
 }
 
 impl Later {
@@ -34,12 +37,15 @@ impl Later {
         match self {
             Self::Bytes(bytes) => bytes,
             Self::Object(object) => object.bytes(),
+            Self::Item(object, id) => crate::schema::encode_json(id, object.bytes(), true),
         }
     }
 }
 
 /// Parts that are made ready at once.
 const AHEAD: usize = 32;
+/// Encoded items of a list that are held in memory. Further ones are encoded again when they are sent.
+const MAX_ENCODED_BYTES: usize = 4 << 20;
 
 impl Chain {
     /// Appends a buffer.
@@ -63,6 +69,16 @@ impl Chain {
         }
         self.left += object.size();
         self.later.push_back(Later::Object(object.clone()));
+    }
+
+    /// Appends an object of a built-in type as an item of a list.
+    pub(crate) fn push_item(&mut self, object: &Arc<Object>, id: TypeId) {
+        let text = crate::schema::encode_json(id, object.bytes(), true);
+        if self.left < MAX_ENCODED_BYTES {
+            return self.push(text);
+        }
+        self.left += text.len();
+        self.later.push_back(Later::Item(object.clone(), id));
     }
 
     /// Whether nothing is left.
@@ -160,6 +176,13 @@ pub(crate) fn full(bytes: impl Into<Bytes>) -> ResponseBody {
     whole(Chain::from(bytes.into()))
 }
 
+/// Gives a response another body, and removes the headers that described the former one.
+pub(crate) fn replace(response: &mut http::Response<ResponseBody>, body: ResponseBody) {
+    *response.body_mut() = body;
+    response.headers_mut().remove(http::header::CONTENT_LENGTH);
+    response.headers_mut().remove(http::header::CONTENT_ENCODING);
+}
+
 /// A body that comes piece by piece.
 pub(crate) fn stream(pieces: impl Stream<Item = Chain> + Send + 'static) -> ResponseBody {
     use futures::StreamExt;
@@ -179,6 +202,17 @@ pub(crate) fn frames(frames: impl Stream<Item = io::Result<Frame<Chain>>> + Send
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_list_has_the_announced_length() {
+        let id = orlop_registry::schemas().by_name("api.core.v1.Event").unwrap();
+        let event = serde_json::json!({"kind": "Event", "message": "x".repeat(1 << 20)});
+        let event = Arc::new(Object::from_value(&event).unwrap());
+        let mut chain = Chain::default();
+        (0..6).for_each(|_| chain.push_item(&event, id));
+        assert_eq!(chain.later.len(), 2);
+        assert!(chain.into_bytes() == crate::schema::encode_json(id, event.bytes(), true).repeat(6));
+    }
 
     #[test]
     fn a_chain_reads_as_one_buffer() {

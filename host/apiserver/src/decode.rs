@@ -141,7 +141,8 @@ fn yaml(body: &[u8]) -> Result<Decoded, orlop_yaml::Error> {
     Ok(Decoded { value, faults: duplicates.iter().map(ToString::to_string).collect() })
 }
 
-/// The configuration of a server-side apply: YAML, of which JSON is a part.
+/// The configuration of a server-side apply: YAML, of which JSON is a part. It is checked, but returned as it was written:
+/// its nulls and empty lists have a meaning.
 ///
 /// # Errors
 /// 400 in upstream's words.
@@ -192,7 +193,8 @@ fn configuration(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Sta
             )));
         }
     }
-    from_yaml(kind, decoded, body)
+    let written = decoded.value.clone();
+    from_yaml(kind, decoded, body).map(|(_, duplicates, unknown)| (written, duplicates, unknown))
 }
 
 /// The body of a patch as JSON, with the fields that stand twice.

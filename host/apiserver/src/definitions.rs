@@ -13,6 +13,7 @@ use orlop_apimachinery::{Object, Selector, Status};
 use orlop_registry::apiextensions::{FINALIZER, GROUP, RESOURCE, has_condition};
 use orlop_registry::{Row, at, built_in, find, set_condition};
 use serde_json::{Value, json};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,11 +31,23 @@ pub(crate) async fn run(core: Arc<Core>) {
         let everything =
             Filter { scope: Scope::All, labels: Selector::everything(), fields: FieldFilter::default() };
         let (_, mut subscription) = cacher.watch_now(everything);
+        // Revisions of CRDs whose names are accepted. Other CRDs do not affect them, and they are large to parse.
+        let mut settled = HashSet::new();
         loop {
             let mut waiting = false;
+            let before = std::mem::take(&mut settled);
             for entry in cacher.all() {
+                let revision = entry.object().meta().resource_version;
+                if before.contains(&revision) {
+                    settled.insert(revision);
+                    continue;
+                }
                 let cx = RequestCx::new(user.clone(), "apiextensions");
-                match reconcile(&core, &cx, row, &entry.object().to_value()).await {
+                let definition = entry.object().to_value();
+                match reconcile(&core, &cx, row, &definition).await {
+                    Ok(true) if has_condition(&definition, "NamesAccepted") => {
+                        settled.insert(revision);
+                    }
                     Ok(done) => waiting |= !done,
                     Err(error) => {
                         waiting = true;
@@ -139,13 +152,15 @@ fn conflict(core: &Core, row: &Row, definition: &Value) -> Result<Option<(&'stat
         kinds.extend([other.kind.to_string(), other.list_kind()]);
     }
     for entry in core.cacher(row)?.all() {
-        if entry.object().name() == metadata::text(definition, "name") {
+        // The name of a CRD is its plural and its group.
+        let name = entry.object().name();
+        if name == metadata::text(definition, "name")
+            || name.split_once('.').is_none_or(|(_, of)| of != group)
+        {
             continue;
         }
-        let other = entry.object().to_value();
-        if text(&other, &["spec", "group"]) == group
-            && let Some(names) = at(&other, &["status", "acceptedNames"])
-        {
+        let accepted = entry.object().written("status.acceptedNames");
+        if let Some(names) = &accepted.and_then(|names| serde_json::from_slice::<Value>(&names).ok()) {
             words.extend([text(names, &["plural"]).to_owned(), text(names, &["singular"]).to_owned()]);
             words.extend(strings(names.get("shortNames")));
             kinds.extend([text(names, &["kind"]).to_owned(), text(names, &["listKind"]).to_owned()]);

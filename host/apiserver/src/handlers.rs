@@ -106,6 +106,7 @@ async fn dispatch(
     }
     let has_protobuf = schema::has_protobuf(&subresource.map_or_else(|| row.gvk(), |sub| row.body_of(sub)));
     let accepted = negotiate::accept(request.header(header::ACCEPT), verb == "watch", has_protobuf)?;
+    let accepted = Accepted { unset_fields: !negotiate::is_orlop(&cx.agent), ..accepted };
     let call = Call { core, cx, target, accepted };
     match verb {
         "get" => call.get(&request).await,
@@ -306,7 +307,7 @@ fn continue_expired(status: &Status, token: &str) -> Response<ResponseBody> {
         value["metadata"]["continue"] = token.into();
         let text = Bytes::from(value.to_string());
         response.extensions_mut().insert(StatusText(text.clone()));
-        *response.body_mut() = body::full(text);
+        body::replace(&mut response, body::full(text));
     }
     response
 }

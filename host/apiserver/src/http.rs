@@ -235,7 +235,7 @@ async fn answer(
         && negotiate::prefers_protobuf(accept.as_ref().and_then(|accept| accept.to_str().ok()))
         && let Ok(body) = render::protobuf::body(&text)
     {
-        *response.body_mut() = body::whole(body);
+        body::replace(&mut response, body::whole(body));
         let kind = HeaderValue::from_static(negotiate::PROTOBUF);
         response.headers_mut().insert(header::CONTENT_TYPE, kind);
     }

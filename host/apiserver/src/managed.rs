@@ -5,6 +5,7 @@ use crate::metadata;
 use crate::query::WriteQuery;
 use crate::schema;
 use orlop_apimachinery::Status;
+use orlop_apimachinery::apply::fields;
 use orlop_apimachinery::managed_fields::{FieldSet, Writer, track_update};
 use orlop_registry::Resource;
 use serde_json::Value;
@@ -19,16 +20,20 @@ pub(crate) enum WriteKind {
     Applied,
 }
 
-/// Fields that nobody owns through the main endpoint.
-static STATUS: LazyLock<FieldSet> = LazyLock::new(|| {
-    let mut set = FieldSet::default();
-    set.insert_fields(&["status"]);
-    set
-});
-
-/// What the callers of an endpoint cannot own.
+/// The fields that an endpoint ignores, and that its callers therefore cannot own.
 pub(crate) fn reset(row: &Resource, subresource: &str) -> Option<&'static FieldSet> {
-    (subresource.is_empty() && row.subresource("status").is_some()).then(|| &*STATUS)
+    static STATUS: LazyLock<FieldSet> = LazyLock::new(|| fields(&[&["status"]]));
+    static SPEC: LazyLock<FieldSet> = LazyLock::new(|| fields(&[&["spec"]]));
+    static SPEC_AND_LABELS: LazyLock<FieldSet> =
+        LazyLock::new(|| fields(&[&["spec"], &["metadata", "labels"]]));
+    static SPEC_AND_METADATA: LazyLock<FieldSet> = LazyLock::new(|| fields(&[&["spec"], &["metadata"]]));
+    match subresource {
+        "" => row.subresource("status").map(|_| &*STATUS),
+        "status" if row.custom.is_some() => Some(&SPEC_AND_METADATA),
+        "status" if row.gvr.resource == "deployments" => Some(&SPEC_AND_LABELS),
+        "status" => Some(&SPEC),
+        _ => None,
+    }
 }
 
 /// The name under which a write is recorded.

@@ -49,9 +49,7 @@ pub(crate) fn settle_namespace(row: &Resource, object: &mut Value, namespace: &s
     let meta = of(object)?;
     let given = meta.get("namespace").and_then(Value::as_str).unwrap_or_default();
     if !row.namespaced {
-        if !given.is_empty() {
-            return Err(Status::bad_request("namespace may not be set on a cluster-scoped object"));
-        }
+        // Charts often give a namespace to all of their objects.
         meta.remove("namespace");
         return Ok(());
     }
@@ -69,9 +67,6 @@ pub(crate) fn settle_namespace(row: &Resource, object: &mut Value, namespace: &s
 pub(crate) fn fill_for_create(cx: &RequestCx, object: &mut Value, generation: bool) -> Result<(), Status> {
     let timestamp = cx.timestamp();
     let meta = of(object)?;
-    if meta.get("resourceVersion").and_then(Value::as_str).is_some_and(|v| !v.is_empty() && v != "0") {
-        return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
-    }
     meta.remove("resourceVersion");
     for key in SYSTEM {
         meta.remove(key);
@@ -160,7 +155,6 @@ pub(crate) fn faults(row: &Resource, object: &Value) -> Vec<Cause> {
         let found = match row.strategy.name_rule() {
             NameRule::DnsSubdomain => names::dns1123_subdomain(name),
             NameRule::DnsLabel => names::dns1123_label(name),
-            NameRule::Dns1035Label => names::dns1035_label(name),
             NameRule::PathSegment => names::path_segment(name),
         };
         for fault in found {

@@ -30,10 +30,13 @@ pub(crate) enum Shape {
 pub(crate) struct Accepted {
     pub(crate) encoding: Encoding,
     pub(crate) shape: Shape,
+    /// Built-in objects are encoded as by kube-apiserver, with their unset fields, and not as they are stored.
+    pub(crate) unset_fields: bool,
 }
 
 impl Accepted {
-    pub(crate) const JSON: Self = Self { encoding: Encoding::Json, shape: Shape::Object };
+    pub(crate) const JSON: Self =
+        Self { encoding: Encoding::Json, shape: Shape::Object, unset_fields: false };
 
     pub(crate) const fn content_type(self) -> &'static str {
         match self.encoding {
@@ -75,6 +78,12 @@ pub(crate) fn clauses(header: &str) -> Vec<Clause<'_>> {
     out
 }
 
+/// Whether a `User-Agent` product is Orlop itself. It reads objects as they are stored, which saves encoding them for each
+/// node, and version 0.1.0 does not expect nulls.
+pub(crate) fn is_orlop(agent: &str) -> bool {
+    matches!(agent, "orlop" | "orlop-agent" | "orlop-server" | "orlop-supervisor" | "orlop-doctor")
+}
+
 /// Whether a client likes protobuf best.
 pub(crate) fn prefers_protobuf(header: Option<&str>) -> bool {
     accept(header, false, true).is_ok_and(|accepted| accepted.encoding == Encoding::Protobuf)
@@ -109,7 +118,7 @@ pub(crate) fn accept(header: Option<&str>, watching: bool, has_protobuf: bool) -
         if encoding == Encoding::Protobuf && shape == Shape::Object && !has_protobuf {
             continue;
         }
-        return Ok(Accepted { encoding, shape });
+        return Ok(Accepted { encoding, shape, unset_fields: false });
     }
     if !has_protobuf {
         return Err(not_acceptable(&["application/json", "application/yaml"]));

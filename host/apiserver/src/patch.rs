@@ -104,7 +104,15 @@ fn patched(
     let mut new = old.clone();
     let gvk = target.row.gvk();
     let outcome = match kind {
-        PatchType::Json => patch::json_patch(&mut new, patch),
+        PatchType::Json => patch::json_patch(&mut new, patch).or_else(|error| {
+            // The client saw unset fields that are not stored, and may refer to them.
+            let (PatchError::DoesNotApply(_), Some(id)) = (&error, schema::go_type(&gvk)) else {
+                return Err(error);
+            };
+            let seen = schema::encode_json(id, old.to_string().into(), false);
+            new = serde_json::from_slice(&seen).map_err(|_| error)?;
+            patch::json_patch(&mut new, patch)
+        }),
         PatchType::Merge => {
             if !patch.is_object() {
                 return Err(Status::bad_request("error decoding patch: a merge patch must be a JSON object"));
@@ -152,7 +160,8 @@ fn refused(error: &PatchError) -> Status {
     }
 }
 
-fn applied(
+/// The object after a server-side apply of `config`.
+pub(crate) fn applied(
     cx: &RequestCx,
     target: &Target<'_>,
     query: &WriteQuery,
@@ -181,6 +190,7 @@ fn applied(
         managed::reset(row, subresource),
     )
     .map_err(|e| e.to_status(&row.gvr, target.name))?;
+    schema::normalize(&Kind::from(&**row), &mut object).map_err(|e| Status::bad_request(e.to_string()))?;
     if let Some(old) = old {
         forget_revision(&mut object, old);
     }

@@ -5,8 +5,10 @@ pub(crate) mod protobuf;
 use crate::body::Chain;
 use crate::negotiate::{Accepted, Encoding, Shape};
 use crate::read::Page;
+use crate::schema;
 use bytes::Bytes;
-use orlop_apimachinery::{Object, Status};
+use orlop_apimachinery::schema::TypeId;
+use orlop_apimachinery::{Gvk, Object, Status};
 use orlop_registry::{Column, Context, Resource};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -45,10 +47,25 @@ pub(crate) struct View<'a> {
 }
 
 impl View<'_> {
+    /// The type by which objects of a kind get their unset fields; `None` if they are sent as stored.
+    fn go_type(&self, gvk: impl FnOnce() -> Gvk) -> Option<TypeId> {
+        let is_needed = self.accepted.unset_fields && self.accepted.encoding != Encoding::Protobuf;
+        is_needed.then(|| schema::go_type(&gvk())).flatten()
+    }
+
+    /// The JSON of an object. That of a subresource may have another kind than the row.
+    fn json(&self, object: &Object) -> Bytes {
+        let stored = object.bytes();
+        match self.go_type(|| protobuf::kind_of(&stored)).filter(|_| self.row.custom.is_none()) {
+            Some(id) => schema::encode_json(id, stored, false),
+            None => stored,
+        }
+    }
+
     /// One object.
     pub(crate) fn object(&self, object: &Object) -> Result<Chain, Status> {
         let chain = match self.accepted.shape {
-            Shape::Object => Chain::from(object.bytes()),
+            Shape::Object => Chain::from(self.json(object)),
             Shape::Partial(version) => Chain::from(Bytes::from(partial(object, version)?)),
             Shape::Table(version) => {
                 let revision = object.meta().resource_version;
@@ -98,7 +115,10 @@ impl View<'_> {
                     self.row.list_kind(),
                     self.row.gvr.api_version()
                 );
-                joined(head, &page.items, Chain::push_object)
+                match self.go_type(|| self.row.gvk()) {
+                    Some(id) => joined(head, &page.items, |chain, item| chain.push_item(item, id)),
+                    None => joined(head, &page.items, Chain::push_object),
+                }
             }
         };
         self.encode(chain)
@@ -147,7 +167,7 @@ impl View<'_> {
             match self.include {
                 IncludeObject::None => out.extend_from_slice(b"null"),
                 IncludeObject::Metadata => out.extend_from_slice(&partial(object, version)?),
-                IncludeObject::Object => out.extend_from_slice(&object.bytes()),
+                IncludeObject::Object => out.extend_from_slice(&self.json(object)),
             }
             out.push(b'}');
         }
@@ -158,7 +178,7 @@ impl View<'_> {
     /// An object inside a watch event; `first` adds the heads of a Table.
     pub(crate) fn event_object(&self, object: &Arc<Object>, first: bool) -> Result<Bytes, Status> {
         match self.accepted.shape {
-            Shape::Object => Ok(object.bytes()),
+            Shape::Object => Ok(self.json(object)),
             Shape::Partial(version) => partial(object, version).map(Bytes::from),
             Shape::Table(version) => {
                 let meta = json!({"resourceVersion": object.meta().resource_version.to_string()});

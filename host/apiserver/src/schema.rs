@@ -1,5 +1,6 @@
 //! What the pipeline asks of schemas: those of the built-in types, and those of custom ones.
 
+use bytes::Bytes;
 use orlop_apimachinery::extent::{Extent, MAX_PATH_BYTES, paths_too_long};
 use orlop_apimachinery::schema::protobuf::ProtobufError;
 use orlop_apimachinery::schema::{DecodeError, Decoded, SchemaSet, TypeId};
@@ -36,7 +37,17 @@ pub(crate) fn of_kind(gvk: &Gvk) -> Option<TypeId> {
 
 /// Whether objects of a kind can be written as protobuf.
 pub(crate) fn has_protobuf(gvk: &Gvk) -> bool {
-    of_kind(gvk).is_some_and(|id| schemas().has_protobuf(id))
+    go_type(gvk).is_some()
+}
+
+/// The type of a kind that kube-apiserver has a Go type for.
+pub(crate) fn go_type(gvk: &Gvk) -> Option<TypeId> {
+    of_kind(gvk).filter(|id| schemas().has_protobuf(*id))
+}
+
+/// A stored object with its unset fields, as kube-apiserver encodes it.
+pub(crate) fn encode_json(id: TypeId, stored: Bytes, is_list_item: bool) -> Bytes {
+    schemas().encode_json(id, &stored, is_list_item).map_or(stored, Bytes::from)
 }
 
 /// The types of a row's objects, for merging.

@@ -72,6 +72,21 @@ impl Core {
             if !wished_uid.is_empty() && wished_uid != metadata::text(old, "uid") {
                 return Err(modified(target));
             }
+            if let Some((PatchType::Apply, applied)) = &patch {
+                let mut config = json!({"apiVersion": old["apiVersion"], "kind": old["kind"]});
+                if at(applied, &["spec", "replicas"]).is_some() {
+                    set_dotted(&mut config, &paths.spec_replicas, replicas.into());
+                }
+                let mut wish = crate::patch::applied(cx, target, query, &config, Some(old))?;
+                // A manager that gives up the replicas does not reset them.
+                set_dotted(&mut wish.object, &paths.spec_replicas, replicas.into());
+                orlop_registry::copy_field(
+                    &mut wish.object["metadata"],
+                    &object["metadata"],
+                    "resourceVersion",
+                );
+                return Ok(wish);
+            }
             set_dotted(&mut object, &paths.spec_replicas, replicas.into());
             Ok(Wish { object, kind: WriteKind::Update })
         };

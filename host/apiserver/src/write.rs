@@ -84,17 +84,33 @@ impl Core {
         metadata::settle_namespace(row, &mut object, target.namespace)?;
         let generated = target.name.is_empty() && metadata::text(&object, "name").is_empty();
         metadata::settle_name(&mut object, target.name)?;
+        let has_version = !matches!(metadata::text(&object, "resourceVersion"), "" | "0");
         metadata::fill_for_create(cx, &mut object, row.strategy.generation_rule() == GenerationRule::Spec)?;
         let name = metadata::text(&object, "name").to_owned();
         let named = Target { name: &name, ..*target };
         let asked = Asked { change: Change::Create, before: None, query };
         let mut object = self.admit(cx, &named, &asked, Wish { object, kind }).await?;
+        // As upstream, a denial by admission comes first.
+        if has_version {
+            return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
+        }
         let spec = (row.allocation == Allocation::Service).then(|| object["spec"].clone());
+        // A dry run leaves the address with the built-in Service, so it cannot reserve it.
+        if spec.is_some()
+            && crate::bootstrap::release_dns_address(self, cx, target, &object, query.dry_run).await?
+            && query.dry_run
+        {
+            self.check_quotas(&named, self.consumption(target, None, None, Some(&object)).as_ref())?;
+            return self.dry(row, &object, true);
+        }
         let mut reservation = self.services.reserve(row, &mut object, None)?;
         let consumption = self.consumption(target, None, None, Some(&object));
         for attempt in 1.. {
             if query.dry_run {
                 self.check_quotas(&named, consumption.as_ref())?;
+                if !generated && self.fresh(row, target.namespace, &name).await?.is_some() {
+                    return Err(Status::already_exists(&row.gvr, &name));
+                }
                 return self.dry(row, &object, true);
             }
             let name = metadata::text(&object, "name").to_owned();
@@ -248,9 +264,9 @@ impl Core {
             return Ok(Attempt::Refresh);
         }
         let consumption = self.consumption(target, Some(part), Some(&old), Some(&new));
-        if query.dry_run {
+        if query.dry_run && !changes_nothing {
             self.check_quotas(target, consumption.as_ref())?;
-            return self.dry(row, &new, false).map(Attempt::Done);
+            return self.dry(row, &with_revision(new, revision), false).map(Attempt::Done);
         }
         if changes_nothing {
             reservation.keep();

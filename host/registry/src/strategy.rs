@@ -38,10 +38,8 @@ impl Context<'_> {
 pub enum NameRule {
     /// RFC 1123 subdomain, ≤ 253: most types.
     DnsSubdomain,
-    /// RFC 1123 label, ≤ 63: namespaces.
+    /// RFC 1123 label, ≤ 63: namespaces and services.
     DnsLabel,
-    /// RFC 1035 label, ≤ 63: services.
-    Dns1035Label,
     /// Anything that can be one segment of a path (no `/`, `%`, not `.` or `..`).
     PathSegment,
 }

@@ -61,6 +61,17 @@ struct RoleBody {
     rules: Option<Vec<Rule>>,
 }
 
+impl BindingBody {
+    /// A ServiceAccount without a namespace is in that of the binding.
+    fn parse(entry: &Arc<Entry>) -> Option<Self> {
+        let mut body: Self = entry.object().parse().ok()?;
+        for subject in body.subjects.iter_mut().flatten().filter(|subject| subject.namespace.is_empty()) {
+            entry.object().namespace().clone_into(&mut subject.namespace);
+        }
+        Some(body)
+    }
+}
+
 impl SubjectBody {
     fn subject(&self) -> Option<Subject> {
         match self.kind.as_str() {
@@ -196,8 +207,7 @@ impl State {
             "" => &mut self.cluster,
             _ => self.namespaced.entry(namespace.into()).or_default(),
         };
-        let parse = |entry: &Arc<Entry>| entry.object().parse::<BindingBody>().ok();
-        for subject in old.and_then(parse).and_then(|b| b.subjects).into_iter().flatten() {
+        for subject in old.and_then(BindingBody::parse).and_then(|b| b.subjects).into_iter().flatten() {
             let Some(subject) = subject.subject() else { continue };
             if let Some(held) = grants.get_mut(&subject) {
                 held.remove(name);
@@ -206,7 +216,7 @@ impl State {
                 }
             }
         }
-        if let Some(body) = new.and_then(parse) {
+        if let Some(body) = new.and_then(BindingBody::parse) {
             for subject in body.subjects.into_iter().flatten() {
                 let grant = Grant { role: body.role_ref.clone(), subject: subject.describe() };
                 if let Some(subject) = subject.subject() {

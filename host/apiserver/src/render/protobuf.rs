@@ -28,7 +28,7 @@ fn member<'t>(json: &'t [u8], name: &str) -> &'t [u8] {
     found.map(|(_, value)| value).unwrap_or_default()
 }
 
-fn kind_of(json: &[u8]) -> Gvk {
+pub(super) fn kind_of(json: &[u8]) -> Gvk {
     let text = |name| serde_json::from_slice::<String>(member(json, name)).unwrap_or_default();
     let api_version = match text("apiVersion") {
         // `APIVersions` says none.

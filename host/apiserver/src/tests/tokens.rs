@@ -35,7 +35,7 @@ fn a_review_names_only_audiences_that_the_token_has() {
             let status = review(&f, token, asked).await;
             assert_eq!(
                 (&status["audiences"], &status["authenticated"]),
-                (&expected, &json!(!expected.is_null()))
+                (&expected, &json!((!expected.is_null()).then_some(true)))
             );
         }
     });
@@ -61,7 +61,7 @@ fn a_token_expires_a_minute_after_a_deletion_that_a_finalizer_holds() {
             let earlier = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(62);
             held["metadata"]["deletionTimestamp"] = crate::core::rfc3339(earlier).into();
             limits::store_unchecked(&f, ("", resource), held).await;
-            assert_eq!(review(&f, &token, &[]).await["authenticated"], false, "{resource}");
+            assert_eq!(review(&f, &token, &[]).await.get("authenticated"), None, "{resource}");
         }
     });
 }

@@ -32,7 +32,9 @@ fn usage_is_asked_of_the_nodes() {
             "metadata": {"name": "n1", "creationTimestamp": "2026-01-01T00:00:00Z"},
             "timestamp": "2026-01-01T00:00:00Z", "window": "20s",
             "usage": {"cpu": "250000000n", "memory": "1024Ki"}});
-        assert_eq!(nodes["items"], json!([node]));
+        let mut item = node.clone();
+        item.as_object_mut().unwrap().retain(|key, _| key != "apiVersion" && key != "kind");
+        assert_eq!(nodes["items"], json!([item]));
         assert_eq!(f.get(&format!("{METRICS}/nodes/n1")).await.ok(), node);
 
         let pods = f.get(&format!("{METRICS}/namespaces/default/pods")).await.ok();

@@ -50,7 +50,8 @@ fn templates_of_the_first_release_stay_equal_to_those_made_of_them() {
             .await
             .unwrap();
         let at = "/apis/apps/v1/namespaces/default/deployments/d";
-        assert_eq!(f.get(at).await.ok()["spec"], spec);
+        let stored = f.call(Caller::Admin, "GET", at, &[("user-agent", "orlop")], "").await.ok();
+        assert_eq!(stored["spec"], spec);
         crate::bootstrap::run(core).await.unwrap();
         let set = f
             .post(

@@ -73,7 +73,8 @@ fn resources(resources: &[&str], path: &Path, faults: &mut Vec<Cause>) {
         let why = "if '*/*' is present, must not specify other resources";
         faults.push(invalid(path, resources.to_vec(), why));
     }
-    if resources.contains(&"*") && resources.iter().any(|r| *r != "*" && !r.contains('/')) {
+    // Kubernetes looks only at the last one.
+    if resources.contains(&"*") && resources.iter().rfind(|r| !r.contains('/')).is_some_and(|r| *r != "*") {
         let why = "if '*' is present, must not specify other resources without subresources";
         faults.push(invalid(path, resources.to_vec(), why));
     }

@@ -1,6 +1,7 @@
 //! The strategy of definitions: what of them is refused, defaulted and kept.
 
 mod conversion;
+mod formats;
 mod limits;
 mod schemas;
 
@@ -121,6 +122,16 @@ impl Strategy for Definitions {
             }
         }
         out
+    }
+
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
+        if old.is_some_and(|old| old["spec"] == new["spec"]) {
+            return Vec::new();
+        }
+        let before = old.map(formats::unrecognized).unwrap_or_default();
+        let unknown = formats::unrecognized(new);
+        let unknown = unknown.difference(&before).map(|format| format!("unrecognized format {format:?}"));
+        unknown.chain(unsupported_columns(new)).collect()
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
@@ -286,10 +297,21 @@ fn version_faults(version: &Value, path: &Path, validation: &Validation<'_>, out
 fn json_path(out: &mut Vec<Cause>, path: &Path, value: &str) {
     if value.is_empty() {
         out.push(field::required(path, ""));
-    } else if JsonPath::parse(value).is_none() {
-        let why = "is not a supported JSONPath: write fields (.a.b), indexes ([0]), [*] and [?(@.a==\"b\")]";
-        out.push(field::invalid(path, value, why));
+    } else if !value.starts_with('.') {
+        out.push(field::invalid(path, value, "must be a simple json path starting with ."));
     }
+}
+
+/// Warnings about printer columns that stay empty. Kubernetes accepts any path too.
+fn unsupported_columns(definition: &Value) -> impl Iterator<Item = String> {
+    let columns = versions(&definition["spec"])
+        .flat_map(|version| crate::json::items(version, &["additionalPrinterColumns"]));
+    columns.filter(|column| JsonPath::parse(text(column, &["jsonPath"])).is_none()).map(|column| {
+        format!(
+            "printer column {} stays empty: {} is not a supported JSONPath; write fields (.a.b), indexes ([0]), [*] and [?(@.a==\"b\")]",
+            column["name"], column["jsonPath"]
+        )
+    })
 }
 
 /// A path of fields alone, below `root`.

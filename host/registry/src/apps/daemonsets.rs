@@ -115,6 +115,9 @@ impl Strategy for DaemonSets {
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
+        if old.is_some_and(|old| old["spec"]["template"] == new["spec"]["template"]) {
+            return Vec::new();
+        }
         template_warnings(new, old)
     }
 

@@ -4,7 +4,7 @@
 
 use crate::core::podtemplates::{
     CONTAINERS, IMAGES, NOT_NEGATIVE, SELECTOR, default_template, immutable_selector, not_negative,
-    selector_faults, template_cells, template_faults, template_warnings,
+    selector_faults, template_cells, template_faults, template_warnings, workload_name_warning,
 };
 use crate::json::{number, object, set_default, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, at, name_cell};
@@ -63,6 +63,19 @@ impl Strategy for Deployments {
         object["status"] = json!({});
     }
 
+    fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
+        crate::copy_field(new, old, "status");
+        // Annotations are copied to the ReplicaSets, so the controller must observe them. It writes the revision itself.
+        let annotations = |deployment: &Value| {
+            let mut all = deployment["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
+            all.remove("deployment.kubernetes.io/revision");
+            all
+        };
+        let generation = number(old, &["metadata", "generation"]);
+        new["metadata"]["generation"] =
+            generation.saturating_add((annotations(new) != annotations(old)).into()).into();
+    }
+
     fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         crate::keep_only_status(new, old);
         if let Some(metadata) = new.get_mut("metadata") {
@@ -99,7 +112,7 @@ impl Strategy for Deployments {
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
-        template_warnings(new, old)
+        workload_name_warning(new, old).into_iter().chain(template_warnings(new, old)).collect()
     }
 
     fn columns(&self) -> &'static [Column] {

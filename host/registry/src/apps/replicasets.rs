@@ -2,6 +2,7 @@
 
 use crate::core::podtemplates::{
     default_template, immutable_selector, not_negative, selector_faults, template_faults, template_warnings,
+    workload_name_warning,
 };
 use crate::core::replicationcontrollers::{REPLICA_COLUMNS, REPLICA_FIELDS, replica_cells};
 use crate::json::set_default;
@@ -51,7 +52,7 @@ impl Strategy for ReplicaSets {
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
-        template_warnings(new, old)
+        workload_name_warning(new, old).into_iter().chain(template_warnings(new, old)).collect()
     }
 
     fn columns(&self) -> &'static [Column] {

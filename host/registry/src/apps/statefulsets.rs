@@ -54,9 +54,13 @@ impl Strategy for StatefulSets {
         set_default(spec, "revisionHistoryLimit", 10);
         set_text(spec, "podManagementPolicy", "OrderedReady");
         if let Some(strategy) = object(spec, "updateStrategy") {
-            set_text(strategy, "type", "RollingUpdate");
+            // With only a type, the section stays absent, so that the type alone can be changed later.
+            if strategy.get("type").is_none_or(|kind| kind == "") {
+                set_text(strategy, "type", "RollingUpdate");
+                object(strategy, "rollingUpdate");
+            }
             if strategy.get("type").is_some_and(|t| t == "RollingUpdate")
-                && let Some(rolling) = object(strategy, "rollingUpdate")
+                && let Some(Value::Object(rolling)) = strategy.get_mut("rollingUpdate")
             {
                 set_default(rolling, "partition", 0);
             }
@@ -96,7 +100,7 @@ impl Strategy for StatefulSets {
                 faults.push(not_supported(&at, value, &RETENTION));
             }
         }
-        not_negative(spec, &["replicas", "minReadySeconds", "revisionHistoryLimit"], &path, &mut faults);
+        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut faults);
         if let Some(ordinals) = spec.get("ordinals") {
             not_negative(ordinals, &["start"], &path.child("ordinals"), &mut faults);
         }
@@ -137,7 +141,12 @@ impl Strategy for StatefulSets {
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
-        template_warnings(new, old)
+        let mut found = template_warnings(new, old);
+        if number(new, &["spec", "revisionHistoryLimit"]) < 0 {
+            let why = "a negative value retains all historical revisions; a value >= 0 is recommended";
+            found.push(format!("spec.revisionHistoryLimit: {why}"));
+        }
+        found
     }
 
     fn columns(&self) -> &'static [Column] {

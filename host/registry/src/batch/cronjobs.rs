@@ -3,8 +3,10 @@
 //! Source: `pkg/registry/batch/cronjob`, `validateCronJobSpec`, `printCronJob`.
 
 use super::job_spec::{given, job_spec};
-use super::jobs::{SELECTOR, default_pod_failure_policy, name_warnings, spec_warnings};
-use crate::core::podtemplates::{CONTAINERS, IMAGES, default_template, not_negative, template_cells};
+use super::jobs::{SELECTOR, default_pod_failure_policy, spec_warnings};
+use crate::core::podtemplates::{
+    CONTAINERS, IMAGES, default_template, not_negative, template_cells, workload_name_warning,
+};
 use crate::json::{items, set_default, set_text, text};
 use crate::{
     AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, at, name_cell, since,
@@ -61,7 +63,7 @@ impl Strategy for CronJobs {
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
         let job = |cron: &'_ Value| at(cron, &["spec", "jobTemplate", "spec"]).cloned().unwrap_or_default();
-        let mut found = if old.is_none() { name_warnings(new) } else { Vec::new() };
+        let mut found = Vec::from_iter(workload_name_warning(new, old));
         found.extend(spec_warnings(&job(new), old.map(job).as_ref(), "spec.jobTemplate.spec"));
         if old.is_some() && text(new, &["spec", "schedule"]).contains("TZ") {
             found.push("cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details".into());

@@ -6,7 +6,9 @@ use super::job_spec::{INDEXED, given, job_spec};
 use super::job_status;
 use crate::core::pod_spec::placement::label_selector;
 use crate::core::pod_spec::warnings::warnings;
-use crate::core::podtemplates::{CONTAINERS, IMAGES, default_template, template_cells};
+use crate::core::podtemplates::{
+    CONTAINERS, IMAGES, default_template, template_cells, workload_name_warning,
+};
 use crate::json::{number, object, objects, set_default, set_text, text};
 use crate::{
     AGE_COLUMN, Column, Context, GarbageCollectionPolicy, GenerationRule, NAME_COLUMN, SelectableField,
@@ -126,7 +128,7 @@ impl Strategy for Jobs {
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
         let spec = |job: &'_ Value| job.get("spec").cloned().unwrap_or_default();
-        let mut found = if old.is_none() { name_warnings(new) } else { Vec::new() };
+        let mut found = Vec::from_iter(workload_name_warning(new, old));
         found.extend(spec_warnings(&spec(new), old.map(spec).as_ref(), "spec"));
         found
     }
@@ -326,18 +328,6 @@ fn template_update(spec: &Value, old: &Value, faults: &mut Vec<Cause>) {
     }
 }
 
-/// Pods and hosts are named after what has this name.
-pub(super) fn name_warnings(object: &Value) -> Vec<String> {
-    let faults = names::dns1123_label(text(object, &["metadata", "name"]));
-    if faults.is_empty() {
-        return Vec::new();
-    }
-    vec![format!(
-        "metadata.name: this is used in Pod names and hostnames, which can result in surprising behavior; a DNS label is recommended: [{}]",
-        faults.join(" ")
-    )]
-}
-
 /// Warnings about the spec of a Job at `path`, where it is new.
 pub(super) fn spec_warnings(spec: &Value, old: Option<&Value>, path: &str) -> Vec<String> {
     let mut found = Vec::new();
@@ -350,12 +340,7 @@ pub(super) fn spec_warnings(spec: &Value, old: Option<&Value>, path: &str) -> Ve
             "{path}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail"
         ));
     }
-    let template = |spec: &'_ Value| at(spec, &["template", "spec"]).cloned();
-    if let Some(pod) = template(spec)
-        && old.and_then(template).as_ref() != Some(&pod)
-    {
-        found.extend(warnings(&pod, &format!("{path}.template.spec")));
-    }
+    found.extend(warnings(&spec["template"], &Path::new(path).child("template")));
     found
 }
 

@@ -22,6 +22,7 @@ pub(super) const TABLE: Table = &[
     ("Container EphemeralContainer", "envFrom", &[With(sources_of_variables)]),
     ("Container", "resizePolicy", &[With(resize_policy)]),
     ("Container EphemeralContainer", "volumeMounts", &[With(recursive_read_only)]),
+    ("CSIVolumeSource", "nodePublishSecretRef", &[With(secret_name)]),
     ("HTTPGetAction", "httpHeaders", &[With(headers)]),
     ("NodeSelectorTerm", "matchFields[]", &[With(node_names)]),
     ("ObjectFieldSelector", "", &[With(field_version)]),
@@ -83,7 +84,18 @@ fn recursive_read_only(mounts: &Value, path: &Path, faults: &mut Vec<Cause>) {
             &path.child("recursiveReadOnly"),
             faults,
         );
+        let why = match mount["mountPropagation"].as_str() {
+            _ if mount["recursiveReadOnly"] == "Disabled" => continue,
+            _ if mount["readOnly"] != true => "may only be specified when readOnly is true",
+            None | Some("None") => continue,
+            Some(_) => "may only be specified when mountPropagation is None or not specified",
+        };
+        faults.push(forbidden(&path.child("recursiveReadOnly"), why));
     }
+}
+
+fn secret_name(reference: &Value, path: &Path, faults: &mut Vec<Cause>) {
+    SUBDOMAIN.check(&reference["name"], &path.child("name"), faults);
 }
 
 fn headers(list: &Value, path: &Path, faults: &mut Vec<Cause>) {

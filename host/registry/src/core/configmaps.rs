@@ -48,7 +48,8 @@ impl Strategy for ConfigMaps {
             for (name, value) in entries(object, key) {
                 let at = Path::new(key).key(name);
                 faults.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
-                size += value.as_str().map_or(0, str::len);
+                let text = value.as_str().unwrap_or_default();
+                size += if key == "data" { text.len() } else { text.trim_end_matches('=').len() * 3 / 4 };
                 if key == "binaryData" && object.get("data").is_some_and(|d| d.get(name).is_some()) {
                     faults.push(invalid(&at, name.as_str(), "duplicate of key present in data"));
                 }

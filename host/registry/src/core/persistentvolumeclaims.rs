@@ -4,6 +4,7 @@
 
 use crate::core::persistentvolumes::{access_modes, mode_letters, one_of, positive, storage_class};
 use crate::core::pod_spec::placement::label_selector;
+use crate::core::pod_spec::warnings::fractional_bytes;
 use crate::json::{items, set_text, text};
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, SelectableField, Strategy, age_cell, at, name_cell};
 use orlop_apimachinery::field::{Path, forbidden, invalid, required};
@@ -104,6 +105,19 @@ impl Strategy for Claims {
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         claim_spec(object.get("spec").unwrap_or(&Value::Null), &Path::new("spec"))
+    }
+
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, _old: Option<&Value>) -> Vec<String> {
+        const CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+        let class = at(new, &["metadata", "annotations", CLASS]).map(|_| {
+            format!("metadata.annotations[{CLASS}]: deprecated since v1.8; use \"storageClassName\" attribute instead")
+        });
+        let sizes = ["requests", "limits"].into_iter().filter_map(|kind| {
+            fractional_bytes(&new["spec"]["resources"][kind], "storage", || {
+                Path::new("spec.resources").child(kind)
+            })
+        });
+        class.into_iter().chain(sizes).collect()
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {

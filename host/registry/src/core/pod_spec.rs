@@ -7,6 +7,7 @@ pub(crate) mod mounts;
 pub(crate) mod placement;
 mod probes;
 pub(crate) mod resources;
+mod restart;
 pub(crate) mod surroundings;
 pub(crate) mod validation;
 pub(crate) mod warnings;
@@ -56,6 +57,11 @@ pub(crate) fn default_pod_spec(spec: &mut Map<String, Value>) {
 /// What a pod has beyond a template: `SetDefaults_Pod`.
 pub(crate) fn default_pod_only(spec: &mut Map<String, Value>) {
     set_default(spec, "enableServiceLinks", true);
+    if let Some(seconds) =
+        spec.get_mut("terminationGracePeriodSeconds").filter(|s| s.as_i64().is_some_and(|s| s < 0))
+    {
+        *seconds = 1.into();
+    }
     canonical(spec);
     let host_network = spec.get("hostNetwork").and_then(Value::as_bool).unwrap_or(false);
     for list in ["initContainers", "containers"] {
@@ -110,11 +116,15 @@ fn default_container(container: &mut Map<String, Value>) {
 
 /// `latest`, whether written or implied, is pulled at every start.
 fn pulls_always(image: &str) -> bool {
-    if image.contains('@') {
-        return false;
+    let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
+    let last = name.rsplit('/').next().unwrap_or(name);
+    // A placeholder that is no image reference has no tag.
+    let is_reference =
+        !last.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:[]".contains(c));
+    match last.split_once(':') {
+        Some((_, tag)) => is_reference && tag == "latest",
+        None => is_reference && digest.is_none() && !last.contains(|c: char| c.is_ascii_uppercase()),
     }
-    let last = image.rsplit('/').next().unwrap_or(image);
-    last.split_once(':').is_none_or(|(_, tag)| tag == "latest")
 }
 
 fn default_probe(probe: &mut Map<String, Value>) {
@@ -204,6 +214,9 @@ mod tests {
             ("localhost:5000/busybox", true),
             ("localhost:5000/busybox:1", false),
             ("busybox@sha256:00", false),
+            ("busybox:latest@sha256:00", true),
+            (" ", false),
+            ("IMAGE", false),
         ] {
             assert_eq!(pulls_always(image), always, "{image}");
         }

@@ -3,7 +3,7 @@
 //! Source: `pkg/registry/core/pod/strategy.go`, and `printPod` of `pkg/printers/internalversion`.
 
 mod annotations;
-mod app_armor;
+pub(super) mod app_armor;
 mod ephemeral;
 mod label_keys;
 mod parts;
@@ -16,7 +16,7 @@ pub(crate) use resize::Resize;
 
 use crate::core::pod_spec::resources::qos_class;
 use crate::core::pod_spec::validation::{Of, pod_spec};
-use crate::core::pod_spec::warnings::warnings;
+use crate::core::pod_spec::warnings::{name_warning, warnings};
 use crate::core::pod_spec::{default_pod_only, default_pod_spec};
 use crate::json::{agree_with_list, items, number, or_none, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, Grace, NAME_COLUMN, SelectableField, Strategy};
@@ -128,8 +128,11 @@ impl Strategy for Pods {
         faults
     }
 
-    fn warnings(&self, _cx: &Context<'_>, new: &Value, _old: Option<&Value>) -> Vec<String> {
-        warnings(new.get("spec").unwrap_or(&Value::Null), "spec")
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
+        if old.is_some() {
+            return Vec::new();
+        }
+        name_warning(new, "the Pod's hostname").into_iter().chain(warnings(new, &Path::root())).collect()
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
@@ -253,7 +256,7 @@ impl Summary {
         }
         if !initializing || condition(pod, "Initialized") == "True" {
             restarts = sidecar_restarts;
-            let mut running = false;
+            let (mut running, mut error) = (false, None);
             for status in items(pod, &["status", "containerStatuses"]).iter().rev() {
                 restarts.count(status);
                 let waiting = text(status, &["state", "waiting", "reason"]);
@@ -266,6 +269,9 @@ impl Summary {
                         ("", signal) => format!("Signal:{signal}"),
                         (said, _) => said.to_owned(),
                     };
+                    if number(t, &["exitCode"]) != 0 {
+                        error = Some(reason.clone());
+                    }
                 } else if status.get("ready").and_then(Value::as_bool) == Some(true)
                     && at(status, &["state", "running"]).is_some_and(|r| !r.is_null())
                 {
@@ -273,8 +279,13 @@ impl Summary {
                     ready += 1;
                 }
             }
-            if reason == "Completed" && running {
-                reason = if condition(pod, "Ready") == "True" { "Running" } else { "NotReady" }.into();
+            if reason == "Completed" {
+                reason = match error {
+                    _ if running && condition(pod, "Ready") == "True" => "Running".into(),
+                    Some(error) => error,
+                    None if running => "NotReady".into(),
+                    None => reason,
+                };
             }
         }
         if at(pod, &["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null()) {

@@ -5,7 +5,7 @@
 use super::pod_spec::default_pod_spec;
 use super::pod_spec::placement::label_selector;
 use super::pod_spec::validation::{Of, pod_spec};
-use super::pod_spec::warnings::warnings;
+use super::pod_spec::warnings::{name_warning, warnings};
 use crate::json::{items, number, text};
 use crate::{Column, Context, GenerationRule, NAME_COLUMN, Strategy, at, name_cell};
 use orlop_apimachinery::field::{Path, forbidden, invalid, required};
@@ -48,6 +48,13 @@ impl Strategy for PodTemplates {
         faults_of_template(template, &path)
     }
 
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
+        if old.is_some_and(|old| old["template"] == new["template"]) {
+            return Vec::new();
+        }
+        warnings(&new["template"], &Path::new("template"))
+    }
+
     fn columns(&self) -> &'static [Column] {
         const {
             &[
@@ -69,14 +76,17 @@ impl Strategy for PodTemplates {
     }
 }
 
-/// Warnings about the template, where it is new.
+/// Warnings about the template of a workload that is new, or whose generation changes.
 pub(crate) fn template_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
-    const TEMPLATE: &[&str] = &["spec", "template", "spec"];
-    let template = at(new, TEMPLATE);
-    if old.is_some_and(|old| at(old, TEMPLATE) == template) {
+    if old.is_some_and(|old| old["metadata"]["generation"] == new["metadata"]["generation"]) {
         return Vec::new();
     }
-    template.map_or_else(Vec::new, |spec| warnings(spec, "spec.template.spec"))
+    warnings(&new["spec"]["template"], &Path::new("spec.template"))
+}
+
+/// The warning about the name of a new workload, after which its pods are named.
+pub(crate) fn workload_name_warning(new: &Value, old: Option<&Value>) -> Option<String> {
+    old.is_none().then(|| name_warning(new, "Pod names and hostnames")).flatten()
 }
 
 pub(crate) fn default_template(object: &mut Value) {
@@ -156,6 +166,10 @@ fn metadata_faults(template: &Value, path: &Path) -> Vec<Cause> {
     }
     if let Some(annotations) = at(template, &["metadata", "annotations"]).and_then(Value::as_object) {
         names::check_annotations(annotations, &path.child("annotations"), &mut faults);
+        faults.extend(super::pods::app_armor::faults(template).into_iter().map(|fault| {
+            let field = fault.field.replacen("metadata", path.as_str(), 1);
+            Cause { field, ..fault }
+        }));
     }
     faults
 }

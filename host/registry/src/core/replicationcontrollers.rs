@@ -2,7 +2,7 @@
 
 use super::podtemplates::{
     CONTAINERS, IMAGES, SELECTOR, default_template, not_negative, template_cells, template_faults,
-    template_warnings,
+    template_warnings, workload_name_warning,
 };
 use crate::json::{number, set_default};
 use crate::{
@@ -84,7 +84,7 @@ impl Strategy for ReplicationControllers {
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
-        template_warnings(new, old)
+        workload_name_warning(new, old).into_iter().chain(template_warnings(new, old)).collect()
     }
 
     fn columns(&self) -> &'static [Column] {

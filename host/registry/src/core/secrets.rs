@@ -66,11 +66,29 @@ impl Strategy for Secrets {
                 }
                 &[]
             }
+            "kubernetes.io/basic-auth"
+                if ["username", "password"].iter().all(|key| object["data"][key].is_null()) =>
+            {
+                &["username", "password"]
+            }
             _ => &[],
         };
         for key in needed {
-            if at(object, &["data", key]).is_none() {
-                faults.push(required(&data.key(key), ""));
+            let is_json = |text: &str| {
+                let bytes = STANDARD.decode(text).unwrap_or_default();
+                serde_json::from_slice::<Value>(&bytes)
+                    .is_ok_and(|value| value.is_object() || value.is_null())
+            };
+            match object["data"][key].as_str() {
+                None => faults.push(required(&data.key(key), "")),
+                Some(text) if key.starts_with(".docker") && !is_json(text) => {
+                    faults.push(invalid(
+                        &data.key(key),
+                        "<secret contents redacted>",
+                        "must be a JSON object",
+                    ));
+                }
+                Some(_) => {}
             }
         }
         faults

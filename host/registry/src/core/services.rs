@@ -12,7 +12,7 @@ use orlop_apimachinery::names;
 use orlop_apimachinery::selector::format_label_selector;
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value, json};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 /// The strategy of services.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Strategy for Services {
     }
 
     fn name_rule(&self) -> NameRule {
-        NameRule::Dns1035Label
+        NameRule::DnsLabel
     }
 
     fn default(&self, service: &mut Value) {
@@ -190,6 +190,41 @@ impl Strategy for Services {
         faults
     }
 
+    fn warnings(&self, _cx: &Context<'_>, new: &Value, _old: Option<&Value>) -> Vec<String> {
+        let spec = &new["spec"];
+        let (is_headless, is_alias) = (spec["clusterIP"] == "None", spec["type"] == "ExternalName");
+        let has = |field: &str| spec.get(field).is_some();
+        let warnings = [
+            (
+                at(new, &["metadata", "annotations", "service.kubernetes.io/topology-aware-hints"]).is_some(),
+                "annotation service.kubernetes.io/topology-aware-hints is deprecated, please use service.kubernetes.io/topology-mode instead",
+            ),
+            (is_headless && has("loadBalancerIP"), "spec.loadBalancerIP is ignored for headless services"),
+            (is_headless && has("externalIPs"), "spec.externalIPs is ignored for headless services"),
+            (
+                is_headless && spec["sessionAffinity"] != "None",
+                "spec.SessionAffinity is ignored for headless services",
+            ),
+            (
+                !is_headless && !is_alias && has("externalIPs"),
+                "spec.externalIPs is deprecated and may no longer be implemented in some clusters",
+            ),
+            (
+                is_alias && has("externalIPs"),
+                "spec.externalIPs is ignored when spec.type is \"ExternalName\"",
+            ),
+            (
+                !is_alias && has("externalName"),
+                "spec.externalName is ignored when spec.type is not \"ExternalName\"",
+            ),
+            (
+                spec["trafficDistribution"] == "PreferClose",
+                "spec.trafficDistribution: \"PreferClose\" is deprecated; use \"PreferSameZone\"",
+            ),
+        ];
+        warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, warning)| warning.to_owned()).collect()
+    }
+
     fn selectable_fields(&self) -> &'static [SelectableField] {
         FIELDS
     }
@@ -235,20 +270,23 @@ fn keep_what_was_allocated(new: &mut Value, old: &Value) {
     if !has_ports(&kind) || !has_ports(before) {
         return;
     }
-    let key = |port: &Map<String, Value>| (port.get("protocol").cloned(), port.get("port").cloned());
+    let field = |port: &Map<String, Value>, key: &str| port.get(key).cloned().unwrap_or_default();
     let node_port =
         |port: &Map<String, Value>| port.get("nodePort").and_then(Value::as_i64).filter(|p| *p != 0);
-    let mut used: BTreeSet<i64> = objects(spec, "ports").filter_map(|p| node_port(p)).collect();
-    let old_ports = items(old, &["spec", "ports"]).iter().filter_map(Value::as_object);
-    let previous: HashMap<_, _> = old_ports.rev().map(|port| (key(port), node_port(port))).collect();
-    for port in objects(spec, "ports") {
-        if node_port(port).is_some() {
-            continue;
-        }
-        if let Some(number) = previous.get(&key(port)).copied().flatten()
-            && used.insert(number)
-        {
-            port.insert("nodePort".into(), number.into());
+    // TCP and UDP may share a number.
+    let mut used: HashSet<(Value, i64)> =
+        objects(spec, "ports").filter_map(|port| Some((field(port, "protocol"), node_port(port)?))).collect();
+    // A port is recognized by its name, and else by its number.
+    for keys in [["name", "name"], ["protocol", "port"]] {
+        let key = |port: &Map<String, Value>| keys.map(|key| field(port, key));
+        let old_ports = items(old, &["spec", "ports"]).iter().filter_map(Value::as_object);
+        let previous: HashMap<_, _> = old_ports.rev().map(|port| (key(port), node_port(port))).collect();
+        for port in objects(spec, "ports").filter(|port| node_port(port).is_none()) {
+            if let Some(number) = previous.get(&key(port)).copied().flatten()
+                && used.insert((field(port, "protocol"), number))
+            {
+                port.insert("nodePort".into(), number.into());
+            }
         }
     }
     let health = spec.get("healthCheckNodePort").and_then(Value::as_i64).unwrap_or(0);

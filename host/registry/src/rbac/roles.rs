@@ -149,7 +149,7 @@ impl Strategy for Bindings {
             faults.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
         }
         for (i, subject) in items(object, &["subjects"]).iter().enumerate() {
-            subject_faults(subject, &Path::new("subjects").index(i), &mut faults);
+            subject_faults(subject, self.namespaced, &Path::new("subjects").index(i), &mut faults);
         }
         faults
     }
@@ -197,7 +197,7 @@ impl Strategy for Bindings {
     }
 }
 
-fn subject_faults(subject: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn subject_faults(subject: &Value, namespaced: bool, path: &Path, faults: &mut Vec<Cause>) {
     let name = text(subject, &["name"]);
     if name.is_empty() {
         faults.push(required(&path.child("name"), ""));
@@ -212,7 +212,8 @@ fn subject_faults(subject: &Value, path: &Path, faults: &mut Vec<Cause>) {
             if !group.is_empty() {
                 faults.push(not_supported(&path.child("apiGroup"), group, &[""]));
             }
-            if text(subject, &["namespace"]).is_empty() {
+            // In a RoleBinding it defaults to the namespace of the binding.
+            if !namespaced && text(subject, &["namespace"]).is_empty() {
                 faults.push(required(&path.child("namespace"), ""));
             }
         }

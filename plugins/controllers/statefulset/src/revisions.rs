@@ -77,7 +77,7 @@ impl Revisions {
 
     /// Deletions of the oldest revisions that nothing has, where there are more than the limit.
     pub(crate) fn clean_up(&self, set: &StatefulSet, pods: &[Pod]) -> Vec<Write> {
-        let limit = set.spec.revision_history_limit.and_then(|l| usize::try_from(l).ok()).unwrap_or(10);
+        let limit = set.spec.revision_history_limit.map_or(10, |l| usize::try_from(l).unwrap_or(usize::MAX));
         if self.all.len() <= limit {
             return Vec::new();
         }

@@ -42,10 +42,14 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
             let open = preserves(schema) || additional.is_some_and(|a| *a == true);
             let embedded = root || is(schema, "x-kubernetes-embedded-resource");
             map.retain(|key, inner| {
+                let here = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
                 if embedded && OWN.contains(&key.as_str()) {
+                    // The object's own metadata was decoded by its type.
+                    if !root && key == "metadata" {
+                        prune_metadata(inner, &here, unknown);
+                    }
                     return true;
                 }
-                let here = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
                 if let Some(known) = properties.and_then(|p| p.get(key)) {
                     prune_at(known, inner, false, &here, unknown);
                     return true;
@@ -68,6 +72,35 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
         }
         _ => {}
     }
+}
+
+/// Removes from the metadata of an embedded resource what `ObjectMeta` does not have.
+fn prune_metadata(metadata: &mut Value, path: &str, unknown: &mut Vec<String>) {
+    const FIELDS: [&str; 15] = [
+        "annotations",
+        "creationTimestamp",
+        "deletionGracePeriodSeconds",
+        "deletionTimestamp",
+        "finalizers",
+        "generateName",
+        "generation",
+        "labels",
+        "managedFields",
+        "name",
+        "namespace",
+        "ownerReferences",
+        "resourceVersion",
+        "selfLink",
+        "uid",
+    ];
+    let Value::Object(fields) = metadata else { return };
+    fields.retain(|key, _| {
+        let is_known = FIELDS.contains(&key.as_str());
+        if !is_known && unknown.len() < MAX_CAUSES {
+            unknown.push(format!("{path}.{key}"));
+        }
+        is_known
+    });
 }
 
 /// Whether any field has a default.
@@ -93,7 +126,7 @@ const MAX_DEFAULTING_STEPS: usize = 20_000_000;
 #[derive(Debug)]
 pub struct TooManyDefaults;
 
-/// Fills in defaults.
+/// Fills in defaults, and removes nulls from fields that are not nullable and have no default.
 ///
 /// # Errors
 /// The defaults alone exceed the [`limits`] of an object, or take too long to apply.
@@ -125,6 +158,8 @@ impl Defaulting {
                     if missing && let Some(default) = inner.get("default") {
                         self.count(key, default)?;
                         map.insert(key.clone(), default.clone());
+                    } else if missing {
+                        map.remove(key);
                     }
                     if let Some(value) = map.get_mut(key) {
                         self.apply(inner, value)?;
@@ -134,6 +169,8 @@ impl Defaulting {
                     return Ok(());
                 };
                 let known = |key: &String| properties.is_some_and(|p| p.contains_key(key));
+                let keeps_null = is(inner, "nullable") || inner.get("default").is_some();
+                map.retain(|key, value| keeps_null || !value.is_null() || known(key));
                 map.iter_mut()
                     .filter(|(key, _)| !known(key))
                     .try_for_each(|(_, value)| self.apply(inner, value))
@@ -142,6 +179,16 @@ impl Defaulting {
                 Some(inner) => items.iter_mut().try_for_each(|item| self.apply(inner, item)),
                 None => Ok(()),
             },
+            Value::Null => {
+                match schema.get("default").filter(|default| !default.is_null() && !is(schema, "nullable")) {
+                    Some(default) => {
+                        self.count("", default)?;
+                        value.clone_from(default);
+                        self.apply(schema, value)
+                    }
+                    None => Ok(()),
+                }
+            }
             _ => Ok(()),
         }
     }
@@ -236,7 +283,6 @@ impl Builder {
                 merge.atomic = (text(schema, &["x-kubernetes-map-type"]) == "atomic").then_some(true);
                 match schema.get("additionalProperties") {
                     Some(inner) if inner.is_object() => Shape::Map(Box::new(self.node(inner))),
-                    Some(Value::Bool(true)) => Shape::Map(Box::new(Node::plain(Shape::Any))),
                     _ if schema.get("properties").is_none() => Shape::Any,
                     _ => {
                         let fields = self.fields(schema, false);
@@ -267,5 +313,22 @@ pub(crate) fn walk(schema: &Value, path: &str, visit: &mut impl FnMut(&str, &Val
         for (index, inner) in schema.get(key).and_then(Value::as_array).into_iter().flatten().enumerate() {
             walk(inner, &format!("{path}.{key}[{index}]"), visit);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn embedded_metadata_has_only_the_fields_of_object_meta() {
+        let embedded =
+            json!({"x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
+        let mut object = json!({"template": {"metadata": {"name": "a", "label": {}}, "other": 1}});
+        assert_eq!(
+            super::prune(&json!({"properties": {"template": embedded}}), &mut object),
+            ["template.metadata.label"]
+        );
+        assert_eq!(object, json!({"template": {"metadata": {"name": "a"}, "other": 1}}));
     }
 }

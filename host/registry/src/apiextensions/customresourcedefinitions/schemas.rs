@@ -40,7 +40,7 @@ fn is(schema: &Value, key: &str) -> bool {
 }
 
 fn some(schema: &Value, key: &str) -> bool {
-    schema.get(key).is_some_and(|v| !v.is_null() && *v != json!([]))
+    schema.get(key).is_some_and(|v| !v.is_null() && *v != json!([]) && (key == "default" || *v != false))
 }
 
 fn structural_faults(
@@ -64,7 +64,7 @@ fn structural_faults(
         out.push(field::required(&path.child("items"), "must be specified"));
     }
     let both = schema.get("properties").and_then(Value::as_object).is_some_and(|p| !p.is_empty())
-        && schema.get("additionalProperties").is_some();
+        && schema.get("additionalProperties").is_some_and(|additional| *additional != true);
     if both {
         let why = "additionalProperties and properties are mutual exclusive";
         out.push(field::forbidden(&path.child("additionalProperties"), why));
@@ -135,6 +135,9 @@ fn list_faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
     }
     if keys.is_empty() {
         out.push(field::required(&here, "must not be empty if x-kubernetes-list-type is map"));
+    }
+    if keys.iter().collect::<HashSet<_>>().len() < keys.len() {
+        out.push(field::invalid(&here, keys.clone(), "must not contain duplicate entries"));
     }
     let items = schema.get("items").unwrap_or(&Value::Null);
     let required: HashSet<&str> =

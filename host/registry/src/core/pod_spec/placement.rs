@@ -41,7 +41,8 @@ fn node_affinity(affinity: &Value, path: &Path, faults: &mut Vec<Cause>) {
         weight(preferred, &path, faults);
         let empty = Value::Null;
         let term = preferred.get("preference").unwrap_or(&empty);
-        node_selector_term(term, &path.child("preference"), faults);
+        // A value that no label can have is only a warning here.
+        node_selector_term(term, false, &path.child("preference"), faults);
     }
 }
 
@@ -53,7 +54,7 @@ pub(crate) fn node_selector(selector: &Value, path: &Path, faults: &mut Vec<Caus
         faults.push(required(&path, "must have at least one node selector term"));
     }
     for (i, term) in terms.iter().enumerate() {
-        node_selector_term(term, &path.index(i), faults);
+        node_selector_term(term, true, &path.index(i), faults);
     }
 }
 
@@ -64,7 +65,7 @@ fn weight(preferred: &Value, path: &Path, faults: &mut Vec<Cause>) {
     }
 }
 
-fn node_selector_term(term: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn node_selector_term(term: &Value, checks_values: bool, path: &Path, faults: &mut Vec<Cause>) {
     for (i, one) in items(term, &["matchExpressions"]).iter().enumerate() {
         let path = path.child("matchExpressions").index(i);
         let values = items(one, &["values"]);
@@ -81,7 +82,7 @@ fn node_selector_term(term: &Value, path: &Path, faults: &mut Vec<Cause>) {
             other => faults.push(invalid(&path.child("operator"), other, "not a valid selector operator")),
         }
         names::check_label_name(text(one, &["key"]), &path.child("key"), faults);
-        for (j, value) in values.iter().filter_map(Value::as_str).enumerate() {
+        for (j, value) in values.iter().filter_map(Value::as_str).enumerate().filter(|_| checks_values) {
             for why in names::label_value(value) {
                 faults.push(invalid(&path.child("values").index(j), value, &why));
             }
@@ -211,8 +212,6 @@ fn spread(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         let (key, when) = (text(one, &["topologyKey"]), text(one, &["whenUnsatisfiable"]));
         if key.is_empty() {
             faults.push(required(&path.child("topologyKey"), "can not be empty"));
-        } else {
-            names::check_label_name(key, &path.child("topologyKey"), faults);
         }
         if !WHEN.contains(&when) {
             faults.push(not_supported(&path.child("whenUnsatisfiable"), when, &WHEN));

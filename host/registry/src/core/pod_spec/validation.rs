@@ -7,10 +7,12 @@ use super::downward;
 use super::mounts::{self, Volumes};
 use super::placement::placement;
 use super::probes::{handler_faults, probe_faults};
-use super::surroundings;
+use super::{restart, surroundings};
 use crate::at;
 use crate::json::{items, number, text};
-use orlop_apimachinery::field::{Path, duplicate, forbidden, invalid, not_supported, required};
+use orlop_apimachinery::field::{
+    Path, duplicate, forbidden, invalid, not_found, not_supported, required, too_long,
+};
 use orlop_apimachinery::names;
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::status::Cause;
@@ -51,6 +53,11 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
                 faults.push(duplicate(&at.child("name"), name));
             }
             container_faults(container, init, &volumes, &at, &mut faults);
+            restart::errors(container, init, text(spec, &["restartPolicy"]), &at, &mut faults);
+            env_files(container, spec, &at, &mut faults);
+            if !is_template {
+                padded_image(container, &at, &mut faults);
+            }
         }
     }
     host_ports(spec, path, &mut faults);
@@ -79,6 +86,7 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
         ("nodeName", names::dns1123_subdomain),
         ("hostname", names::dns1123_label),
         ("subdomain", names::dns1123_label),
+        ("priorityClassName", names::dns1123_subdomain),
         ("runtimeClassName", names::dns1123_subdomain),
     ] {
         named(text(spec, &[key]), rule, &path.child(key), &mut faults);
@@ -86,6 +94,7 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
     if let Some(selector) = spec.get("nodeSelector").and_then(Value::as_object) {
         names::check_labels(selector, &path.child("nodeSelector"), &mut faults);
     }
+    hostname_override(spec, path, &mut faults);
     tolerations(spec, path, &mut faults);
     let mut gates = BTreeSet::new();
     for (i, gate) in items(spec, &["schedulingGates"]).iter().enumerate() {
@@ -99,7 +108,9 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
     if at(spec, &["hostNetwork"]).and_then(Value::as_bool) == Some(true) {
         for (i, container) in items(spec, &["containers"]).iter().enumerate() {
             for (j, port) in items(container, &["ports"]).iter().enumerate() {
-                if number(port, &["hostPort"]) != number(port, &["containerPort"]) {
+                // Only pods get a default for it.
+                let is_set = !is_template || number(port, &["hostPort"]) != 0;
+                if is_set && number(port, &["hostPort"]) != number(port, &["containerPort"]) {
                     let at = containers.index(i).child("ports").index(j).child("hostPort");
                     let port = number(port, &["hostPort"]);
                     faults.push(invalid(&at, port, "must match `containerPort` when `hostNetwork` is true"));
@@ -142,11 +153,8 @@ pub(crate) fn container_faults(
     } else {
         named(name, names::dns1123_label, &path.child("name"), faults);
     }
-    let image = text(container, &["image"]);
-    if image.is_empty() {
+    if text(container, &["image"]).is_empty() {
         faults.push(required(&path.child("image"), ""));
-    } else if image.trim() != image {
-        faults.push(invalid(&path.child("image"), image, "must not have leading or trailing whitespace"));
     }
     one_of(
         text(container, &["imagePullPolicy"]),
@@ -188,6 +196,50 @@ pub(crate) fn container_faults(
                 &path.child("lifecycle").child(hook),
                 faults,
             );
+        }
+    }
+}
+
+/// Templates are exempt: a webhook may set the image of their pods, for which charts leave a blank.
+pub(crate) fn padded_image(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    let image = text(container, &["image"]);
+    if image.trim() != image {
+        errors.push(invalid(&path.child("image"), image, "must not have leading or trailing whitespace"));
+    }
+}
+
+fn hostname_override(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    const MAX_BYTES: usize = 64;
+    let Some(name) = spec["hostnameOverride"].as_str() else { return };
+    let path = path.child("hostnameOverride");
+    for conflicting in ["setHostnameAsFQDN", "hostNetwork"].into_iter().filter(|key| spec[key] == true) {
+        errors.push(forbidden(&path, &format!("may not be specified when {conflicting} is true")));
+    }
+    if name.len() > MAX_BYTES {
+        errors.push(too_long(&path, MAX_BYTES));
+    }
+    errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
+}
+
+/// Variables that are read from a file, which must be in an `emptyDir`.
+fn env_files(container: &Value, spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    for (i, variable) in items(container, &["env"]).iter().enumerate() {
+        let Some(file) = at(variable, &["valueFrom", "fileKeyRef"]) else { continue };
+        let path = path.child("env").index(i).child("valueFrom.fileKeyRef");
+        for key in ["key", "volumeName", "path"].into_iter().filter(|key| text(file, &[key]).is_empty()) {
+            errors.push(required(&path.child(key), ""));
+        }
+        named(text(file, &["key"]), names::env_var_name, &path.child("key"), errors);
+        if text(file, &["path"]).split('/').any(|part| part == "..") {
+            errors.push(invalid(&path.child("path"), text(file, &["path"]), "must not contain '..'"));
+        }
+        let (name, path) = (text(file, &["volumeName"]), path.child("volumeName"));
+        match items(spec, &["volumes"]).iter().find(|volume| volume["name"] == name) {
+            None => errors.push(not_found(&path, name)),
+            Some(volume) if volume["emptyDir"].is_null() => {
+                errors.push(invalid(&path, name, "referenced volume must be of type emptyDir"));
+            }
+            Some(_) => {}
         }
     }
 }
@@ -264,6 +316,7 @@ fn env(container: &Value, path: &Path, faults: &mut Vec<Cause>) {
     }
     for (i, from) in items(container, &["envFrom"]).iter().enumerate() {
         let at_from = path.child("envFrom").index(i);
+        named(text(from, &["prefix"]), names::env_var_name, &at_from.child("prefix"), faults);
         for kind in ["configMapRef", "secretRef"] {
             if let Some(settings) = from.get(kind).filter(|s| !s.is_null())
                 && text(settings, &["name"]).is_empty()
@@ -348,7 +401,7 @@ const STANDARD: [&str; 3] = ["cpu", "ephemeral-storage", "memory"];
 
 /// Only what the node knows by itself may be promised more often than it is there.
 fn overcommits(resource: &str) -> bool {
-    (!resource.contains('/') || resource.starts_with("kubernetes.io/")) && !resource.starts_with("hugepages-")
+    (!resource.contains('/') || resource.contains("kubernetes.io/")) && !resource.starts_with("hugepages-")
 }
 
 /// Faults of the `tolerations` of a spec.

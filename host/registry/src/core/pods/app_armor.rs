@@ -17,7 +17,8 @@ fn annotations(pod: &Value) -> impl Iterator<Item = (&str, &str)> {
     all.filter_map(|(key, profile)| Some((key.strip_prefix(PREFIX)?, profile.as_str().unwrap_or_default())))
 }
 
-fn field(profile: &str) -> Option<Value> {
+/// The field that the value of an annotation stands for.
+pub(crate) fn field(profile: &str) -> Option<Value> {
     match (profile, profile.strip_prefix("localhost/")) {
         ("unconfined", _) => Some(json!({"type": "Unconfined"})),
         ("runtime/default", _) => Some(json!({"type": "RuntimeDefault"})),

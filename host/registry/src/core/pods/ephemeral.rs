@@ -5,7 +5,7 @@
 
 use super::parts::take_part;
 use crate::core::pod_spec::mounts;
-use crate::core::pod_spec::validation::container_faults;
+use crate::core::pod_spec::validation::{container_faults, padded_image};
 use crate::json::{items, text};
 use crate::{Context, Strategy, at};
 use orlop_apimachinery::field::{Path, duplicate, forbidden, not_found};
@@ -89,6 +89,7 @@ fn faults(spec: &Value, path: &Path) -> Vec<Cause> {
             rest.retain(|field, _| !NOT_ALLOWED.contains(&field.as_str()));
         }
         container_faults(&rest, false, &volumes, &at_container, &mut faults);
+        padded_image(container, &at_container, &mut faults);
         let target = text(container, &["targetContainerName"]);
         if !target.is_empty() && !others.contains(target) {
             faults.push(not_found(&at_container.child("targetContainerName"), target));

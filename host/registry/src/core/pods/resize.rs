@@ -44,7 +44,13 @@ impl Strategy for Resize {
         if new == old {
             return Vec::new();
         }
+        if old["os"]["name"] == "windows" {
+            return vec![forbidden(&Path::root(), "windows pods cannot be resized")];
+        }
         let mut faults = pod_spec(new, Of::Pod, &path);
+        // What an earlier version accepted does not block a resize.
+        let before = pod_spec(old, Of::Pod, &path);
+        faults.retain(|fault| !before.contains(fault));
         let class = qos_class(new);
         if class != qos_class(old) {
             faults.push(invalid(&path, class, "Pod QOS Class may not change as a result of resizing"));
@@ -54,6 +60,13 @@ impl Strategy for Resize {
             for (i, (new, old)) in items(new, &[list]).iter().zip(items(old, &[list])).enumerate() {
                 let path = path.child(list).index(i);
                 resources(new, old, &path, &mut faults);
+                let restarts = items(new, &["resizePolicy"])
+                    .iter()
+                    .any(|one| one["restartPolicy"] == "RestartContainer");
+                if list == "initContainers" && new != old && restarts && new["restartPolicy"] != "Always" {
+                    let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
+                    faults.push(forbidden(&path, detail));
+                }
             }
         }
         faults
@@ -143,6 +156,22 @@ mod tests {
                 &format!("spec.containers[0].resources.requests: {more}"),
             ],
         );
+    }
+
+    #[test]
+    fn init_containers_are_resized_unless_that_needs_a_restart() {
+        let user = UserInfo::master("admin");
+        let cx = Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 };
+        for (policy, errors) in [("NotRequired", 0), ("RestartContainer", 1)] {
+            let [old, new] = ["1", "2"].map(|cpu| {
+                let mut pod = pod(&json!({}));
+                let init = &mut pod["spec"]["initContainers"][0];
+                init["resources"] = json!({"requests": {"cpu": cpu}});
+                init["resizePolicy"] = json!([{"resourceName": "cpu", "restartPolicy": policy}]);
+                pod
+            });
+            assert_eq!(Resize.validate_status_update(&cx, &new, &old).len(), errors, "{policy}");
+        }
     }
 
     #[test]

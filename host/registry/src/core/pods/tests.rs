@@ -213,9 +213,12 @@ fn a_pods_spec_is_fixed_but_for_a_few_fields() {
 
 #[test]
 fn warnings_have_upstreams_words() {
-    let pod = pod(json!({"terminationGracePeriodSeconds": -1, "containers": [{"name": "a", "image": "i",
+    let mut pod = pod(json!({"terminationGracePeriodSeconds": -1, "containers": [{"name": "a", "image": "i",
         "env": [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}],
         "resources": {"limits": {"memory": "100m"}}}]}));
+    // A pod gets 1 at once; a template keeps its value, and the warning.
+    assert_eq!(pod["spec"]["terminationGracePeriodSeconds"], 1);
+    pod["spec"]["terminationGracePeriodSeconds"] = json!(-1);
     assert_eq!(
         with(|cx| Pods.warnings(cx, &pod, None)),
         [
@@ -238,6 +241,13 @@ fn row(spec: Value, status: Value, expected: [&str; 3]) {
 
 #[test]
 fn the_status_column_says_what_kubectl_says() {
+    let ended =
+        |reason: &str, code: i32| json!({"state": {"terminated": {"reason": reason, "exitCode": code}}});
+    row(
+        json!({"containers": [{"name": "a"}, {"name": "b"}]}),
+        json!({"phase": "Failed", "containerStatuses": [ended("Completed", 0), ended("OOMKilled", 137)]}),
+        ["0/2", "OOMKilled", "0"],
+    );
     let two = || json!({"containers": [{"name": "a", "image": "i"}, {"name": "b", "image": "i"}]});
     row(two(), json!({"phase": "Pending"}), ["0/2", "Pending", "0"]);
     row(
