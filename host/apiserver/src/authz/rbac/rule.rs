@@ -47,15 +47,13 @@ impl Rule {
     /// `pods`, `pods/log`, `*`, `*/log`
     fn covers_resource(&self, resource: &str, subresource: &str) -> bool {
         self.resources.iter().any(|pattern| {
-            if pattern == "*" {
+            // An access review may ask for the resource `pods/log`, without a subresource.
+            if pattern == "*" || (subresource.is_empty() && pattern == resource) {
                 return true;
             }
-            match pattern.split_once('/') {
-                None => subresource.is_empty() && pattern == resource,
-                Some((head, tail)) => {
-                    tail == subresource && !tail.is_empty() && (head == "*" || head == resource)
-                }
-            }
+            pattern.split_once('/').is_some_and(|(head, tail)| {
+                tail == subresource && !tail.is_empty() && (head == "*" || head == resource)
+            })
         })
     }
 
