@@ -88,7 +88,7 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: "system:aggregated-metrics-reader", labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
+metadata: {name: "system:orlop:metrics-reader", labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
 rules:
   - {apiGroups: [metrics.k8s.io], resources: [nodes, pods], verbs: [get, list, watch]}
 ---

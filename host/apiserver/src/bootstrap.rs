@@ -5,6 +5,8 @@ mod dns;
 mod rbac;
 mod trust;
 
+pub(crate) use dns::release_dns_address;
+
 use crate::core::{Core, RequestCx, Target};
 use crate::managed::WriteKind;
 use crate::query::WriteQuery;

@@ -27,8 +27,10 @@ const ALWAYS: &str = "true";
 /// After a failure.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Served by this server, but mostly by metrics-server where there is one: whoever takes it over keeps it.
-const FREE: &str = "metrics.k8s.io";
+const MANAGER: &str = "kube-aggregator";
+
+/// Served by this server without an APIService, so that the chart of metrics-server or prometheus-adapter can create one.
+const METRICS: &str = "metrics.k8s.io";
 
 /// Runs until the server is cancelled.
 pub(super) async fn run(core: Arc<Core>) {
@@ -41,7 +43,7 @@ pub(super) async fn run(core: Arc<Core>) {
         let watched = core.changes(services).zip(core.changes(definitions));
         let Some((mut service, mut definition)) = watched else { return };
         loop {
-            let cx = RequestCx::new(user.clone(), "kube-aggregator");
+            let cx = RequestCx::new(user.clone(), MANAGER);
             let failed = match settle(&core, &cx, services, is_start).await {
                 Ok(()) => {
                     is_start = false;
@@ -66,7 +68,7 @@ pub(super) async fn run(core: Arc<Core>) {
 /// The APIServices that there ought to be, by name, with the value of their label.
 fn wanted(served: &[Row]) -> BTreeMap<String, (&'static str, Value)> {
     let mut wanted = BTreeMap::new();
-    for row in served.iter().filter(|row| row.gvr.group != GROUP) {
+    for row in served.iter().filter(|row| row.gvr.group != GROUP && row.gvr.group != METRICS) {
         let (group, version) = (&*row.gvr.group, &*row.gvr.version);
         let (group_priority, version_priority) = priority(group, version);
         let label = if row.custom.is_some() { ALWAYS } else { ON_START };
@@ -88,7 +90,7 @@ async fn settle(core: &Core, cx: &RequestCx, row: &Row, is_start: bool) -> Resul
         let label = object.label(LABEL).unwrap_or_default();
         let known = wanted.remove(object.name());
         let is_managed = label == ALWAYS || (label == ON_START && is_start);
-        if !is_managed || object.is_being_deleted() {
+        if !(is_managed || is_former_metrics(&entry)) || object.is_being_deleted() {
             continue;
         }
         match known {
@@ -100,11 +102,8 @@ async fn settle(core: &Core, cx: &RequestCx, row: &Row, is_start: bool) -> Resul
         if label == ON_START && !is_start {
             continue;
         }
-        let mut body = json!({"apiVersion": row.gvr.api_version(), "kind": row.kind, "metadata": {"name": name},
-            "spec": spec});
-        if !name.ends_with(FREE) {
-            body["metadata"]["labels"] = json!({LABEL: label});
-        }
+        let body = json!({"apiVersion": row.gvr.api_version(), "kind": row.kind,
+            "metadata": {"name": name, "labels": {LABEL: label}}, "spec": spec});
         let target = Target { row, namespace: "", name: "", subresource: None };
         match core.create(cx, &target, body, &WriteQuery::default()).await {
             Err(status) if !status.is(Reason::AlreadyExists) => return Err(status),
@@ -114,10 +113,27 @@ async fn settle(core: &Core, cx: &RequestCx, row: &Row, is_start: bool) -> Resul
     Ok(())
 }
 
+/// Whether this is the APIService that a master of release 0.1.0 creates for [`METRICS`], and nobody has taken it over.
+fn is_former_metrics(entry: &Entry) -> bool {
+    let object = entry.object();
+    if object.name().strip_prefix("v1beta1.") != Some(METRICS) {
+        return false;
+    }
+    let service = object.to_value();
+    let mut managers = service["metadata"]["managedFields"].as_array().into_iter().flatten();
+    service["spec"]["service"].is_null()
+        && managers.any(|entry| entry["manager"] == MANAGER && entry["subresource"].is_null())
+}
+
 async fn remove(core: &Core, cx: &RequestCx, row: &Row, entry: &Entry) -> Result<(), Status> {
     let object = entry.object();
     let target = Target { row, namespace: "", name: object.name(), subresource: None };
-    let request = DeleteRequest { uid: Some(object.uid().to_owned()), ..DeleteRequest::default() };
+    // Somebody may take it over at this moment.
+    let request = DeleteRequest {
+        uid: Some(object.uid().to_owned()),
+        resource_version: Some(object.meta().resource_version),
+        ..DeleteRequest::default()
+    };
     match core.delete(cx, &target, &request).await {
         Err(status) if !matches!(status.code, 404 | 409) => Err(status),
         _ => Ok(()),

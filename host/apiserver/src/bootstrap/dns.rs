@@ -3,12 +3,19 @@
 //! It has no selector, and one endpoint: an address that each node has for itself, so that a cluster of any size needs no
 //! more, and nobody has to say which nodes live. The masters make both, and make them again where somebody removes them. A
 //! Service that is somebody else's, or that got a selector, is left alone, and leads to its own endpoints only.
+//!
+//! The Service does not block another DNS server. Helm may adopt it for the release `coredns`, no field manager owns the fields
+//! that a manifest sets, and a new Service of `kube-system` that asks for its address replaces it.
 
 use crate::audit;
-use crate::core::Core;
+use crate::authz::Attributes;
+use crate::core::{Core, RequestCx, Target};
+use crate::delete::DeleteRequest;
 use crate::loopback::LoopbackClient;
+use crate::status;
 use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Reason, UserInfo};
+use futures::future::BoxFuture;
+use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -27,6 +34,14 @@ const LABEL: &str = "dns.orlop.dev/answered-by";
 /// Who made the EndpointSlice.
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "dns.orlop.dev";
+/// Field manager of the Service.
+const FIELD_MANAGER: &str = "kube-apiserver";
+/// The metadata with which Helm adopts an object: the release is the one in the instructions of CoreDNS' chart.
+const ADOPTION: [(&str, &str, &str); 3] = [
+    ("labels", "app.kubernetes.io/managed-by", "Helm"),
+    ("annotations", "meta.helm.sh/release-name", "coredns"),
+    ("annotations", "meta.helm.sh/release-namespace", NAMESPACE),
+];
 /// How often the masters look after it.
 const PERIOD: Duration = Duration::from_secs(5);
 /// Pause after a step that needs another.
@@ -39,14 +54,81 @@ struct ClusterDns {
 }
 
 fn service(at: SocketAddr) -> Value {
-    let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol, "targetPort": at.port()});
-    json!({
+    // The EndpointSlice has the nodes' port. The target port is for the pods of whoever adds a selector.
+    let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol, "targetPort": 53});
+    let service = json!({
         "apiVersion": "v1", "kind": "Service",
         "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": {"k8s-app": NAME, LABEL: "nodes"}},
         "spec": {
             "type": "ClusterIP", "clusterIP": at.ip().to_string(), "clusterIPs": [at.ip().to_string()],
             "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
         },
+    });
+    adoptable(service, at)
+}
+
+/// The Service with what a chart or manifest needs to take it over. Metadata that a user has set stays.
+fn adoptable(mut service: Value, at: SocketAddr) -> Value {
+    for (part, key, value) in ADOPTION {
+        if service["metadata"][part][key].is_null() {
+            service["metadata"][part][key] = value.into();
+        }
+    }
+    // Release 0.1.0 wrote the nodes' port here.
+    let ports = service.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
+    for port in ports.into_iter().flatten().filter(|port| port["targetPort"] == at.port()) {
+        port["targetPort"] = 53.into();
+    }
+    // Server-side apply would report conflicts with every field that the creation made ours.
+    let managers = service.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut);
+    for entry in managers.into_iter().flatten().filter(|entry| entry["manager"] == FIELD_MANAGER) {
+        entry["fieldsV1"] = json!({"f:metadata": {"f:labels": {format!("f:{LABEL}"): {}}}});
+    }
+    service
+}
+
+/// Deletes the built-in Service if `new`, an admitted Service that is about to be created, is in the same namespace and asks for
+/// its address, and the user may delete it. Returns whether that is so; a dry run deletes nothing.
+///
+/// The future is boxed because a deletion may in turn write.
+pub(crate) fn release_dns_address<'a>(
+    core: &'a Core,
+    cx: &'a RequestCx,
+    target: &'a Target<'a>,
+    new: &'a Value,
+    dry_run: bool,
+) -> BoxFuture<'a, Result<bool, Status>> {
+    Box::pin(async move {
+        let target = Target { name: NAME, ..*target };
+        if target.namespace != NAMESPACE || is_own(new) {
+            return Ok(false);
+        }
+        let Some(entry) = core.cacher(target.row)?.get(&target.key()) else { return Ok(false) };
+        let built_in = entry.object().to_value();
+        let address = &built_in["spec"]["clusterIP"];
+        let asks = new["spec"]["clusterIP"] == *address || new["spec"]["clusterIPs"][0] == *address;
+        let deletion = Attributes {
+            verb: "delete",
+            group: "",
+            version: "v1",
+            resource: "services",
+            subresource: "",
+            namespace: NAMESPACE,
+            name: NAME,
+            path: "",
+        };
+        if !asks || !is_own(&built_in) || core.authorize_request(None, &cx.user, &deletion).await.is_err() {
+            return Ok(false);
+        }
+        if !dry_run {
+            let resource_version = Some(entry.object().meta().resource_version);
+            let request = DeleteRequest { resource_version, ..DeleteRequest::default() };
+            core.delete(&RequestCx::new(cx.user.clone(), FIELD_MANAGER), &target, &request).await?;
+            core.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
+            let service = &new["metadata"]["name"];
+            tracing::info!(%service, user = cx.user.name, "a new Service replaces the built-in DNS Service");
+        }
+        Ok(true)
     })
 }
 
@@ -73,6 +155,10 @@ fn is_own(service: &Value) -> bool {
     service["metadata"]["labels"][LABEL].is_string() && selector.is_none_or(|selector| selector.is_empty())
 }
 
+fn write_options() -> WriteOptions {
+    WriteOptions { field_manager: FIELD_MANAGER.to_owned(), ..WriteOptions::default() }
+}
+
 impl ClusterDns {
     async fn get(&self, gvr: &Gvr) -> Result<Option<Value>, ApiError> {
         match self.client.get(ResourceRef::new(gvr, NAMESPACE, NAME)).await {
@@ -84,9 +170,8 @@ impl ClusterDns {
 
     /// Another master may have been first.
     async fn create(&self, gvr: &Gvr, object: &Value) -> Result<(), ApiError> {
-        let options = WriteOptions { field_manager: "kube-apiserver".to_owned(), ..WriteOptions::default() };
         let at = ResourceRef::new(gvr, NAMESPACE, "");
-        match self.client.create(at, Bytes::from(object.to_string()), &options).await {
+        match self.client.create(at, Bytes::from(object.to_string()), &write_options()).await {
             Err(error) if !error.is(Reason::AlreadyExists) => Err(error),
             _ => Ok(()),
         }
@@ -100,6 +185,24 @@ impl ClusterDns {
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
+    }
+
+    /// Makes the built-in Service [`adoptable`]. An update that changes fields makes them ours, so it may take two.
+    async fn offer(&self, mut service: Value) -> Result<(), ApiError> {
+        let Some(at) = self.at else { return Ok(()) };
+        for _ in 0..2 {
+            let wanted = adoptable(service.clone(), at);
+            if wanted == service {
+                break;
+            }
+            let (at, body) = (ResourceRef::new(&SERVICES, NAMESPACE, NAME), Bytes::from(wanted.to_string()));
+            match self.client.update(at, body, &write_options()).await {
+                Ok(stored) => service = stored.to_value(),
+                Err(error) if error.is_conflict() || error.is_not_found() => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Corrects what is wrong; whether all was right.
@@ -126,7 +229,7 @@ impl ClusterDns {
         };
         match (self.get(&SLICES).await?, wished) {
             (None, Some(wished)) => self.create(&SLICES, &wished).await.map(|()| false),
-            (Some(slice), Some(wished)) if same(&slice, &wished) => Ok(true),
+            (Some(slice), Some(wished)) if same(&slice, &wished) => self.offer(found).await.map(|()| true),
             (Some(slice), _) if slice["metadata"]["labels"][MANAGER_LABEL] == MANAGER => {
                 self.delete(&SLICES, &slice).await.map(|()| false)
             }
@@ -139,7 +242,7 @@ impl ClusterDns {
         while !cancel.is_cancelled() {
             let done = self.turn().await;
             if let (Err(error), false) = (&done, said) {
-                tracing::warn!(%error, namespace = NAMESPACE, name = NAME, "the Service of the cluster's DNS cannot be written, trying again");
+                tracing::warn!(%error, namespace = NAMESPACE, name = NAME, "cannot write the built-in DNS Service, retrying; this is expected while another Service has its address");
             }
             said = done.is_err();
             let pause = if matches!(done, Ok(false)) { STEP } else { PERIOD };

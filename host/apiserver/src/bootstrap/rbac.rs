@@ -5,6 +5,7 @@
 use super::row;
 use crate::authz::{GROUP, Rule, missing};
 use crate::core::{Core, RequestCx, Target};
+use crate::delete::DeleteRequest;
 use crate::managed::WriteKind;
 use crate::metadata;
 use crate::query::WriteQuery;
@@ -18,6 +19,8 @@ use serde_json::{Value, json};
 const FILE: &str = include_str!("../../../../policies/rbac.yaml");
 const LABEL: &str = "kubernetes.io/bootstrapping";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+/// Release 0.1.0 created this ClusterRole, whose name belongs to the manifests of metrics-server and kube-prometheus.
+const FORMER_METRICS_READER: &str = "system:aggregated-metrics-reader";
 /// Writes at the same time; they share the store's flushes.
 const WORKERS: usize = 32;
 
@@ -99,7 +102,42 @@ pub(super) async fn run(core: &Core, cx: &RequestCx) -> Result<(), Status> {
             _ => Ok(()),
         }
     });
-    futures::stream::iter(writes).buffer_unordered(WORKERS).try_collect().await
+    futures::stream::iter(writes).buffer_unordered(WORKERS).try_collect::<()>().await?;
+    // A server whose disk is full must still start.
+    if let Err(status) = remove_former_metrics_reader(core, cx).await {
+        tracing::warn!(
+            name = FORMER_METRICS_READER,
+            error = status.message,
+            "cannot remove an obsolete ClusterRole"
+        );
+    }
+    Ok(())
+}
+
+/// Deletes [`FORMER_METRICS_READER`], unless somebody has changed it or a binding refers to it.
+async fn remove_former_metrics_reader(core: &Core, cx: &RequestCx) -> Result<(), Status> {
+    let roles = row(GROUP, "v1", "clusterroles")?;
+    let target = Target { row: roles, namespace: "", name: FORMER_METRICS_READER, subresource: None };
+    let Some(entry) = core.cacher(roles)?.get(&target.key()) else { return Ok(()) };
+    let object = entry.object();
+    let role = object.to_value();
+    let mut managers = role["metadata"]["managedFields"].as_array().into_iter().flatten();
+    if object.label(LABEL).is_none() || managers.any(|entry| entry["manager"] != "kube-apiserver") {
+        return Ok(());
+    }
+    for resource in ["clusterrolebindings", "rolebindings"] {
+        for binding in core.cacher(row(GROUP, "v1", resource)?)?.all() {
+            if binding.object().to_value()["roleRef"]["name"] == FORMER_METRICS_READER {
+                return Ok(());
+            }
+        }
+    }
+    let request =
+        DeleteRequest { resource_version: Some(object.meta().resource_version), ..DeleteRequest::default() };
+    match core.delete(cx, &target, &request).await {
+        Err(status) if !matches!(status.code, 404 | 409) => Err(status),
+        _ => Ok(()),
+    }
 }
 
 /// The object with what it lacks of `wished`; `None` where it lacks nothing or is not to be mended.
