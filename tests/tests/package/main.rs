@@ -1,6 +1,5 @@
 //! The packages, installed on a clean Debian by somebody who has no clone.
 
-mod booted;
 mod root;
 
 use anyhow::{Result, ensure};

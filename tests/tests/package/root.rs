@@ -29,7 +29,7 @@ pivot_root . mnt && umount -l /mnt && cd /in
 exec env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin HOME=/root DEBIAN_FRONTEND=noninteractive bash -euxc "$1"
 "#;
 
-pub(crate) struct Root(pub(crate) TempDir);
+pub(crate) struct Root(TempDir);
 
 impl Root {
     pub(crate) fn new() -> Result<Self> {
