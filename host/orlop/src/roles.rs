@@ -124,7 +124,19 @@ async fn until_signalled(
 async fn machine_stops() -> bool {
     let asked =
         tokio::process::Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
-    matches!(tokio::time::timeout(Duration::from_secs(2), asked).await, Ok(Ok(out)) if out.stdout == b"stopping\n")
+    // Without systemctl there is no systemd.
+    is_stopping(async { asked.await.map(|out| out.stdout).unwrap_or_default() }).await
+}
+
+/// Waits for the output of `systemctl is-system-running`. systemd is slowest to answer while it stops every unit.
+async fn is_stopping(state: impl Future<Output = Vec<u8>>) -> bool {
+    // With the 150 s for containers, this fits into the unit's `TimeoutStopSec`.
+    const TIMEOUT: Duration = Duration::from_secs(60);
+    let Ok(state) = tokio::time::timeout(TIMEOUT, state).await else {
+        tracing::warn!("systemd did not report whether the host is shutting down; assuming that it is not");
+        return false;
+    };
+    state == b"stopping\n"
 }
 
 /// Runs a supervisor until a signal ends it.
@@ -146,4 +158,20 @@ fn block_on(serve: impl Future<Output = Result<()>>) -> Result<()> {
     let served = runtime.block_on(serve);
     runtime.shutdown_timeout(Duration::from_secs(1));
     served
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, is_stopping};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_shutdown_is_recognized_when_systemd_is_slow() {
+        let answer = |state: &'static str| async move {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            state.as_bytes().to_vec()
+        };
+        assert!(is_stopping(answer("stopping\n")).await);
+        assert!(!is_stopping(answer("running\n")).await);
+        assert!(!is_stopping(std::future::pending()).await);
+    }
 }
