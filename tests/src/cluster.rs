@@ -392,6 +392,10 @@ impl Cluster {
     }
 
     fn wait_for_node(&self) -> Result<()> {
+        // Without controllers there is only an API to wait for.
+        if self.args.iter().any(|arg| arg == "--disable=controller-manager") {
+            return Ok(());
+        }
         self.wait_for(&["node", "node-1"], "{.status.conditions[?(@.type=='Ready')].status}", "True")?;
         self.wait_within(FIRST_START, &["serviceaccount", "default"], "{.metadata.name}", "default")
     }

@@ -1,4 +1,5 @@
-//! `docs/api-support.md`: what of Kubernetes' API is served, resource by resource.
+//! `docs/api-support.md`: what of Kubernetes' API is served, resource by resource. Also the generated part of
+//! `docs/compatibility.md`.
 //!
 //! `data/kubernetes-v1.36.txt` has the groups, resources and verbs that Kubernetes v1.36 serves where nobody switches on more.
 
@@ -94,4 +95,28 @@ fn kubernetes_has_as_many_resources_as_it_says() {
     let (subresources, resources): (Vec<&str>, Vec<&str>) =
         groups.iter().flat_map(|(_, all)| all).map(|(name, _)| *name).partition(|name| name.contains('/'));
     assert_eq!((groups.len(), resources.len(), subresources.len()), (22, 68, 45));
+}
+
+/// The last part of `docs/compatibility.md` is the list of intended differences, without its comments and patterns.
+#[test]
+fn the_page_of_differences_is_current() {
+    const MARK: &str = "<!-- Generated from tests/acceptance/tests/differential/intended.txt by `cargo xtask api-support`. -->\n";
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let file = root.join("docs/compatibility.md");
+    let written = std::fs::read_to_string(&file).unwrap();
+    let mut page = format!("{}{MARK}", written.split_once(MARK).expect("the mark is missing").0);
+    for line in std::fs::read_to_string(root.join("tests/acceptance/tests/differential/intended.txt"))
+        .unwrap()
+        .lines()
+    {
+        if line.starts_with("## ") {
+            let _ = writeln!(page, "\n#{line}\n");
+        } else if line.starts_with("- ") {
+            let _ = writeln!(page, "{line}");
+        }
+    }
+    if std::env::var_os(WRITE).is_some() {
+        return std::fs::write(&file, page).unwrap();
+    }
+    assert!(written == page, "docs/compatibility.md is out of date: write it with `cargo xtask api-support`");
 }
