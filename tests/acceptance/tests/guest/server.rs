@@ -259,6 +259,7 @@ fn reboot_with_docker(s: &mut Server) -> Result<()> {
     s.guest.shut_down("reboot")?;
     s.guest.power_on()?;
     s.until_in("client", "cat /data/file", "before-reboot")?;
+    s.guest.run("journalctl --boot=-1 --unit orlop-server | grep 'stopping all containers'")?;
     s.guest.run("iptables -S FORWARD | grep -x -e '-P FORWARD DROP'; iptables -S DOCKER-USER")?;
     s.check_network()?;
     // Docker has brought containerd, but the node keeps its runtime.
