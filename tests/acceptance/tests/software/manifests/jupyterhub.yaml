@@ -46,6 +46,7 @@ data:
     c.KubeSpawner.cmd = ["jupyterhub-singleuser"]
     c.KubeSpawner.environment = {"HOME": "/home/user"}
     c.KubeSpawner.working_dir = "/home/user"
+    c.KubeSpawner.cpu_guarantee = 0.5
     c.KubeSpawner.uid = 1000
     c.KubeSpawner.fs_gid = 100
     c.KubeSpawner.http_timeout = 200
@@ -70,6 +71,8 @@ spec:
     - name: hub
       image: example.test/python:1
       workingDir: /tmp
+      # Without a request, Python needs minutes to start on a busy host.
+      resources: {requests: {cpu: 700m}}
       command: [jupyterhub, --config=/config/jupyterhub_config.py]
       env: [{name: CONFIGPROXY_AUTH_TOKEN, value: proxy-token}]
       readinessProbe: {httpGet: {port: 8081, path: /hub/health}, periodSeconds: 2, timeoutSeconds: 10}
