@@ -147,6 +147,20 @@ fn simplify(schema: &mut Value) {
     if nullable || open {
         map.remove("items");
         map.remove("properties");
+        // kubectl rejects the whole document if an array has no items, and a null in an object that has a type.
+        if map.get("type").is_some_and(|kind| kind == "array" || kind == "object") {
+            map.remove("type");
+        }
+    }
+    // kubectl takes null for a missing field.
+    if let Some(Value::Array(mut required)) = map.remove("required") {
+        let field = |name: &Value| {
+            map.get("properties")?.get(name.as_str()?).or_else(|| map.get("additionalProperties"))
+        };
+        required.retain(|name| field(name).is_none_or(|field| field["nullable"] != true));
+        if !required.is_empty() {
+            map.insert("required".to_owned(), required.into());
+        }
     }
     if map.get("properties").and_then(Value::as_object).is_some_and(Map::is_empty) {
         map.remove("properties");
@@ -176,7 +190,12 @@ mod tests {
         );
         check(
             json!({"type": "object", "properties": {"b": {"type": "object", PRESERVE: true, "properties": fields}}}),
-            json!({"type": "object", "properties": {"b": {"type": "object", PRESERVE: true}}}),
+            json!({"type": "object", "properties": {"b": {PRESERVE: true}}}),
+        );
+        check(json!({"type": "array", PRESERVE: true, "items": {"type": "object"}}), json!({PRESERVE: true}));
+        check(
+            json!({"required": ["a", "b"], "properties": {"a": {"nullable": true}, "b": {}}}),
+            json!({"required": ["b"], "properties": {"a": {}, "b": {}}}),
         );
         check(json!({"type": "object", "properties": {}}), json!({"type": "object"}));
         let either =

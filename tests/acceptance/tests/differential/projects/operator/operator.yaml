@@ -31,6 +31,7 @@ spec:
                 parameters: {type: object, additionalProperties: {type: string}}
                 selector: {type: object, additionalProperties: {type: string}, x-kubernetes-map-type: atomic}
                 extra: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                hooks: {type: array, items: {type: object}, x-kubernetes-preserve-unknown-fields: true}
                 args: {type: array, items: {type: string}}
                 tags: {type: array, items: {type: string, pattern: "^[a-z]"}, x-kubernetes-list-type: set}
                 users:
