@@ -3,8 +3,11 @@
 use crate::aggregation::{Remote, priority};
 use crate::core::Core;
 use crate::negotiate::clauses;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use orlop_registry::Row;
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha256};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
@@ -182,6 +185,15 @@ fn group_value(group: &str, versions: &[&str]) -> Value {
     json!({"name": group, "versions": all, "preferredVersion": all.first()})
 }
 
+/// Changes when objects of `row` are stored in another version; storage migrators watch it.
+fn storage_version_hash(served: &[Row], row: &Row) -> Option<String> {
+    let prefix = row.storage()?;
+    let is_stored = |row: &&Row| row.custom.as_ref().map_or(!row.converts, |custom| custom.storage);
+    let stored = served.iter().filter(|other| other.storage() == Some(prefix)).find(is_stored)?;
+    let digest = Sha256::digest(format!("{}/{}/{}", stored.gvr.group, stored.gvr.version, stored.kind));
+    Some(STANDARD.encode(digest.get(..8)?))
+}
+
 /// `/api/v1` and `/apis/<group>/<version>`; `None` where it is not served.
 pub(crate) fn api_resource_list(served: &[Row], group: &str, version: &str) -> Option<Value> {
     let mut resources = Vec::new();
@@ -197,6 +209,9 @@ pub(crate) fn api_resource_list(served: &[Row], group: &str, version: &str) -> O
             }
             if !row.categories.is_empty() {
                 map.insert("categories".to_owned(), json!(row.categories));
+            }
+            if let Some(hash) = storage_version_hash(served, row) {
+                map.insert("storageVersionHash".to_owned(), hash.into());
             }
         }
         resources.push(one);
@@ -235,6 +250,17 @@ mod tests {
         assert!(wants_aggregated(kubectl));
         assert!(!wants_aggregated("application/json, */*"));
         assert!(!wants_aggregated(""));
+    }
+
+    #[test]
+    fn storage_version_hashes_are_those_of_kube_apiserver() {
+        let rows: Vec<Row> = built_in().cloned().collect();
+        let hash = |group, resource| {
+            storage_version_hash(&rows, orlop_registry::find(group, "v1", resource).unwrap())
+        };
+        assert_eq!(hash("", "pods").as_deref(), Some("xPOwRZ+Yhw8="));
+        assert_eq!(hash("events.k8s.io", "events").as_deref(), Some("r2yiGXH7wu8="));
+        assert_eq!(hash("authentication.k8s.io", "tokenreviews"), None);
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //!
 //! Who comes here is authorized already, for just this path.
 
+mod health;
+
 use crate::core::Core;
 use crate::discovery::{self, Served};
 use crate::http::of_status;
@@ -22,9 +24,7 @@ use orlop_apimachinery::Status;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::convert::Infallible;
-use std::fmt::Write;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A `Status` that is the answer.
 pub(crate) struct Refusal(Status);
@@ -67,10 +67,12 @@ pub(crate) fn router(core: Arc<Core>) -> Router {
         .route("/openapi/v3", get(openapi_index))
         .route("/openapi/v3/{*document}", get(openapi_v3))
         .route("/metrics", get(metrics))
+        .route("/metrics/slis", get(health::slis))
         .route("/metrics/history", get(history));
-    for which in ["healthz", "livez", "readyz"] {
-        let all = move |core, query| health(core, query, which, None);
-        let one = move |core, Path(check): Path<String>, query| health(core, query, which, Some(check));
+    for which in health::ENDPOINTS {
+        let all = move |core, query| health::report(core, query, which, None);
+        let one =
+            move |core, Path(check): Path<String>, query| health::report(core, query, which, Some(check));
         router = router.route(&format!("/{which}"), get(all)).route(&format!("/{which}/{{check}}"), get(one));
     }
     router
@@ -242,6 +244,7 @@ fn root_paths(served: &Served) -> Vec<String> {
         "/healthz",
         "/livez",
         "/metrics",
+        "/metrics/slis",
         "/openapi/v2",
         "/openapi/v3",
         "/openid/v1/jwks",
@@ -269,59 +272,4 @@ async fn history(query: Query) -> Answer {
     let figures = serde_json::to_vec(&crate::metrics::history(&query).await?)
         .map_err(|e| Status::internal(e.to_string()))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], figures).into_response())
-}
-
-/// The checks of health, in upstream's words where it has them; `only` asks for one.
-async fn health(
-    State(core): State<Arc<Core>>,
-    query: Query,
-    which: &'static str,
-    only: Option<String>,
-) -> Answer {
-    let excluded = query.all("exclude");
-    let mut checks = vec!["ping", "log", "etcd"];
-    if which == "readyz" {
-        checks.extend(["informer-sync", "objects-readable", "shutdown"]);
-    }
-    if let Some(name) = only {
-        checks.retain(|check| *check == name);
-        if checks.is_empty() {
-            return Err(status::no_such_path().into());
-        }
-    }
-    let mut text = String::new();
-    let mut well = true;
-    for check in checks {
-        if excluded.iter().any(|e| e == check) {
-            let _ = writeln!(text, "[+]{check} excluded: ok");
-            continue;
-        }
-        let good = match check {
-            "etcd" => {
-                matches!(
-                    tokio::time::timeout(Duration::from_secs(2), core.store.read_index()).await,
-                    Ok(Ok(_))
-                )
-            }
-            "informer-sync" => core.cache.wait_for(core.store.revision()).await,
-            "objects-readable" => !core.cache.is_degraded(),
-            "shutdown" => !core.cancel.is_cancelled(),
-            _ => true,
-        };
-        well &= good;
-        let _ = if good {
-            writeln!(text, "[+]{check} ok")
-        } else {
-            writeln!(text, "[-]{check} failed: reason withheld")
-        };
-    }
-    let text = match (well, query.has("verbose")) {
-        (true, false) => "ok".to_owned(),
-        (true, true) => format!("{text}{which} check passed\n"),
-        (false, _) => format!("{text}{which} check failed\n"),
-    };
-    let code = if well { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
-    let headers =
-        [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    Ok((code, headers, text).into_response())
 }

@@ -275,7 +275,9 @@ fn path_parameters(operations: &mut Map<String, Value>, namespaced: bool, named:
     if namespaced {
         list.push(parameter("namespace", "path", "string", dialect));
     }
-    operations.insert("parameters".to_owned(), list.into());
+    if !list.is_empty() {
+        operations.insert("parameters".to_owned(), list.into());
+    }
 }
 
 fn parameter(name: &str, place: &str, kind: &str, dialect: Dialect) -> Value {
@@ -361,6 +363,10 @@ fn operation(row: &Resource, gvk: &Gvk, action: &str, suffix: &str, dialect: Dia
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {"group": gvk.group, "version": gvk.version, "kind": gvk.kind},
     });
+    // Go's clients compare documents after a round trip, which drops an empty list.
+    if let Value::Object(map) = &mut out {
+        map.retain(|_, value| value.as_array().is_none_or(|list| !list.is_empty()));
+    }
     if dialect == Dialect::V3
         && matches!(action, "post" | "put")
         && let (Some(reference), Value::Object(map)) = (reference, &mut out)

@@ -46,6 +46,11 @@ fn an_unreadable_object_fails_only_the_reads_that_include_it() {
         f.get(&format!("{MAPS}/later")).await.ok();
         assert!(f.get("/readyz").await.text.contains("[-]objects-readable failed"));
         assert_eq!(f.get("/livez").await.code, 200);
+        let slis = f.get("/metrics/slis").await.text;
+        assert!(
+            slis.contains("kubernetes_healthcheck{name=\"objects-readable\",type=\"readyz\"} 0\n"),
+            "{slis}"
+        );
         assert!(f.server.unreadable_objects().is_some_and(|it| it.count == 1 && it.lacks_key));
 
         f.write_raw("/registry/secrets/default/sealed", None).await;

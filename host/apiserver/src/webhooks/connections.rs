@@ -24,7 +24,7 @@ use tokio_rustls::TlsConnector;
 const MOST: usize = 64;
 /// How long a connection rests before it is closed.
 const REST: Duration = Duration::from_secs(90);
-/// How long one address is tried.
+/// How long an address is tried while others are left.
 const DIAL: Duration = Duration::from_secs(3);
 /// Bytes of an answer. A patch may hold a whole object, in base64.
 const MOST_ANSWER: usize = 8 << 20;
@@ -146,7 +146,9 @@ impl Connections {
         let first = if places.is_empty() { 0 } else { rand::random_range(0..places.len()) };
         let (head, tail) = places.split_at(first);
         let mut why = "dial tcp: no address".to_owned();
-        for address in tail.iter().chain(head) {
+        for (tried, address) in tail.iter().chain(head).enumerate() {
+            // A busy webhook is slow to shake hands. Only the timeout of the call limits the last endpoint.
+            let limit = if tried + 1 < places.len() { DIAL } else { Duration::MAX };
             let dialled = async {
                 let stream = TcpStream::connect(address).await.map_err(|e| refused(*address, &e))?;
                 prepare(&stream);
@@ -156,7 +158,7 @@ impl Connections {
                     .await
                     .map_err(|e| e.to_string())
             };
-            match tokio::time::timeout(DIAL, dialled).await {
+            match tokio::time::timeout(limit, dialled).await {
                 Err(_) => why = format!("dial tcp {address}: i/o timeout"),
                 Ok(Err(error)) => why = error,
                 Ok(Ok((sender, connection))) => {

@@ -1,0 +1,82 @@
+//! `/healthz`, `/livez` and `/readyz`, and their results as metrics at `/metrics/slis`.
+
+use super::Answer;
+use crate::core::Core;
+use crate::query::Query;
+use crate::status;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use http::{StatusCode, header};
+use std::fmt::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) const ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The checks of an endpoint, under upstream's names where it has them.
+fn checks(endpoint: &str) -> &'static [&'static str] {
+    match endpoint {
+        "readyz" => &["ping", "log", "etcd", "informer-sync", "objects-readable", "shutdown"],
+        _ => &["ping", "log", "etcd"],
+    }
+}
+
+async fn passes(core: &Core, check: &str) -> bool {
+    match check {
+        "etcd" => matches!(tokio::time::timeout(STORE_TIMEOUT, core.store.read_index()).await, Ok(Ok(_))),
+        "informer-sync" => core.cache.wait_for(core.store.revision()).await,
+        "objects-readable" => !core.cache.is_degraded(),
+        "shutdown" => !core.cancel.is_cancelled(),
+        _ => true,
+    }
+}
+
+/// Runs the checks of `endpoint`, or `only` one of them.
+pub(super) async fn report(
+    State(core): State<Arc<Core>>,
+    query: Query,
+    endpoint: &'static str,
+    only: Option<String>,
+) -> Answer {
+    let excluded = query.all("exclude");
+    let mut checks = checks(endpoint).to_vec();
+    checks.retain(|check| only.as_ref().is_none_or(|only| only == check));
+    if checks.is_empty() {
+        return Err(status::no_such_path().into());
+    }
+    let (mut text, mut is_healthy) = (String::new(), true);
+    for check in checks {
+        let _ = if excluded.iter().any(|e| e == check) {
+            writeln!(text, "[+]{check} excluded: ok")
+        } else if passes(&core, check).await {
+            writeln!(text, "[+]{check} ok")
+        } else {
+            is_healthy = false;
+            writeln!(text, "[-]{check} failed: reason withheld")
+        };
+    }
+    let text = match (is_healthy, query.has("verbose")) {
+        (true, false) => "ok".to_owned(),
+        (true, true) => format!("{text}{endpoint} check passed\n"),
+        (false, _) => format!("{text}{endpoint} check failed\n"),
+    };
+    let code = if is_healthy { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
+    let headers =
+        [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    Ok((code, headers, text).into_response())
+}
+
+/// Runs every check once.
+pub(super) async fn slis(State(core): State<Arc<Core>>) -> Response {
+    let mut text = String::from(
+        "# HELP kubernetes_healthcheck Whether a health check passes.\n# TYPE kubernetes_healthcheck gauge\n",
+    );
+    for check in checks("readyz") {
+        let value = u8::from(passes(&core, check).await);
+        for endpoint in ENDPOINTS.into_iter().filter(|endpoint| checks(endpoint).contains(check)) {
+            let _ = writeln!(text, "kubernetes_healthcheck{{name=\"{check}\",type=\"{endpoint}\"}} {value}");
+        }
+    }
+    ([(header::CONTENT_TYPE, orlop_telemetry::metrics::CONTENT_TYPE)], text).into_response()
+}
