@@ -20,8 +20,11 @@ use std::collections::BTreeMap;
 const MAX_IMAGES: usize = 50;
 
 /// `status.declaredFeatures`, sorted. The scheduler and the API server keep pods that need another one off this node.
-const DECLARED_FEATURES: [&str; 2] =
-    ["InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"];
+const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
 
 /// `status.allocatable`
 pub(crate) fn allocatable(config: &NodeConfig, capacity: Capacity) -> Resources {

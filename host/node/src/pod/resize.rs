@@ -9,7 +9,10 @@ use crate::qos::requests_of;
 use crate::quantity::{bytes_of, cpu_millis};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodStatus, ResourceRequirements};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use orlop_apimachinery::quantity;
 use orlop_container::cri::LinuxContainerResources;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Resources that the node has no room for yet, or never will.
@@ -73,9 +76,34 @@ fn resizable(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.containers.iter().chain(spec.init_containers.iter().flatten())
 }
 
-/// Whether any container is to have other resources.
+/// Whether the pod as a whole, or any container, is to have other resources.
 pub(crate) fn changes(new: &Pod, old: &Pod) -> bool {
-    resizable(spec_of(new)).zip(resizable(spec_of(old))).any(|(new, old)| differs(new, old))
+    let (new, old) = (spec_of(new), spec_of(old));
+    sizes(new.resources.as_ref()) != sizes(old.resources.as_ref())
+        || resizable(new).zip(resizable(old)).any(|(new, old)| differs(new, old))
+}
+
+/// `container` with the limits of the pod where it has none of its own.
+pub(crate) fn with_pod_limits(container: &Container, pod: &PodSpec) -> Container {
+    let mut container = container.clone();
+    for (name, limit) in pod.resources.iter().filter_map(|own| own.limits.as_ref()).flatten() {
+        let limits = container.resources.get_or_insert_default().limits.get_or_insert_default();
+        limits.entry(name.clone()).or_insert_with(|| limit.clone());
+    }
+    container
+}
+
+/// `status.allocatedResources`: the CPU and memory that the node has granted to the pod.
+pub(crate) fn allocated(pod: &PodSpec) -> Option<BTreeMap<String, Quantity>> {
+    let requests = requests_of(pod);
+    // In the form in which the API server stores them, or the status would never look current.
+    let canonical = |(name, amount): (&str, String)| {
+        let amount = quantity::Quantity::parse(&amount).ok().filter(|amount| !amount.is_zero())?;
+        Some((name.to_owned(), Quantity(amount.to_string())))
+    };
+    let memory = quantity::Quantity::new(requests.memory, quantity::Format::BinarySi).to_string();
+    let list = [("cpu", format!("{}m", requests.cpu_millis)), ("memory", memory)];
+    Some(list.into_iter().filter_map(canonical).collect::<BTreeMap<_, _>>()).filter(|list| !list.is_empty())
 }
 
 /// Whether a pod requests more than before: only that takes room.
@@ -84,10 +112,15 @@ pub(crate) fn grows(new: &Pod, old: &Pod) -> bool {
     new.cpu_millis > old.cpu_millis || new.memory > old.memory
 }
 
-/// `pod` with other resources where `of` has some for a container.
-fn with(pod: &Pod, of: impl Fn(&Container) -> Option<ResourceRequirements>) -> Pod {
+/// `pod` with `own` pod-level resources, and with other resources where `of` has some for a container.
+fn with(
+    pod: &Pod,
+    own: Option<&ResourceRequirements>,
+    of: impl Fn(&Container) -> Option<ResourceRequirements>,
+) -> Pod {
     let mut pod = pod.clone();
     if let Some(spec) = &mut pod.spec {
+        spec.resources = own.cloned();
         for container in spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten()) {
             if let Some(resources) = of(container) {
                 container.resources = Some(resources);
@@ -97,9 +130,9 @@ fn with(pod: &Pod, of: impl Fn(&Container) -> Option<ResourceRequirements>) -> P
     pod
 }
 
-/// `pod` with the resources that its containers have in `old`.
+/// `pod` with the resources that it and its containers have in `old`.
 pub(crate) fn with_resources_of(pod: &Pod, old: &Pod) -> Pod {
-    with(pod, |container| {
+    with(pod, spec_of(old).resources.as_ref(), |container| {
         let old = resizable(spec_of(old)).find(|c| c.name == container.name)?;
         Some(old.resources.clone().unwrap_or_default())
     })
@@ -109,7 +142,8 @@ pub(crate) fn with_resources_of(pod: &Pod, old: &Pod) -> Pod {
 /// was changed while no agent ran.
 pub(crate) fn as_reported(pod: &Pod, status: &PodStatus) -> Option<Pod> {
     let statuses = || status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-    let reported = with(pod, |container| {
+    let own = spec_of(pod).resources.as_ref().map(|own| status.resources.as_ref().unwrap_or(own));
+    let reported = with(pod, own, |container| {
         let status = statuses().find(|s| s.name == container.name)?;
         let runs = status.state.as_ref().is_some_and(|s| s.running.is_some());
         status.resources.clone().filter(|_| runs)
@@ -144,6 +178,28 @@ mod tests {
         assert!(!grows(&pod("500m", "64Mi"), &old));
         let held = with_resources_of(&pod("2", "65Mi"), &old);
         assert!(!changes(&held, &old) && changes(&pod("2", "64Mi"), &old));
+    }
+
+    #[test]
+    fn pod_level_resources_are_resized_too() {
+        let with_own = |memory: &str| {
+            let mut pod = pod("1", "64Mi");
+            let own = json!({"requests": {"memory": memory}, "limits": {"memory": memory}});
+            let spec = pod.spec.as_mut().unwrap();
+            spec.resources = Some(serde_json::from_value(own).unwrap());
+            spec.containers[1].resize_policy = spec.containers[0].resize_policy.clone();
+            pod
+        };
+        let (old, new) = (with_own("100Mi"), with_own("200Mi"));
+        assert!(changes(&new, &old) && grows(&new, &old) && !changes(&with_resources_of(&new, &old), &old));
+        assert_eq!(json!(allocated(spec_of(&new))), json!({"cpu": "1", "memory": "200Mi"}));
+
+        // Only the container without a limit of its own gets another one.
+        let container = |pod, at: usize| with_pod_limits(&spec_of(pod).containers[at], spec_of(pod));
+        assert_eq!([0, 1].map(|at| needs_restart(&container(&new, at), &container(&old, at))), [false, true]);
+
+        let status = PodStatus { resources: spec_of(&old).resources.clone(), ..PodStatus::default() };
+        assert!(!changes(&as_reported(&new, &status).unwrap(), &old));
     }
 
     #[test]

@@ -473,6 +473,8 @@ pub(crate) fn pod_status(
         pod_ip: ips.first().map(ToString::to_string),
         pod_ips: (!ips.is_empty()).then(|| ips.iter().map(|ip| core::PodIP { ip: ip.to_string() }).collect()),
         qos_class: Some(qos::class_of(m.spec()).as_str().to_owned()),
+        allocated_resources: super::resize::allocated(m.spec()),
+        resources: spec_of(m.resizing.as_ref().map_or(&m.pod, |resizing| &resizing.before)).resources.clone(),
         start_time: m.start_time.map(time),
         observed_generation: m.pod.metadata.generation,
         reason: m.failure.as_ref().map(|(reason, _)| reason.to_string()),

@@ -6,7 +6,7 @@ use crate::container::{config, sandbox};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::{ContainerModel, Role, spec_at, spec_of};
 use crate::pod::resize::{
-    Resizing, Wanted, as_reported, changes, grows, needs_restart, wider, with_resources_of,
+    Resizing, Wanted, as_reported, changes, grows, needs_restart, wider, with_pod_limits, with_resources_of,
 };
 use crate::pods::admission::{Room, room};
 
@@ -88,8 +88,8 @@ impl Worker {
     /// Running containers that have to start again for what they get.
     fn restarting(&self, before: &Pod) -> Vec<usize> {
         let restarts = |c: &ContainerModel| {
-            let new = spec_at(self.model.spec(), c.role, c.index);
-            let old = spec_at(spec_of(before), c.role, c.index);
+            let of = |pod| spec_at(pod, c.role, c.index).map(|container| with_pod_limits(&container, pod));
+            let (new, old) = (of(self.model.spec()), of(spec_of(before)));
             c.is_running() && new.zip(old).is_some_and(|(new, old)| needs_restart(&new, &old))
         };
         let all = self.model.containers.iter().enumerate();
