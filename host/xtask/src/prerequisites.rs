@@ -27,7 +27,6 @@ const TO_TEST: &[Need] = &[
     Need { program: "docker-registry", package: "docker-registry" },
     Need { program: "containerd", package: "containerd" },
     Need { program: "/usr/lib/cni/bridge", package: "containernetworking-plugins" },
-    Need { program: "debootstrap", package: "debootstrap" },
     Need { program: "etcd", package: "etcd-server" },
     Need { program: "etcdctl", package: "etcd-client" },
     Need { program: "nft", package: "nftables" },
@@ -50,6 +49,7 @@ const TO_TEST: &[Need] = &[
 
 /// What the acceptance tier needs on top of that. Its parts install their large programs themselves.
 const TO_ACCEPT: &[Need] = &[
+    Need { program: "debootstrap", package: "debootstrap" },
     Need { program: "/usr/sbin/sshd", package: "openssh-server" },
     // Compilers of plugins in other languages.
     Need { program: "clang", package: "clang" },

@@ -1,7 +1,7 @@
 //! A cluster at Hetzner, from its first token to its last server.
 
-use crate::hetzner_api::{Hardware, NETWORK, Project, TOKEN};
-use crate::{becomes, https, hurry_autoscaler, is_refused, kubectl, none_left, says, words};
+use crate::cloud::hetzner_api::{Hardware, NETWORK, Project, TOKEN};
+use crate::cloud::{becomes, https, hurry_autoscaler, is_refused, kubectl, none_left, says, words};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, binary, capture, eventually, succeed};
 use parking_lot::Mutex;

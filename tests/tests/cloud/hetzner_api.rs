@@ -4,7 +4,7 @@
 //! What it makes is real: a server runs its user data in a network namespace, a route is one of the link's router, a volume is a
 //! loop device, and a load balancer passes connections on.
 
-use crate::https::{Answer, Request};
+use crate::cloud::https::{Answer, Request};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Running, succeed};
 use serde_json::{Value, json};

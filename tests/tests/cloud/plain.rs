@@ -1,7 +1,7 @@
 //! A plain machine, which a stand-in for its management controller switches by Redfish.
 
-use crate::https::{self, Answer, Request};
-use crate::{becomes, hurry_autoscaler, kubectl, none_left, revisions, says};
+use crate::cloud::https::{self, Answer, Request};
+use crate::cloud::{becomes, hurry_autoscaler, kubectl, none_left, revisions, says};
 use anyhow::Result;
 use base64::Engine as _;
 use orlop_tests::{Machines, Running, binary};

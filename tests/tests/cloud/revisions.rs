@@ -1,6 +1,6 @@
 //! A cloud plugin is replaced, refused and rolled back like any other.
 
-use crate::{becomes, kubectl, says, words};
+use crate::cloud::{becomes, kubectl, says, words};
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, artifact, binary, capture, repository};
 use serde_json::json;

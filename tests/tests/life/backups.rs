@@ -1,7 +1,7 @@
 //! A master is lost with its disk, and comes back from a bucket.
 
-use crate::bucket::Bucket;
-use crate::{kubectl_with, orlop, passed, refused, sleeper, words};
+use crate::life::bucket::Bucket;
+use crate::life::{kubectl_with, orlop, passed, refused, sleeper, words};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, Output, binary, capture, eventually, repository, succeed};
 use std::fs;

@@ -1,6 +1,6 @@
 //! Keys are rotated and revoked while the cluster is used.
 
-use crate::{kubectl_with, orlop, passed, refused, sleeper, words};
+use crate::life::{kubectl_with, orlop, passed, refused, sleeper, words};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams};

@@ -1,6 +1,6 @@
 //! A supervisor beside a cluster, with curl for a browser and oathtool for an authenticator.
 
-use crate::{kubectl_with, orlop, passed, refused, words};
+use crate::life::{kubectl_with, orlop, passed, refused, words};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, Output, Running, binary, capture, eventually, repository, succeed};
 use serde_json::{Value, json};

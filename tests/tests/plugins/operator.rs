@@ -1,7 +1,7 @@
 //! What an operator does who has a kubeconfig and none of the server's files.
 
-use crate::admission::quiet;
-use crate::{huge, profile, unschedulable, write_profile};
+use crate::plugins::admission::quiet;
+use crate::plugins::{huge, profile, unschedulable, write_profile};
 use anyhow::{Result, ensure};
 use orlop_plugin_fixtures::admission;
 use orlop_tests::fixture::Guard;

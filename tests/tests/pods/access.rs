@@ -1,6 +1,6 @@
 //! Who gets an answer from the node's own port and from the API server's, seen from another host.
 
-use crate::{logs_of, pod};
+use crate::pods::{logs_of, pod};
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, capture, repository};
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! What keeps pods apart: what a node refuses to run, whose files are whose, how much memory volumes take, and
 //! that nothing of a pod stays.
 
-use crate::pod;
+use crate::pods::pod;
 use anyhow::{Result, ensure};
 use orlop_tests::cluster::Options;
 use orlop_tests::{Cluster, eventually};

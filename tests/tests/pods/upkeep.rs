@@ -1,6 +1,6 @@
 //! What a cluster looks after by itself: tokens in Secrets, what may not be deleted yet, pods on tainted nodes.
 
-use crate::pod;
+use crate::pods::pod;
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, capture, eventually};
 

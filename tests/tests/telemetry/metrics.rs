@@ -1,6 +1,6 @@
 //! A real Prometheus with the files of `examples/prometheus`, and the history of the program itself.
 
-use crate::pod;
+use crate::telemetry::pod;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,6 +1,6 @@
 //! Traces of requests and of pods, decoded by `opentelemetry-proto` in `receiver.py`.
 
-use crate::pod;
+use crate::telemetry::pod;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Driver, Running, artifact, binary, capture, eventually, repository, succeed};
 use serde_json::Value;

@@ -1,6 +1,6 @@
 //! Gateway API, whose types are installed while the node runs.
 
-use crate::{Site, certificate};
+use crate::traffic::{Site, certificate};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Ingresses on one node.
 
-use crate::{Site, certificate};
+use crate::traffic::{Site, certificate};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Addresses that move between machines. The last machine of each link is a client, and no node.
 
-use crate::says;
+use crate::traffic::says;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, eventually, succeed};
 use std::process::Command;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Options, eventually};
 
-const DEFINITION: &str = include_str!("widgets.yaml");
+const DEFINITION: &str = include_str!("crd/widgets.yaml");
 
 fn widget(name: &str, spec: &str) -> String {
     format!("apiVersion: example.com/v1\nkind: Widget\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n")

@@ -38,7 +38,7 @@ impl Site {
     fn start() -> Result<Self> {
         let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
         let this = Self {
-            _backend: Running(c.command("node").args(["-e", include_str!("backend.js")]).spawn()?),
+            _backend: Running(c.command("node").args(["-e", include_str!("traffic/backend.js")]).spawn()?),
             c,
         };
         for (name, port) in [("one", 9001), ("two", 9002), ("grpc", 9003)] {

@@ -1,0 +1,19 @@
+//! The end-to-end tests of the main tier. They are one executable, because linking one takes seconds.
+
+mod author;
+mod bad_input;
+mod cloud;
+mod crash;
+mod crd;
+mod dashboard;
+mod doctor;
+mod examples;
+mod life;
+mod machines;
+mod plugins;
+mod pods;
+mod services;
+mod telemetry;
+mod traffic;
+mod tutorial;
+mod workloads;
