@@ -205,7 +205,9 @@ fn escape(at: &mut Cursor<'_>) -> Result<char, Error> {
             code => code,
         },
         _ => {
-            return Err(at.error("found unknown escape character: double the backslash, or use single quotes"));
+            return Err(
+                at.error("found unknown escape character: double the backslash, or use single quotes")
+            );
         }
     };
     char::from_u32(code).ok_or_else(|| at.error("found invalid Unicode character escape code"))
