@@ -54,7 +54,7 @@ struct ClusterDns {
 }
 
 fn service(at: SocketAddr) -> Value {
-    // The EndpointSlice has the nodes' port. The target port is for the pods of whoever adds a selector.
+    // The EndpointSlice has the nodes' port. The target port applies once a chart adds a selector.
     let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol, "targetPort": 53});
     let service = json!({
         "apiVersion": "v1", "kind": "Service",

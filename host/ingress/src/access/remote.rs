@@ -1,6 +1,6 @@
 //! An authentication service outside the cluster.
 //!
-//! Whoever may create an Ingress chooses its name, and the node connects from the host's network namespace. So the
+//! The author of an Ingress chooses its name, and the node connects from the host's network namespace. So the
 //! resolved addresses are checked, and only checked addresses are connected to.
 
 use crate::backends::{Backend, Protocol};

@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Written while the mounts below a directory are replaced by copies, and read by whoever mounts or unmounts there.
+/// Written while the mounts below a directory are replaced by copies, and read during each mount or unmount there.
 pub(super) static MOUNTS: parking_lot::RwLock<()> = parking_lot::RwLock::new(());
 
 /// Whether something is mounted at `path`, without asking what is there: its server may be gone.
