@@ -3,7 +3,7 @@
 //! Source of the rules: `k8s.io/kubernetes/pkg/apis/core/v1/helper/qos`, `pkg/kubelet/{cm,qos}` and
 //! `k8s.io/component-helpers/resource`.
 
-use crate::quantity::{Resources, bytes_of, cpu_millis};
+use crate::quantity::{Resources, bytes_of, cpu_millis, milli};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
 
 /// CFS period in microseconds.
@@ -153,6 +153,21 @@ pub(crate) fn requests_of(spec: &PodSpec) -> Amounts {
     let pod = spec.resources.as_ref();
     let own = Amounts::of(pod.and_then(|r| r.requests.as_ref()));
     own.or(containers).or(limits(pod)).add(Amounts::of(spec.overhead.as_ref()))
+}
+
+/// The same for one resource in thousandths, which keeps fractions of a byte.
+pub(crate) fn milli_request_of(spec: &PodSpec, name: &str) -> i64 {
+    let amount = |list: Option<&Resources>| milli(&list?.get(name)?.0).map(|n| n.max(0));
+    let of = |c: &Container| {
+        let given =
+            c.resources.as_ref().and_then(|r| amount(r.requests.as_ref()).or(amount(r.limits.as_ref())));
+        Amounts { memory: given.unwrap_or(0), ..Amounts::default() }
+    };
+    let pod = spec.resources.as_ref();
+    let own = pod.and_then(|r| amount(r.requests.as_ref()));
+    let candidates = [own, Some(together(spec, of).memory), pod.and_then(|r| amount(r.limits.as_ref()))];
+    let request = candidates.into_iter().flatten().find(|amount| *amount > 0).unwrap_or(0);
+    request.saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
 }
 
 /// What a whole pod requests of a resource other than processor time and memory, overhead included.

@@ -5,12 +5,12 @@
 //! Source of conditions and reasons: `pkg/kubelet/allocation` and `pkg/kubelet/status`.
 
 use super::model::spec_of;
-use crate::qos::requests_of;
+use crate::qos::{milli_request_of, requests_of};
 use crate::quantity::{bytes_of, cpu_millis};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, PodStatus, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use orlop_apimachinery::quantity;
+use orlop_apimachinery::quantity::{self, Format};
 use orlop_container::cri::LinuxContainerResources;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,15 +95,18 @@ pub(crate) fn with_pod_limits(container: &Container, pod: &PodSpec) -> Container
 
 /// `status.allocatedResources`: the CPU and memory that the node has granted to the pod.
 pub(crate) fn allocated(pod: &PodSpec) -> Option<BTreeMap<String, Quantity>> {
-    let requests = requests_of(pod);
     // In the form in which the API server stores them, or the status would never look current.
-    let canonical = |(name, amount): (&str, String)| {
-        let amount = quantity::Quantity::parse(&amount).ok().filter(|amount| !amount.is_zero())?;
-        Some((name.to_owned(), Quantity(amount.to_string())))
-    };
-    let memory = quantity::Quantity::new(requests.memory, quantity::Format::BinarySi).to_string();
-    let list = [("cpu", format!("{}m", requests.cpu_millis)), ("memory", memory)];
-    Some(list.into_iter().filter_map(canonical).collect::<BTreeMap<_, _>>()).filter(|list| !list.is_empty())
+    let list = [("cpu", Format::DecimalSi), ("memory", Format::BinarySi)].into_iter().filter_map(
+        |(name, format)| {
+            let millis = milli_request_of(pod, name);
+            let format = if millis % 1000 == 0 { format } else { Format::DecimalSi };
+            let amount =
+                quantity::Quantity::parse(&quantity::Quantity::from_milli(millis, format).to_string())
+                    .ok()?;
+            (millis > 0).then(|| (name.to_owned(), Quantity(amount.to_string())))
+        },
+    );
+    Some(list.collect::<BTreeMap<_, _>>()).filter(|list| !list.is_empty())
 }
 
 /// Whether a pod requests more than before: only that takes room.
@@ -193,6 +196,7 @@ mod tests {
         let (old, new) = (with_own("100Mi"), with_own("200Mi"));
         assert!(changes(&new, &old) && grows(&new, &old) && !changes(&with_resources_of(&new, &old), &old));
         assert_eq!(json!(allocated(spec_of(&new))), json!({"cpu": "1", "memory": "200Mi"}));
+        assert_eq!(json!(allocated(spec_of(&with_own("10m")))), json!({"cpu": "1", "memory": "10m"}));
 
         // Only the container without a limit of its own gets another one.
         let container = |pod, at: usize| with_pod_limits(&spec_of(pod).containers[at], spec_of(pod));
