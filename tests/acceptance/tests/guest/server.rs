@@ -198,7 +198,13 @@ fn confinement(s: &mut Server) -> Result<()> {
         )?;
     }
     let oom = "{.status.containerStatuses[?(@.name==\"oom\")].state.terminated['reason','exitCode']}";
-    equal(&s.kubectl(&format!("get pod confined -o jsonpath={oom}"))?, "OOMKilled 137")?;
+    let terminated = s.kubectl(&format!("get pod confined -o jsonpath={oom}"))?;
+    // systemd can remove the container's scope before containerd has read the OOM event from it (containerd#8893).
+    if s.default_profile.contains("containerd") && terminated == "Error 137" {
+        s.guest.run("dmesg | grep 'oom-kill:constraint=CONSTRAINT_MEMCG.*cri-containerd'")?;
+    } else {
+        equal(&terminated, "OOMKilled 137")?;
+    }
     s.until_in("client", "cat /proc/self/attr/current", &default)?;
     s.kubectl("delete pod confined --ignore-not-found").map(drop)
 }
