@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// The folder of the pages, with their libraries and the browser's driver.
 fn web() -> Result<PathBuf> {
-    let web = repository().join("host/dashboard/web");
+    let web = repository().join("host/ops/dashboard/web");
     let install = "[ node_modules/.package-lock.json -nt package-lock.json ] || npm ci --ignore-scripts --no-audit --no-fund";
     succeed(Command::new("flock").args(["package.json", "sh", "-c", install]).current_dir(&web))?;
     Ok(web)

@@ -80,9 +80,15 @@ pub(crate) fn release() -> Result<()> {
 
 /// The binary and its libraries, as arguments of cargo. Calls with the same packages share their dependencies' features.
 fn release_packages() -> Result<Vec<String>> {
-    let mut all = [packages("host", "orlop-")?, packages("runtime", "orlop-")?].concat();
-    all.retain(|package| !["orlop-xtask", "orlop-shim"].contains(&package.as_str()));
-    Ok(all.iter().map(|package| format!("--package={}", package.replace("orlop-orlop", "orlop"))).collect())
+    let metadata = crate::shell::output(cargo().args(["metadata", "--format-version", "1", "--no-deps"]))?;
+    let metadata: serde_json::Value = serde_json::from_str(&metadata)?;
+    let of_binary = |package: &serde_json::Value| {
+        let (name, manifest) = (package["name"].as_str()?, Path::new(package["manifest_path"].as_str()?));
+        let is_native = ["host", "runtime"].iter().any(|top| manifest.starts_with(root().join(top)));
+        (is_native && !["orlop-xtask", "orlop-shim"].contains(&name)).then(|| format!("--package={name}"))
+    };
+    let packages = metadata["packages"].as_array().context("cargo metadata lists no packages")?;
+    Ok(packages.iter().filter_map(of_binary).collect())
 }
 
 /// Builds the built-in plugins.

@@ -5,14 +5,14 @@ use crate::shell::{root, run, step, which};
 use anyhow::{Result, ensure};
 use std::process::Command;
 
-/// Formats and checks `host/dashboard/web`, and writes `host/dashboard/dist` anew.
+/// Formats and checks `host/ops/dashboard/web`, and writes `host/ops/dashboard/dist` anew.
 pub(crate) fn write() -> Result<()> {
     ensure!(
         which("node").and(which("npm")).is_some(),
         "building the dashboard's pages takes Node.js and npm (Debian: apt-get install nodejs npm); \
-         the program builds without them, with the pages as they are in host/dashboard/dist"
+         the program builds without them, with the pages as they are in host/ops/dashboard/dist"
     );
-    let web = root().join("host/dashboard/web");
+    let web = root().join("host/ops/dashboard/web");
     step("building the dashboard's pages");
     run(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(&web))?;
     run(Command::new("node").arg("build.mjs").current_dir(&web))

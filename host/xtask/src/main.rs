@@ -11,6 +11,7 @@ mod cluster;
 mod dashboard;
 mod dependencies;
 mod image;
+mod layers;
 mod lints;
 mod package;
 mod prerequisites;
@@ -74,7 +75,7 @@ enum Command {
     Package(package::Args),
     /// Write the SDK's bindings, after a change in wit/
     Bindings,
-    /// Build the pages of the dashboard, after a change in host/dashboard/web
+    /// Build the pages of the dashboard, after a change in host/ops/dashboard/web
     Dashboard,
     /// Write docs/api-support.md, after a change of what the API serves
     ApiSupport,

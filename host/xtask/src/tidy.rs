@@ -1,47 +1,12 @@
 //! The rules of the tree that no lint knows: which crate may depend on which, who alone may know
 //! a heavy library, that every crate takes the workspace's lints, and that each release has its own version.
 
+use crate::layers;
 use crate::shell::{cargo, output, root};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::fs;
 use std::path::Path;
-
-/// Layers of host crates, lowest first. A crate depends on lower layers only.
-const LAYERS: &[&[&str]] = &[
-    &[
-        "orlop-apimachinery",
-        "orlop-cron",
-        "orlop-durable",
-        "orlop-netfilter",
-        "orlop-preflight",
-        "orlop-serving",
-        "orlop-shared",
-        "orlop-telemetry",
-        "orlop-yaml",
-    ],
-    &["orlop-cel", "orlop-grpc", "orlop-record", "orlop-spdy"],
-    &["orlop-pki"],
-    &["orlop-registry", "orlop-store", "orlop-client", "orlop-plugin", "orlop-container"],
-    &[
-        "orlop-apiserver",
-        "orlop-join",
-        "orlop-raft",
-        "orlop-scheduler",
-        "orlop-controller-manager",
-        "orlop-proxy",
-        "orlop-dns",
-        "orlop-encryption",
-        "orlop-ingress",
-        "orlop-network",
-        "orlop-network-policy",
-        "orlop-node",
-    ],
-    &["orlop-backup", "orlop-cloud", "orlop-doctor", "orlop-etcd", "orlop-keys", "orlop-machines"],
-    &["orlop-plugin-manager", "orlop-supervisor"],
-    &["orlop-dashboard", "orlop-plugin-tools"],
-    &["orlop"],
-];
 
 /// Libraries that one crate alone may know.
 const WRAPPED: &[(&str, &str)] = &[
@@ -66,16 +31,17 @@ pub(crate) fn check() -> Result<()> {
         }
         breaches.extend(unit_test_breach(package)?);
         let normal = package["dependencies"].as_array().into_iter().flatten().filter(|d| d["kind"].is_null());
-        for dependency in normal.filter_map(|d| d["name"].as_str()) {
+        let directory = relative(Path::new(manifest).parent().unwrap_or(Path::new("")));
+        breaches.extend(layers::unlisted(&directory));
+        for dependency in normal {
+            if let Some(path) = dependency["path"].as_str() {
+                breaches.extend(layers::violation(&directory, &relative(Path::new(path))));
+            }
+            let dependency = dependency["name"].as_str().unwrap_or_default();
             if let Some((_, owner)) = WRAPPED.iter().find(|(library, _)| *library == dependency)
                 && *owner != name
             {
                 breaches.push(format!("{name}: only {owner} may depend on {dependency}"));
-            }
-            if let (Some(upper), Some(lower)) = (layer(name), layer(dependency))
-                && lower >= upper
-            {
-                breaches.push(format!("{name}: may not depend on {dependency}, which is no lower layer"));
             }
         }
     }
@@ -105,8 +71,9 @@ fn has_tests(path: &Path) -> Result<bool> {
     fs::read_dir(path)?.try_fold(false, |found, entry| Ok(found || has_tests(&entry?.path())?))
 }
 
-fn layer(name: &str) -> Option<usize> {
-    LAYERS.iter().position(|crates| crates.contains(&name))
+/// `path` relative to the workspace.
+fn relative(path: &Path) -> String {
+    path.strip_prefix(root()).unwrap_or(path).to_string_lossy().into_owned()
 }
 
 /// Changes are listed under the version that will carry them, so two releases cannot share one.

@@ -188,7 +188,7 @@ pub trait ImageService: Send + Sync + 'static {
     async fn image_fs_info(&self) -> Result<ImageFsInfo>;
 }
 
-/// Joins pods to the pod network. Owned by this crate (the consumer); implemented over `host/network`.
+/// Joins pods to the pod network. Owned by this crate (the consumer); implemented over `host/node/network`.
 #[async_trait]
 pub trait PodNetwork: Send + Sync + 'static {
     /// Gives the namespace at `netns` its interfaces and addresses (loopback is already up) and the

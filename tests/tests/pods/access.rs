@@ -40,7 +40,7 @@ fn the_node_answers_nobody_without_a_name_and_a_right() -> Result<()> {
 
     let of = |folder: &str, name: &str| {
         let folder =
-            if folder.is_empty() { repository().join("host/pki/testdata") } else { c.dir().join(folder) };
+            if folder.is_empty() { repository().join("host/trust/pki/testdata") } else { c.dir().join(folder) };
         ["crt", "key"].map(|kind| folder.join(format!("{name}.{kind}")).to_string_lossy().into_owned())
     };
     let (stranger, admin) = (of("", "version1"), of("data/pki", "admin"));

@@ -1,1 +1,1 @@
-../../../../host/plugin-tools/templates/go/all/orlop/orlop.go
+../../../../host/ops/plugin-tools/templates/go/all/orlop/orlop.go

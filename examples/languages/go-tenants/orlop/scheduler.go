@@ -1,1 +1,1 @@
-../../../../host/plugin-tools/templates/go/scheduler/orlop/scheduler.go
+../../../../host/ops/plugin-tools/templates/go/scheduler/orlop/scheduler.go

@@ -1,0 +1,107 @@
+//! Names of plugins, and objects that are made again.
+
+use super::*;
+use crate::manager::revisions::REVISIONS;
+use crate::names::Names;
+use orlop_plugin::Manifest;
+use orlop_plugin_fixtures::scheduler as fixture;
+
+fn sorter() -> Vec<u8> {
+    fixture::build(&fixture::manifest(r#"{"hooks": ["filter"]}"#), &fixture::OPTIONAL, &[])
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_of_a_built_in_plugin_is_kept_for_it() {
+    let builtins: Builtins = Box::leak(Box::new([("sorter", leak(sorter()))]));
+    let api = used_api();
+    let spec = json!({ "source": { "inline": STANDARD.encode(sorter()) } });
+    let object = json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin",
+        "metadata": { "name": "mine", "generation": 1 }, "spec": spec });
+    api.put(&PLUGINS, object).unwrap();
+    let cluster = Cluster::start_with(api, builtins, Arc::new(crate::access::GrantsOnly)).await;
+    cluster.manager.complete().wait_for(|c| *c).await.unwrap();
+    assert!(cluster.active("sorter").is_some_and(|p| p.builtin));
+    assert!(cluster.active("mine").is_none());
+    cluster.says("mine", "the name Fixture is taken by the plugin \"sorter\"").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_that_becomes_free_is_given_to_who_waits_for_it() {
+    let cluster = Cluster::start(used_api()).await;
+    cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
+    cluster.until("mine", "Active").await;
+    cluster.put("other", &admission::plugin("Mine", admission::DENY));
+    cluster.says("other", "is taken by the plugin \"mine\"").await;
+    // It is not run, or else it would see the configuration that the policy has for the name.
+    let conditions = cluster.status("other", "conditions");
+    let was_compiled = conditions.as_array().unwrap().iter().any(|c| c["type"] == "Compiled");
+    assert!(!was_compiled, "{conditions}");
+    cluster.delete("mine").await;
+    cluster.until("other", "Active").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_of_a_controller_is_its_own() {
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../tests/fixtures/frozen/root-ca-certificate-publisher.wasm.gz"
+    );
+    let module = crate::object::unpack(std::fs::read(file).unwrap()).unwrap();
+    let builtins: Builtins = Box::leak(Box::new([("publisher", leak(module))]));
+    let cluster = Cluster::start_with(used_api(), builtins, Arc::new(crate::access::GrantsOnly)).await;
+    let names = |controller: &str| {
+        let watch = json!({ "apiVersion": "v1", "resource": "pods", "keys": [{ "by": "self" }] });
+        let manifest = json!({ "manifestVersion": 1, "name": "mine", "kind": "controller",
+            "world": "orlop:controller/controller@1.0.0",
+            "controller": { "name": controller, "watches": [watch] } });
+        Names::of(&Manifest::parse(manifest.to_string().as_bytes()).unwrap())
+    };
+    let check = |controller: &str| cluster.manager.stager.names.check("mine", &names(controller));
+    let error = check("root-ca-certificate-publisher-controller").unwrap_err();
+    assert_eq!(error.reason(), "NotAllowed");
+    let words =
+        "the controller name root-ca-certificate-publisher-controller is taken by the plugin \"publisher\"";
+    assert!(error.to_string().contains(words), "{error}");
+    assert!(check("my-controller").is_ok());
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_that_is_made_again_is_told_all_again() {
+    let cluster = Cluster::start(used_api()).await;
+    cluster.active_revision("good", 1).await;
+    let uid = || cluster.api.peek(&PLUGINS, "", "good").map(|o| o.uid().to_owned());
+    let before = uid();
+    cluster.delete("good").await;
+    eventually("it is made again", || uid().is_some_and(|uid| Some(uid) != before)).await.unwrap();
+    cluster.until("good", "Active").await;
+    let owner = |name: &str| cluster.revision(name)["metadata"]["ownerReferences"][0]["uid"].clone();
+    eventually("its record is its own", || {
+        let number = cluster.status("good", "activeRevision").as_u64().unwrap_or(0);
+        owner(&format!("good-{number}")) == json!(uid())
+    })
+    .await
+    .unwrap();
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_belongs_to_one_object() {
+    let cluster = Cluster::start(used_api()).await;
+    let wasm = admission::plugin("Mine", admission::ALLOW);
+    cluster.put("mine", &wasm);
+    cluster.active_revision("mine", 1).await;
+    cluster.delete("mine").await;
+    // At once, so that the manager may see but one change.
+    cluster.put("mine", &wasm);
+    cluster.active_revision("mine", 2).await;
+    let uid = cluster.api.peek(&PLUGINS, "", "mine").unwrap().uid().to_owned();
+    assert_eq!(cluster.revision("mine-2")["metadata"]["ownerReferences"][0]["uid"], json!(uid));
+    // Garbage collection takes the other one.
+    let at = ResourceRef::new(&REVISIONS, "", "mine-1");
+    cluster.api.client().delete(at, &orlop_client::DeleteOptions::default()).await.unwrap();
+    assert_eq!(cluster.active("mine").unwrap().number(), 2);
+    cluster.stop().await;
+}

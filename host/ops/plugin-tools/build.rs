@@ -1,0 +1,105 @@
+//! Embeds the templates, the SDK and the WIT files, so that the binary needs no clone of the repository, and assembles the adapter
+//! for modules from Go.
+
+use std::env;
+use std::fmt::Write;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let here = PathBuf::from(env::var("CARGO_MANIFEST_DIR")?);
+    let templates = here.join("templates");
+    let wit = here.join("../../../wit");
+    println!("cargo::rerun-if-changed={}", templates.display());
+    println!("cargo::rerun-if-changed={}", wit.display());
+    let mut out = String::new();
+    table(&mut out, "TEMPLATES", &[(templates, String::new())])?;
+    let kinds =
+        ["scheduler", "controller", "admission", "cloud"].map(|kind| (wit.join(kind), format!("{kind}/")));
+    table(&mut out, "WIT", &kinds)?;
+    table(&mut out, "EXAMPLES", &examples(&here.join("../../../examples/plugins"))?)?;
+    let made = PathBuf::from(env::var("OUT_DIR")?);
+    table(&mut out, "SDK", &sdk(&here.join("../../.."), &made.join("sdk"))?)?;
+    fs::write(made.join("embedded.rs"), out)?;
+    let adapter = here.join("src/golang/adapter.wat");
+    println!("cargo::rerun-if-changed={}", adapter.display());
+    fs::write(made.join("golang-adapter.wasm"), wat::parse_file(adapter)?)?;
+    Ok(())
+}
+
+/// What the examples have beside their way of being built in this workspace.
+fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
+    let mut parts = Vec::new();
+    for example in fs::read_dir(all)? {
+        let example = example?;
+        for part in ["src/", "tests/", "manifest.json", "crd.yaml", "rbac.yaml"] {
+            let path = example.path().join(part);
+            if path.exists() {
+                println!("cargo::rerun-if-changed={}", path.display());
+                parts.push((path, format!("{}/{part}", example.file_name().display())));
+            }
+        }
+    }
+    parts.sort();
+    Ok(parts)
+}
+
+/// The folders of the SDK. Its manifests are written to `made`, without what they take from the workspace.
+fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
+    let workspace = fs::read_to_string(root.join("Cargo.toml"))?;
+    println!("cargo::rerun-if-changed={}", root.join("Cargo.toml").display());
+    let mut folders = vec![(made.to_owned(), String::new())];
+    for (from, to) in [("plugins/sdk", ""), ("host/api/machinery", "apimachinery/")] {
+        println!("cargo::rerun-if-changed={}", root.join(from).display());
+        let manifest = fs::read_to_string(root.join(from).join("Cargo.toml"))?
+            .replace("[lints]\nworkspace = true\n\n", "");
+        let lines = manifest.lines().take_while(|line| *line != "[dev-dependencies]").map(|line| {
+            let key = line.strip_suffix(".workspace = true").map(|key| format!("{key} = "));
+            let inherited = key.and_then(|key| workspace.lines().find(|line| line.starts_with(&key)));
+            inherited.unwrap_or(line).replace("host/api/machinery", "apimachinery") + "\n"
+        });
+        fs::create_dir_all(made.join(to))?;
+        fs::write(made.join(to).join("Cargo.toml"), lines.collect::<String>())?;
+        folders.push((root.join(from).join("src"), format!("{to}src/")));
+    }
+    fs::copy(root.join("LICENSE"), made.join("LICENSE"))?;
+    Ok(folders)
+}
+
+fn table(
+    out: &mut String,
+    name: &str,
+    folders: &[(PathBuf, String)],
+) -> Result<(), Box<dyn std::error::Error>> {
+    writeln!(out, "static {name}: &[(&str, &[u8])] = &[")?;
+    for (folder, prefix) in folders {
+        let mut files = Vec::new();
+        collect(folder, prefix, &mut files)?;
+        files.sort();
+        for (path, file) in files {
+            let file = fs::canonicalize(file)?;
+            writeln!(out, "    ({path:?}, include_bytes!({:?})),", file.to_string_lossy())?;
+        }
+    }
+    out.push_str("];\n");
+    Ok(())
+}
+
+/// All files below `folder`, by path; links are followed.
+fn collect(folder: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -> io::Result<()> {
+    if folder.is_file() {
+        files.push((prefix.to_owned(), folder.to_owned()));
+        return Ok(());
+    }
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        if entry.path().is_dir() {
+            collect(&entry.path(), &format!("{path}/"), files)?;
+        } else {
+            files.push((path, entry.path()));
+        }
+    }
+    Ok(())
+}

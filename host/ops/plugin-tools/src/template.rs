@@ -1,0 +1,387 @@
+//! Templates: what `orlop plugin new` begins with.
+//!
+//! A language is a folder `templates/LANGUAGE` with `language.json`, which becomes the `orlop-plugin.json`
+//! of the new folder (see [`crate::project`]), a folder `all` for every kind, and a folder for each kind of
+//! plugin that it has; the latter's files replace those of the same name. `templates/any` is no language: every
+//! language has what lies in its folders `all` and KIND, unless it has a file of the same name. In the files, and in
+//! their names, these are replaced:
+//!
+//! | text | by |
+//! |---|---|
+//! | `{{name}}` | name of the folder, such as `disk-type` |
+//! | `{{snake}}` | `disk_type` |
+//! | `{{camel}}` | `DiskType`: the type, and the name in the manifest of scheduler and admission plugins |
+//! | `{{kind}}` | `scheduler`, `controller`, `admission` or `cloud` |
+//! | `{{sdk}}` | folder of the SDK for Rust |
+
+use orlop_plugin::Kind;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
+
+/// The folder of what all languages share.
+const ANY: &str = "any";
+
+/// Why no folder was made. The user must choose otherwise.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateError {
+    /// There is no such template.
+    #[error("there is no template for a {kind} plugin in `{language}`; there are: {there_are}")]
+    Missing {
+        /// As asked for.
+        language: String,
+        /// As asked for.
+        kind: Kind,
+        /// What can be asked for.
+        there_are: String,
+    },
+    /// The name cannot be one.
+    #[error(
+        "`{name}` cannot be the name of a plugin: it must be lower-case letters, digits and single '-', begin with a letter and have at most 50 characters"
+    )]
+    Name {
+        /// As given.
+        name: String,
+    },
+    /// Something is there already.
+    #[error("{} is there already; choose another name, or remove it", .path.display())]
+    Exists {
+        /// What.
+        path: PathBuf,
+    },
+    /// A file cannot be written.
+    #[error("cannot write {}", .path.display())]
+    Io {
+        /// Which.
+        path: PathBuf,
+        /// Why.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// What to make.
+#[derive(Clone, Debug)]
+pub struct New {
+    /// Name of the folder and of the plugin.
+    pub name: String,
+    /// What it decides.
+    pub kind: Kind,
+    /// As in `templates/`.
+    pub language: String,
+    /// The folder that gets the new one.
+    pub parent: PathBuf,
+    /// Folder of the SDK for Rust. Without one, the new folder gets the SDK that this program carries, as `sdk`.
+    pub sdk: Option<PathBuf>,
+    /// One of [`examples`], to begin with in place of the template's code.
+    pub example: Option<String>,
+}
+
+/// The templates that there are: kinds by language.
+#[must_use]
+pub fn languages() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
+    let mut out: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (path, _) in TEMPLATES {
+        let mut parts = path.split('/');
+        let (Some(language), Some(kind), Some(_)) = (parts.next(), parts.next(), parts.next()) else {
+            continue;
+        };
+        if language != ANY && kind != "all" {
+            out.entry(language).or_default().insert(kind);
+        }
+    }
+    out
+}
+
+/// The examples in Rust that this program carries.
+#[must_use]
+pub fn examples() -> BTreeMap<&'static str, Kind> {
+    let kind = |(path, bytes): &(&'static str, &[u8])| {
+        Some((path.strip_suffix("/manifest.json")?, orlop_plugin::Manifest::parse(bytes).ok()?.kind))
+    };
+    EXAMPLES.iter().filter_map(kind).collect()
+}
+
+impl New {
+    /// Makes the folder and returns its path and its files.
+    ///
+    /// # Errors
+    /// [`TemplateError`]; nothing is written where the template is missing or the folder is there.
+    pub fn make(&self) -> Result<(PathBuf, Vec<String>), TemplateError> {
+        check_name(&self.name)?;
+        let files = self.files()?;
+        let folder = self.parent.join(&self.name);
+        if folder.exists() {
+            return Err(TemplateError::Exists { path: folder });
+        }
+        let mut written = Vec::new();
+        for (path, bytes) in files {
+            write(&folder.join(&path), &bytes)?;
+            written.push(path);
+        }
+        // The clone's lockfile and toolchain save the author from downloading other versions.
+        if self.language == "rust"
+            && let Some(root) = self.sdk.as_deref().and_then(Path::parent).and_then(Path::parent)
+        {
+            for name in ["Cargo.lock", "rust-toolchain.toml"] {
+                if let Ok(bytes) = fs::read(root.join(name)) {
+                    write(&folder.join(name), &bytes)?;
+                    written.push(name.to_owned());
+                }
+            }
+        }
+        if self.language == "rust" && self.sdk.is_none() {
+            for (path, bytes) in SDK {
+                write(&folder.join("sdk").join(path), bytes)?;
+            }
+            write(&folder.join("Cargo.lock"), include_bytes!("../../../../Cargo.lock"))?;
+            written.extend(["sdk/", "Cargo.lock"].map(str::to_owned));
+        }
+        written.sort();
+        Ok((folder, written))
+    }
+
+    /// Path and content of each file.
+    fn files(&self) -> Result<BTreeMap<String, Vec<u8>>, TemplateError> {
+        let (language, kind) = (self.language.as_str(), self.kind.as_str());
+        if !languages().get(language).is_some_and(|kinds| kinds.contains(kind)) {
+            let all = languages().into_iter();
+            let there_are: Vec<String> = all
+                .map(|(l, kinds)| format!("{l} ({})", kinds.into_iter().collect::<Vec<_>>().join(", ")))
+                .collect();
+            return Err(TemplateError::Missing {
+                language: self.language.clone(),
+                kind: self.kind,
+                there_are: there_are.join("; "),
+            });
+        }
+        let mut words = vec![
+            ("{{name}}", self.name.clone()),
+            ("{{snake}}", self.name.replace('-', "_")),
+            ("{{camel}}", camel(&self.name)),
+            ("{{kind}}", kind.to_owned()),
+        ];
+        if language == "rust" {
+            let sdk = self.sdk.as_deref().unwrap_or(Path::new("sdk"));
+            words.push(("{{sdk}}", sdk.to_string_lossy().into_owned()));
+        }
+        let fill = |text: &str| words.iter().fold(text.to_owned(), |t, (from, to)| t.replace(from, to));
+        let mut files = BTreeMap::new();
+        // What comes later replaces what was there: what is of the kind that of all kinds, what is of the language that of
+        // any language.
+        let of_kind = format!("{kind}/");
+        let parts = [("language.json", "orlop-plugin.json"), ("all/", ""), (of_kind.as_str(), "")];
+        for (folder, (from, to)) in [ANY, language].into_iter().flat_map(|f| parts.map(|part| (f, part))) {
+            for (path, bytes) in TEMPLATES {
+                let rest = path.strip_prefix(folder).and_then(|p| p.strip_prefix('/'));
+                let Some(name) = rest.and_then(|p| p.strip_prefix(from)) else { continue };
+                let filled = match std::str::from_utf8(bytes) {
+                    Ok(text) => fill(text).into_bytes(),
+                    Err(_) => bytes.to_vec(),
+                };
+                // `cargo install --git` reads every Cargo.toml of a repository, so that of a template has another name.
+                files.insert(fill(&format!("{to}{}", name.trim_end_matches(".in"))), filled);
+            }
+        }
+        if let Some(example) = &self.example {
+            files.retain(|name, _| {
+                name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
+            });
+            let folder = format!("{example}/");
+            files.extend(
+                EXAMPLES.iter().filter_map(|(path, bytes)| {
+                    Some((path.strip_prefix(&folder)?.to_owned(), bytes.to_vec()))
+                }),
+            );
+        }
+        for (path, bytes) in WIT {
+            if let Some(file) = path.strip_prefix(kind).and_then(|p| p.strip_prefix('/')) {
+                files.insert(format!("wit/{file}"), bytes.to_vec());
+            }
+        }
+        Ok(files)
+    }
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), TemplateError> {
+    let failed = |source| TemplateError::Io { path: path.to_owned(), source };
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder).map_err(failed)?;
+    }
+    fs::write(path, bytes).map_err(failed)
+}
+
+fn check_name(name: &str) -> Result<(), TemplateError> {
+    let good = name.len() <= 50
+        && name.starts_with(|c: char| c.is_ascii_lowercase())
+        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
+        && !name.ends_with('-')
+        && !name.contains("--");
+    if good { Ok(()) } else { Err(TemplateError::Name { name: name.to_owned() }) }
+}
+
+/// `DiskType` for `disk-type`.
+fn camel(name: &str) -> String {
+    let word = |w: &str| {
+        let mut letters = w.chars();
+        letters
+            .next()
+            .map(|first| first.to_ascii_uppercase().to_string() + letters.as_str())
+            .unwrap_or_default()
+    };
+    name.split('-').map(word).collect()
+}
+
+/// The SDK of the clone that `from`, or a folder above it, lies in.
+#[must_use]
+pub fn find_sdk(from: &Path) -> Option<PathBuf> {
+    let candidates = from.ancestors().map(|dir| dir.join("plugins/sdk"));
+    candidates.into_iter().find(|sdk| sdk.join("Cargo.toml").is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    fn new(name: &str, language: &str, kind: Kind, parent: &Path) -> New {
+        let sdk = Some(PathBuf::from("/clone/plugins/sdk"));
+        New { name: name.into(), kind, language: language.into(), parent: parent.into(), sdk, example: None }
+    }
+
+    #[test]
+    fn every_template_is_filled_in() {
+        let parent = tempfile::tempdir().unwrap();
+        for (language, kinds) in languages() {
+            for kind in kinds {
+                let kind: Kind = serde_json::from_value(kind.into()).unwrap();
+                let (folder, files) =
+                    new(&format!("{language}-{kind}"), language, kind, parent.path()).make().unwrap();
+                for wanted in ["manifest.json", "orlop-plugin.json", "README.md"] {
+                    assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
+                }
+                assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
+                assert!(folder.join(format!("wit/{kind}.wit")).is_file());
+                assert!(folder.join("wit/deps/types/types.wit").is_file());
+                for file in files.iter().filter(|f| !f.starts_with("wit/")) {
+                    let text = fs::read_to_string(folder.join(file)).unwrap();
+                    for word in ["name", "snake", "camel", "kind", "sdk"] {
+                        assert!(
+                            !text.contains(&format!("{{{{{word}}}}}")),
+                            "{language}/{kind}/{file}: {text}"
+                        );
+                    }
+                }
+                let manifest = fs::read(folder.join("manifest.json")).unwrap();
+                let manifest = orlop_plugin::Manifest::parse(&manifest).unwrap();
+                assert_eq!(manifest.kind, kind);
+                crate::project::Project::load(&folder).unwrap();
+                let readme = fs::read_to_string(folder.join("README.md")).unwrap();
+                match kind {
+                    Kind::Scheduler => {
+                        assert!(
+                            readme.contains(&format!("orlop plugin enable {language}-{kind}")),
+                            "{readme}"
+                        )
+                    }
+                    Kind::Controller => assert!(readme.contains("kubectl apply -f rbac.yaml"), "{readme}"),
+                    Kind::Admission | Kind::Cloud => {}
+                }
+            }
+        }
+    }
+
+    /// Without it, a controller that was just made is refused.
+    #[test]
+    fn a_controller_of_every_language_comes_with_what_it_has_to_be_given() {
+        let parent = tempfile::tempdir().unwrap();
+        assert!(!languages().contains_key(ANY));
+        for (language, _) in languages().into_iter().filter(|(_, kinds)| kinds.contains("controller")) {
+            let (folder, _) = new(language, language, Kind::Controller, parent.path()).make().unwrap();
+            let manifest = fs::read(folder.join("manifest.json")).unwrap();
+            let manifest = orlop_plugin::Manifest::parse(&manifest).unwrap();
+            let text = fs::read_to_string(folder.join("rbac.yaml")).unwrap();
+            let documents = orlop_yaml::documents(text.as_bytes());
+            let objects: Vec<Value> = documents.map(|d| d.unwrap().parse().unwrap()).collect();
+            let [role, binding] = objects.as_slice() else { panic!("{language}: {text}") };
+            assert_eq!(binding["subjects"][0]["name"], format!("system:plugin:{}", manifest.name));
+            assert_eq!(binding["roleRef"]["name"], role["metadata"]["name"]);
+            let given = |resource: &str| -> Vec<&str> {
+                let rules = role["rules"].as_array().unwrap().iter();
+                let about =
+                    rules.filter(|rule| rule["resources"].as_array().unwrap().contains(&resource.into()));
+                about.flat_map(|rule| rule["verbs"].as_array().unwrap()).filter_map(Value::as_str).collect()
+            };
+            let section = &manifest.controller.as_ref().unwrap().0;
+            for shown in ["watches", "inputs"].iter().flat_map(|list| section[list].as_array().unwrap()) {
+                let resource = shown["resource"].as_str().unwrap();
+                assert!(
+                    ["list", "watch"].iter().all(|verb| given(resource).contains(verb)),
+                    "{language}: {resource}"
+                );
+            }
+            for permission in &manifest.permissions {
+                for resource in &permission.resources {
+                    let all = permission.verbs.iter().all(|verb| given(resource).contains(&verb.as_str()));
+                    assert!(all, "{language}: {permission:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_manifests_in_the_wit_are_accepted() {
+        let mut found = 0;
+        for (path, bytes) in WIT {
+            let text = std::str::from_utf8(bytes).unwrap();
+            let text: Vec<&str> =
+                text.lines().map(|line| line.trim_start().trim_start_matches('/')).collect();
+            let text = text.join("\n");
+            let blocks = text.split("```json").skip(1).filter_map(|rest| rest.split("```").next());
+            for block in blocks.filter(|block| block.contains("manifestVersion")) {
+                let parsed = orlop_plugin::Manifest::parse(block.trim().as_bytes());
+                assert!(parsed.is_ok(), "{path}: {}", parsed.unwrap_err());
+                found += 1;
+            }
+        }
+        assert!(found >= 3, "of controllers, of admission, and a full one");
+    }
+
+    #[test]
+    fn what_cannot_be_made_is_told_before_anything_is_written() {
+        let parent = tempfile::tempdir().unwrap();
+        let missing = new("a", "cobol", Kind::Scheduler, parent.path()).make().unwrap_err().to_string();
+        assert!(
+            missing.contains("`cobol`") && missing.contains("rust (admission, cloud, controller, scheduler)"),
+            "{missing}"
+        );
+        for name in ["", "A", "a--b", "-a", "a-", "a/b", "1a"] {
+            let error = new(name, "rust", Kind::Scheduler, parent.path()).make().unwrap_err();
+            assert!(matches!(error, TemplateError::Name { .. }), "{name}");
+        }
+        fs::create_dir(parent.path().join("taken")).unwrap();
+        let error = new("taken", "rust", Kind::Scheduler, parent.path()).make().unwrap_err();
+        assert!(matches!(error, TemplateError::Exists { .. }));
+        assert_eq!(fs::read_dir(parent.path()).unwrap().count(), 1, "nothing was written");
+    }
+
+    #[test]
+    fn without_a_clone_the_sdk_comes_along() {
+        let parent = tempfile::tempdir().unwrap();
+        let homeless = New { sdk: None, ..new("a", "rust", Kind::Scheduler, parent.path()) };
+        let manifest = fs::read_to_string(homeless.make().unwrap().0.join("sdk/Cargo.toml")).unwrap();
+        assert!(
+            manifest.contains(r#"path = "apimachinery""#) && !manifest.contains("workspace"),
+            "{manifest}"
+        );
+    }
+
+    #[test]
+    fn names_of_types() {
+        assert_eq!(camel("disk-type"), "DiskType");
+        assert_eq!(camel("a2-b"), "A2B");
+    }
+}

@@ -1,0 +1,113 @@
+//! The direction of dependencies between the crates of `host/` and `runtime/`.
+
+/// The crates by directory, lowest layer first. A crate may depend only on crates of lower layers.
+const LAYERS: &[&[&str]] = &[
+    &["host/api/machinery", "host/node/netfilter"],
+    &[
+        "host/lib/cron",
+        "host/lib/durable",
+        "host/lib/preflight",
+        "host/lib/serving",
+        "host/lib/shared",
+        "host/lib/telemetry",
+        "host/lib/yaml",
+    ],
+    &["host/api/cel", "host/lib/grpc", "host/lib/record", "host/lib/spdy"],
+    &["host/trust/pki"],
+    &["host/api/client", "host/api/registry", "host/storage/store", "runtime/container", "runtime/plugin"],
+    &["host/api/cacher"],
+    &["host/api/auth"],
+    &["host/api/admission"],
+    &["host/api/rest"],
+    &[
+        "host/api/server",
+        "host/control/controller-manager",
+        "host/control/scheduler",
+        "host/node/agent",
+        "host/node/dns",
+        "host/node/ingress",
+        "host/node/network",
+        "host/node/network-policy",
+        "host/node/proxy",
+        "host/storage/encryption",
+        "host/storage/raft",
+        "host/trust/join",
+    ],
+    &[
+        "host/control/cloud",
+        "host/ops/backup",
+        "host/ops/doctor",
+        "host/ops/machines",
+        "host/storage/etcd",
+        "host/trust/keys",
+    ],
+    &["host/control/plugin-manager", "host/ops/supervisor"],
+    &["host/ops/dashboard", "host/ops/plugin-tools"],
+    &["host/orlop", "host/xtask"],
+];
+
+/// The groups of `host/`, each with the other groups that its crates may depend on.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("lib", &[]),
+    ("storage", &["lib", "api", "trust"]),
+    ("api", &["lib", "storage", "trust"]),
+    ("trust", &["lib", "storage", "api"]),
+    ("control", &["lib", "api", "trust"]),
+    ("node", &["lib", "api", "trust"]),
+    ("ops", &["lib", "storage", "api", "trust", "control"]),
+];
+
+/// Pure types and rules, which every group and every plugin may use.
+const MACHINERY: &str = "host/api/machinery";
+
+/// Reports a crate of `host/` that has no layer, because its dependencies could not be checked.
+pub(crate) fn unlisted(directory: &str) -> Option<String> {
+    (directory.starts_with("host/") && layer(directory).is_none())
+        .then(|| format!("{directory}: add it to LAYERS in host/xtask/src/layers.rs"))
+}
+
+/// Reports a dependency that points the wrong way. Both directories are relative to the workspace.
+pub(crate) fn violation(from: &str, to: &str) -> Option<String> {
+    if to == MACHINERY {
+        return None;
+    }
+    if from.starts_with("plugins/") && layer(to).is_some() && !to.starts_with("host/lib/") {
+        return Some(format!("{from}: a plugin may not depend on {to}"));
+    }
+    if layer(to)? >= layer(from)? {
+        return Some(format!("{from}: may not depend on {to}, which is not in a lower layer"));
+    }
+    let ((own, allowed), (other, _)) = (group(from)?, group(to)?);
+    (own != other && !allowed.contains(other))
+        .then(|| format!("{from}: may not depend on {to}, because host/{own} does not use host/{other}"))
+}
+
+fn layer(directory: &str) -> Option<usize> {
+    LAYERS.iter().position(|crates| crates.contains(&directory))
+}
+
+fn group(directory: &str) -> Option<&'static (&'static str, &'static [&'static str])> {
+    let (name, _) = directory.strip_prefix("host/")?.split_once('/')?;
+    GROUPS.iter().find(|(group, _)| *group == name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dependencies_point_down() {
+        assert_eq!(violation("host/api/server", "host/api/rest"), None);
+        assert_eq!(violation("plugins/sdk", MACHINERY), None);
+        assert!(violation("host/api/auth", "host/api/rest").is_some());
+        assert!(violation("host/node/dns", "host/node/proxy").is_some());
+        assert!(violation("host/node/agent", "host/storage/store").is_some());
+        assert!(violation("plugins/sdk", "host/api/client").is_some());
+    }
+
+    #[test]
+    fn a_new_host_crate_needs_a_layer() {
+        assert!(unlisted("host/api/new").is_some());
+        assert_eq!(unlisted("host/api/server"), None);
+    }
+}
