@@ -20,7 +20,7 @@ const FLOOD: u32 = 9_000;
 /// How long pods are created at half of the rate that is asked for.
 const PACED: Duration = Duration::from_secs(8);
 /// So long may a pod take to be bound before the bench gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Pods per second: what is asked of Orlop, and what Kubernetes does on such a machine.
 const fn rates(shape: Shape) -> (u32, u32) {
@@ -88,7 +88,7 @@ async fn account(client: &Client, namespace: &str) -> Result<()> {
     let began = Instant::now();
     let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/default");
     while let Err(error) = client.request_text(Request::get(&path).body(Vec::new())?).await {
-        ensure!(began.elapsed() < PATIENCE, "no ServiceAccount in {namespace}: {error}");
+        ensure!(began.elapsed() < TIMEOUT, "no ServiceAccount in {namespace}: {error}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     Ok(())
@@ -135,8 +135,7 @@ impl Run {
         let bound = async {
             let mut bound: HashMap<u32, Instant> = HashMap::new();
             while bound.len() < pods as usize {
-                let line =
-                    tokio::time::timeout(PATIENCE, lines.next()).await.context("pods are not bound")?;
+                let line = tokio::time::timeout(TIMEOUT, lines.next()).await.context("pods are not bound")?;
                 let line = line.context("the watch ended")??;
                 if !line.contains("\"nodeName\":\"") {
                     continue;

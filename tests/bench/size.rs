@@ -31,7 +31,7 @@ const NEIGHBOURS: u32 = 30;
 const SERVED: usize = 10;
 const CHURN_SECONDS: u32 = 60;
 /// Longest time in which nothing moves.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// What the master has used so far.
@@ -95,7 +95,7 @@ fn until(what: &str, count: &AtomicU32, wanted: u32) -> Result<()> {
         if now != last.0 {
             last = (now, Instant::now());
         }
-        ensure!(last.1.elapsed() < PATIENCE, "{now} of {wanted} {what}, and no more");
+        ensure!(last.1.elapsed() < TIMEOUT, "{now} of {wanted} {what}, and no more");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -324,7 +324,7 @@ impl Bench {
             while !String::from_utf8_lossy(&changes.next().await?).contains("NodeStatusUnknown") {}
             anyhow::Ok(Instant::now())
         };
-        let lost = self.runtime.block_on(async { tokio::time::timeout(PATIENCE, lost).await });
+        let lost = self.runtime.block_on(async { tokio::time::timeout(TIMEOUT, lost).await });
         let lost = lost.context("the node does not count as lost")??;
         until("pods are bound", &TALLY.bound, bound + pods)?;
         let placed = lost.elapsed();

@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use futures::{StreamExt, stream};
 use orlop_etcd::wire::{self, method};
 use orlop_grpc::{Client, Endpoint};
-use orlop_tests::{Machines, PATIENCE, Running, eventually};
+use orlop_tests::{Machines, Running, TIMEOUT, eventually};
 use std::cell::Cell;
 use std::fs;
 use std::process::Stdio;
@@ -97,7 +97,7 @@ async fn put(client: &Client, key: String, size: usize) -> Result<()> {
     let mut value = vec![0u8; size];
     rand::fill(&mut value[..]);
     let request = wire::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-    Ok(client.call::<wire::PutResponse>(method::PUT, &request, PATIENCE).await.map(drop)?)
+    Ok(client.call::<wire::PutResponse>(method::PUT, &request, TIMEOUT).await.map(drop)?)
 }
 
 /// Calls per second of [`CLIENTS`] clients, for as long as `goes_on` says of the number of calls and the time.
@@ -179,7 +179,7 @@ fn measure(machines: &Machines, members: u8, port: u16, pid: u32) -> Result<Vec<
                     serializable,
                     ..Default::default()
                 };
-                let found: wire::RangeResponse = client.call(method::RANGE, &request, PATIENCE).await?;
+                let found: wire::RangeResponse = client.call(method::RANGE, &request, TIMEOUT).await?;
                 (found.count == 1).then_some(()).context("a key is missing")
             };
             all.push((name, rate(&clients, |_, time| time < ROUND, read).await?));
@@ -220,7 +220,7 @@ fn large() -> Result<()> {
     machines.spawn(0, "server", &[])?;
     machines.on(0, async || {
         let clients = clients(&machines, 1, ORLOP)?;
-        while put(&clients[0], key(0), VALUE).await.is_err() && begun.elapsed() < PATIENCE {
+        while put(&clients[0], key(0), VALUE).await.is_err() && begun.elapsed() < TIMEOUT {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         Ok(())
@@ -238,7 +238,7 @@ fn large() -> Result<()> {
     machines.spawn(1, "server", &serving.each_ref().map(String::as_str))?;
     let mut times = machines.on(0, async || {
         let (clients, mut times) = (clients(&machines, 1, ORLOP)?, Vec::new());
-        while !machines.data(1).join("admin.kubeconfig").exists() && begun.elapsed() < PATIENCE * 10 {
+        while !machines.data(1).join("admin.kubeconfig").exists() && begun.elapsed() < TIMEOUT * 10 {
             let sent = Instant::now();
             put(&clients[0], key(times.len()), VALUE).await?;
             times.push(sent.elapsed());

@@ -1,7 +1,7 @@
 //! One node, started from the real binary and removed without a trace.
 
 use crate::containerd::Containerd;
-use crate::{ANY_DISK, NetNs, PATIENCE, artifact, eventually, succeed, watched, within};
+use crate::{ANY_DISK, NetNs, TIMEOUT, artifact, eventually, succeed, watched, within};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
 use std::io::Write;
@@ -295,7 +295,7 @@ impl Cluster {
     /// # Errors
     /// Where it never does; with what it printed last and the end of the server's log.
     pub fn wait_for(&self, args: &[&str], path: &str, wanted: &str) -> Result<()> {
-        self.wait_within(PATIENCE, args, path, wanted)
+        self.wait_within(TIMEOUT, args, path, wanted)
     }
 
     fn wait_within(&self, limit: Duration, args: &[&str], path: &str, wanted: &str) -> Result<()> {

@@ -256,9 +256,9 @@ fn placer(name: &str, hook: &str, permissions: &str, text: &str, bodies: &[(&str
 }
 
 /// Says in a section what the module's functions are, by a world of a folder.
-fn embed(module: &mut Vec<u8>, folder: &str, world: &str) -> Result<()> {
+fn embed(module: &mut Vec<u8>, directory: &str, world: &str) -> Result<()> {
     let mut resolve = Resolve::default();
-    let (package, _) = resolve.push_path(repository().join(folder))?;
+    let (package, _) = resolve.push_path(repository().join(directory))?;
     let id = resolve.select_world(&[package], Some(world))?;
     embed_component_metadata(module, &resolve, id, StringEncoding::UTF8)
 }

@@ -38,7 +38,7 @@ impl Fleet {
                 fleet.node(&format!("fake-{i}")).await?;
             }
             let accounts: Api<ServiceAccount> = Api::default_namespaced(fleet.client.clone());
-            let end = Instant::now() + crate::PATIENCE;
+            let end = Instant::now() + crate::TIMEOUT;
             while accounts.get_opt("default").await?.is_none() {
                 ensure!(Instant::now() < end, "no service account: {}", fleet.cluster.log_tail());
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -93,7 +93,7 @@ impl Fleet {
     /// # Errors
     /// Where it is not so in time.
     pub async fn bound(&self, name: &str) -> Result<()> {
-        let end = Instant::now() + crate::PATIENCE;
+        let end = Instant::now() + crate::TIMEOUT;
         loop {
             let pod = self.pods().get(name).await?;
             if pod.spec.as_ref().is_some_and(|s| s.node_name.is_some()) {

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 /// How long [`eventually`] waits: long enough for the slowest machine, for it only passes in vain
 /// where a test fails anyhow.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// For every node. By default one takes no pods where less than a tenth of its disk is free, and the disk of a machine that
 /// builds often has less than that, with many gigabytes left.
@@ -62,12 +62,12 @@ pub fn succeed(command: &mut std::process::Command) -> Result<String> {
     Ok(out.stdout)
 }
 
-/// Waits until `probe` gives `Some`, at most [`PATIENCE`].
+/// Waits until `probe` gives `Some`, at most [`TIMEOUT`].
 ///
 /// # Errors
 /// Where it never did; or at once, with the error of `probe`.
 pub fn eventually<T>(what: &str, probe: impl FnMut() -> Result<Option<T>>) -> Result<T> {
-    within(PATIENCE, what, probe)
+    within(TIMEOUT, what, probe)
 }
 
 /// Waits until `probe` gives `Some`, at most `limit`.

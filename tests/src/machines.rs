@@ -18,7 +18,7 @@ const START: Duration = Duration::from_secs(300);
 /// One machine.
 struct Machine {
     name: String,
-    folder: PathBuf,
+    directory: PathBuf,
     process: Option<Child>,
 }
 
@@ -48,9 +48,9 @@ impl Machines {
             } else {
                 format!("worker-{}", at - masters + 1)
             };
-            let folder = dir.path().join(&name);
-            fs::create_dir_all(folder.join("data"))?;
-            machines.push(Machine { name, folder, process: None });
+            let directory = dir.path().join(&name);
+            fs::create_dir_all(directory.join("data"))?;
+            machines.push(Machine { name, directory, process: None });
         }
         Ok(Self {
             lan: Lan::new(masters + workers)?,
@@ -90,8 +90,8 @@ impl Machines {
     /// Where it cannot be unpacked.
     pub fn unpack(&self, at: u8, archive: &str) -> Result<()> {
         let archive = repository().join("tests/fixtures/data").join(archive);
-        let folder = self.dir.path().join(self.name(at));
-        let out = capture(Command::new("tar").arg("-C").arg(folder).arg("-xzf").arg(archive))?;
+        let directory = self.dir.path().join(self.name(at));
+        let out = capture(Command::new("tar").arg("-C").arg(directory).arg("-xzf").arg(archive))?;
         if !out.success {
             bail!("tar failed: {}", out.stderr);
         }
@@ -379,7 +379,7 @@ impl Machines {
         let founding = if at == 0 { self.founding.clone() } else { Vec::new() };
         let serving = if role == "server" { self.serving.clone() } else { Vec::new() };
         let machine = self.machine_mut(at)?;
-        let log = File::options().create(true).append(true).open(machine.folder.join("log"))?;
+        let log = File::options().create(true).append(true).open(machine.directory.join("log"))?;
         command.arg(role).arg("--data-dir").arg(data).args([
             "--runtime=runc",
             crate::ANY_DISK,

@@ -21,9 +21,9 @@ pub fn with_plugins(plugins: &str) -> Result<String> {
 /// # Errors
 /// Where it cannot be written.
 pub fn write(c: &Cluster, text: &str) -> Result<()> {
-    let folder = c.dir().join("policies");
-    fs::write(folder.join("scheduler.new"), text)?;
-    fs::rename(folder.join("scheduler.new"), folder.join("scheduler.yaml"))?;
+    let directory = c.dir().join("policies");
+    fs::write(directory.join("scheduler.new"), text)?;
+    fs::rename(directory.join("scheduler.new"), directory.join("scheduler.yaml"))?;
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! A scheduler plugin is exchanged without end while pods come and go.
 
 use crate::fixture::Guard;
-use crate::{Cluster, Fleet, PATIENCE, eventually};
+use crate::{Cluster, Fleet, TIMEOUT, eventually};
 use anyhow::{Context, Result, ensure};
 use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
@@ -156,7 +156,7 @@ async fn exchange(fleet: &Fleet, spec: Value, there: impl Fn(&Value) -> bool) ->
     let plugins = fleet.plugins();
     let patch = Patch::Merge(json!({ "spec": spec }));
     plugins.patch("guard", &PatchParams::default(), &patch).await?;
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let plugin = plugins.get("guard").await?;
         if plugin.data.get("status").is_some_and(&there) {

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 /// A shell with what an author has.
 struct Author<'c> {
     cluster: Option<&'c Cluster>,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Author<'_> {
@@ -22,7 +22,7 @@ impl Author<'_> {
         };
         command
             .args(arguments)
-            .current_dir(&self.folder)
+            .current_dir(&self.directory)
             .env("ORLOP_SDK", root.join("plugins/sdk"))
             // Of the tester, for cargo and its registry; what it needs is there, for we were built with it.
             .env("HOME", std::env::var_os("HOME").unwrap_or_default())
@@ -61,7 +61,7 @@ impl Author<'_> {
     }
 
     fn edit(&self, file: &str, from: &str, to: &str) -> Result<()> {
-        let path = self.folder.join(file);
+        let path = self.directory.join(file);
         let text = fs::read_to_string(&path)?;
         ensure!(text.contains(from), "{file} lacks `{from}`:\n{text}");
         fs::write(&path, text.replace(from, to))?;
@@ -76,8 +76,8 @@ fn says(text: &str, wanted: &str) -> Result<()> {
 
 #[test]
 fn every_template_for_rust_builds_and_passes_its_tests_as_it_is() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let author = Author { cluster: None, folder: folder.path().to_owned() };
+    let directory = tempfile::tempdir()?;
+    let author = Author { cluster: None, directory: directory.path().to_owned() };
     let refused = author.fails(&["new", "a", "--kind", "scheduler", "--lang", "cobol"])?;
     says(&refused, "no template for a scheduler plugin in `cobol`; there are: ")?;
     says(&refused, "rust (admission, cloud, controller, scheduler)")?;
@@ -102,7 +102,7 @@ fn every_template_for_rust_builds_and_passes_its_tests_as_it_is() -> Result<()> 
         let tests = capture(
             Command::new("cargo")
                 .args(["test", "--lib", "--quiet", "--offline"])
-                .current_dir(folder.path().join(&name))
+                .current_dir(directory.path().join(&name))
                 .env("CARGO_TARGET_DIR", repository().canonicalize()?.join("target/author")),
         )?;
         ensure!(tests.success, "{kind}: cargo test failed:\n{}{}", tests.stdout, tests.stderr);
@@ -149,13 +149,13 @@ fn enable(c: &Cluster, plugin: &str) -> Result<()> {
 }
 
 #[test]
-fn an_author_goes_from_an_empty_folder_to_a_rollback_in_a_cluster() -> Result<()> {
+fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result<()> {
     let c = Cluster::start()?;
     let home = c.dir().join("author");
     fs::create_dir(&home)?;
-    let start = Author { cluster: Some(&c), folder: home.clone() };
+    let start = Author { cluster: Some(&c), directory: home.clone() };
     start.works(&["new", "disk-tier", "--kind", "scheduler"])?;
-    let author = Author { cluster: Some(&c), folder: home.join("disk-tier") };
+    let author = Author { cluster: Some(&c), directory: home.join("disk-tier") };
     author.works(&["build"])?;
     author.works(&["test"])?;
     let module = "target/orlop/disk-tier.wasm";
@@ -182,17 +182,17 @@ fn an_author_goes_from_an_empty_folder_to_a_rollback_in_a_cluster() -> Result<()
         "100000",
     ])?;
     says(&again, "no figure is worse than before")?;
-    let text = fs::read_to_string(author.folder.join("bench.json"))?;
+    let text = fs::read_to_string(author.directory.join("bench.json"))?;
     let mut saved: serde_json::Value = serde_json::from_str(&text)?;
     let against = ["bench", "--nodes", "400", "--against", "bench.json", "--time-tolerance", "100000"];
     saved["hooks"]["filter"]["fuel"] = 1.into();
     saved["hooks"]["permit"] = saved["hooks"]["filter"].clone();
-    fs::write(author.folder.join("bench.json"), saved.to_string())?;
+    fs::write(author.directory.join("bench.json"), saved.to_string())?;
     let worse = author.fails(&against)?;
     says(&worse, "WORSE    filter: fuel")?;
     says(&worse, "GONE     permit")?;
     saved["plugin"] = "Another".into();
-    fs::write(author.folder.join("bench.json"), saved.to_string())?;
+    fs::write(author.directory.join("bench.json"), saved.to_string())?;
     says(&author.fails(&against)?, "the saved figures are of the plugin Another, these of DiskTier")?;
 
     // In the cluster, recorded while it decides.
@@ -204,7 +204,7 @@ fn an_author_goes_from_an_empty_folder_to_a_rollback_in_a_cluster() -> Result<()
     let mut recording = author.command(&record)?;
     let mut recording = Recording(recording.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?);
     eventually("the plugin to be opened for the recording", || {
-        Ok(author.folder.join("tape.jsonl.gz").is_file().then_some(()))
+        Ok(author.directory.join("tape.jsonl.gz").is_file().then_some(()))
     })?;
     c.apply(&pod("modest", 5))?;
     c.apply(&pod("greedy", 50))?;
@@ -217,7 +217,7 @@ fn an_author_goes_from_an_empty_folder_to_a_rollback_in_a_cluster() -> Result<()
     ensure!(author.works(&["replay", "tape.jsonl.gz", module])? == replayed, "a replay is deterministic");
 
     // The next version decides otherwise, and says so before it is let loose.
-    fs::copy(author.folder.join(module), author.folder.join("old.wasm"))?;
+    fs::copy(author.directory.join(module), author.directory.join("old.wasm"))?;
     author.edit("src/lib.rs", "level >= *wanted", "level > *wanted")?;
     author.edit(
         "src/lib.rs",
@@ -257,7 +257,7 @@ fn in_the_cluster(c: &Cluster, author: &Author<'_>, module: &str) -> Result<()> 
     says(&author.fails(&["history", "nobody"])?, "plugin.orlop.dev/nobody does not exist")?;
     says(&author.fails(&["logs", "nobody"])?, "nobody")?;
     says(&author.works(&["list"])?, "disk-tier")?;
-    let tape = author.folder.join("tape.jsonl.gz");
+    let tape = author.directory.join("tape.jsonl.gz");
     fs::write(&tape, "no tape")?;
     says(&author.fails(&["replay", &path(&tape)?, module])?, "is no recording")
 }

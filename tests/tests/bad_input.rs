@@ -12,7 +12,7 @@ fn orlop(args: &[&str]) -> Result<orlop_tests::Output> {
 }
 
 #[test]
-fn a_data_folder_in_use_foreign_or_of_another_version_is_refused() -> Result<()> {
+fn a_data_directory_in_use_foreign_or_of_another_version_is_refused() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Default::default() })?;
     let data = c.dir().join("data");
     let out = capture(

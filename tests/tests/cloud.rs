@@ -7,7 +7,7 @@ mod plain;
 mod revisions;
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Machines, PATIENCE, eventually, within};
+use orlop_tests::{Machines, TIMEOUT, eventually, within};
 
 /// Words of a command line.
 fn words(line: &str) -> Vec<&str> {
@@ -36,7 +36,7 @@ fn becomes(machines: &Machines, object: &str, path: &str, wanted: &str) -> Resul
         last = machines.try_kubectl(0, &["get", object, "-o", &format])?.stdout;
         Ok((last == wanted).then_some(()))
     };
-    within(2 * PATIENCE, &format!("{object} {path} to be `{wanted}`"), probe).with_context(|| {
+    within(2 * TIMEOUT, &format!("{object} {path} to be `{wanted}`"), probe).with_context(|| {
         format!(
             "it was `{last}`\n{}",
             kubectl(machines, "get instances,nodes,pods,events").unwrap_or_default()

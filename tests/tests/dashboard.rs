@@ -53,10 +53,10 @@ fn a_user_logs_in_creates_watches_enters_and_promotes() -> Result<()> {
 
 #[test]
 fn a_user_has_his_rights_and_other_pages_have_none() -> Result<()> {
-    let (issuer, folder) = (rcgen::generate_simple_self_signed([DESK.to_owned()])?, tempfile::tempdir()?);
-    fs::write(folder.path().join("issuer.crt"), issuer.cert.pem())?;
-    fs::write(folder.path().join("issuer.key"), issuer.signing_key.serialize_pem())?;
-    let ca = format!("--oidc-ca-file={}", folder.path().join("issuer.crt").display());
+    let (issuer, directory) = (rcgen::generate_simple_self_signed([DESK.to_owned()])?, tempfile::tempdir()?);
+    fs::write(directory.path().join("issuer.crt"), issuer.cert.pem())?;
+    fs::write(directory.path().join("issuer.key"), issuer.signing_key.serialize_pem())?;
+    let ca = format!("--oidc-ca-file={}", directory.path().join("issuer.crt").display());
     let flags = [
         &format!("--oidc-issuer-url=https://{DESK}:9443"),
         "--oidc-client-id=orlop",
@@ -64,7 +64,7 @@ fn a_user_has_his_rights_and_other_pages_have_none() -> Result<()> {
         &ca,
     ];
     let cluster = Cluster::on(Driver::Runc, &flags)?;
-    browse(&cluster, "access.mjs", folder.path()).map(drop)
+    browse(&cluster, "access.mjs", directory.path()).map(drop)
 }
 
 #[test]

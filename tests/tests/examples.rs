@@ -31,9 +31,9 @@ fn works(arguments: &[&str]) -> Result<String> {
 /// Builds an example and answers where its module lies. Everything is shared with the other plugins of the
 /// tree, so this is a matter of seconds.
 fn built(name: &str) -> Result<PathBuf> {
-    let folder = format!("examples/plugins/{name}");
-    works(&["build", &folder])?;
-    Ok(repository().canonicalize()?.join(folder).join(format!("target/orlop/{name}.wasm")))
+    let directory = format!("examples/plugins/{name}");
+    works(&["build", &directory])?;
+    Ok(repository().canonicalize()?.join(directory).join(format!("target/orlop/{name}.wasm")))
 }
 
 /// Builds an example, gives it what its `rbac.yaml` says, and applies it.

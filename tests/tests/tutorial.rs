@@ -29,8 +29,8 @@ fn read(tutorial: &str) -> Result<Vec<Block>> {
     Ok(blocks(&text))
 }
 
-fn names(folder: &Path) -> Result<BTreeSet<String>> {
-    fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
+fn names(directory: &Path) -> Result<BTreeSet<String>> {
+    fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
 }
 
 /// What a reader may not leave behind. What the cluster makes by itself is not counted, for it may come late.
@@ -160,8 +160,8 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
     ensure!(there == known, "in {FOLDER} there are {there:?}, tested are {known:?}");
     let mut sources = Vec::new();
     for example in names(&repository().join("examples/plugins"))? {
-        let folder = repository().join("examples/plugins").join(example);
-        for part in [folder.clone(), folder.join("src"), folder.join("tests")] {
+        let directory = repository().join("examples/plugins").join(example);
+        for part in [directory.clone(), directory.join("src"), directory.join("tests")] {
             for file in fs::read_dir(part).into_iter().flatten() {
                 let file = file?.path();
                 if file.is_file() {
@@ -184,8 +184,8 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
 }
 
 /// The Markdown files of a folder and of those below it.
-fn pages(folder: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn pages(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
+    for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
             let name = path.file_name().unwrap_or_default();
@@ -206,9 +206,9 @@ fn links_lead_somewhere() -> Result<()> {
     pages(&repository().join("examples"), &mut all)?;
     let mut dead = Vec::new();
     for page in all {
-        let folder = page.parent().context("a page lies in a folder")?;
+        let directory = page.parent().context("a page lies in a folder")?;
         for link in links(&fs::read_to_string(&page)?) {
-            if !folder.join(&link).exists() {
+            if !directory.join(&link).exists() {
                 dead.push(format!("{}: {link}", page.display()));
             }
         }

@@ -49,7 +49,7 @@ fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
 fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let workspace = fs::read_to_string(root.join("Cargo.toml"))?;
     println!("cargo::rerun-if-changed={}", root.join("Cargo.toml").display());
-    let mut folders = vec![(made.to_owned(), String::new())];
+    let mut directories = vec![(made.to_owned(), String::new())];
     for (from, to) in [("plugins/sdk", ""), ("host/api/machinery", "apimachinery/")] {
         println!("cargo::rerun-if-changed={}", root.join(from).display());
         let manifest = fs::read_to_string(root.join(from).join("Cargo.toml"))?
@@ -61,21 +61,21 @@ fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
         });
         fs::create_dir_all(made.join(to))?;
         fs::write(made.join(to).join("Cargo.toml"), lines.collect::<String>())?;
-        folders.push((root.join(from).join("src"), format!("{to}src/")));
+        directories.push((root.join(from).join("src"), format!("{to}src/")));
     }
     fs::copy(root.join("LICENSE"), made.join("LICENSE"))?;
-    Ok(folders)
+    Ok(directories)
 }
 
 fn table(
     out: &mut String,
     name: &str,
-    folders: &[(PathBuf, String)],
+    directories: &[(PathBuf, String)],
 ) -> Result<(), Box<dyn std::error::Error>> {
     writeln!(out, "static {name}: &[(&str, &[u8])] = &[")?;
-    for (folder, prefix) in folders {
+    for (directory, prefix) in directories {
         let mut files = Vec::new();
-        collect(folder, prefix, &mut files)?;
+        collect(directory, prefix, &mut files)?;
         files.sort();
         for (path, file) in files {
             let file = fs::canonicalize(file)?;
@@ -86,13 +86,13 @@ fn table(
     Ok(())
 }
 
-/// All files below `folder`, by path; links are followed.
-fn collect(folder: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -> io::Result<()> {
-    if folder.is_file() {
-        files.push((prefix.to_owned(), folder.to_owned()));
+/// All files below `directory`, by path; links are followed.
+fn collect(directory: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -> io::Result<()> {
+    if directory.is_file() {
+        files.push((prefix.to_owned(), directory.to_owned()));
         return Ok(());
     }
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
         if entry.path().is_dir() {

@@ -99,12 +99,12 @@ pub(crate) enum Command {
     Completion { shell: clap_complete::Shell },
     /// Write the manual pages into a folder
     #[command(hide = true)]
-    Man { folder: PathBuf },
+    Man { directory: PathBuf },
 }
 
 /// Where a node keeps its things.
 #[derive(clap::Args, Clone, Debug)]
-pub(crate) struct Folders {
+pub(crate) struct Directories {
     /// Everything that must survive: store, keys, images, containers
     #[arg(long, value_name = "DIR", default_value = "/var/lib/orlop", env = "ORLOP_DATA_DIR")]
     pub(crate) data_dir: PathBuf,
@@ -117,12 +117,12 @@ pub(crate) struct ApiAccess {
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     #[command(flatten)]
-    folders: Folders,
+    directories: Directories,
 }
 
 impl ApiAccess {
     fn file(&self) -> Option<PathBuf> {
-        let own = self.folders.data_dir.join("admin.kubeconfig");
+        let own = self.directories.data_dir.join("admin.kubeconfig");
         let said = std::env::var_os("KUBECONFIG").and_then(|all| std::env::split_paths(&all).next());
         let home = std::env::home_dir().map(|home| home.join(".kube/config"));
         self.kubeconfig.clone().or_else(|| own.is_file().then_some(own)).or(said).or(home)
@@ -150,7 +150,7 @@ fn block_on(work: impl Future<Output = Result<()>>) -> Result<()> {
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct NodeArgs {
     #[command(flatten)]
-    pub(crate) folders: Folders,
+    pub(crate) directories: Directories,
     /// Name of this node [default: the host's name]
     #[arg(long, value_name = "NAME")]
     pub(crate) node_name: Option<String>,

@@ -49,7 +49,7 @@ fn of_one(error: &(dyn Error + 'static)) -> Option<Code> {
         return of_certificate(error);
     }
     match error.downcast_ref() {
-        Some(SnapshotError::Folder(error)) => return of_open(error),
+        Some(SnapshotError::Directory(error)) => return of_open(error),
         Some(SnapshotError::Table(_) | SnapshotError::Corrupt(_)) => return Some(Code::StoreDamaged),
         _ => {}
     }
@@ -157,7 +157,7 @@ mod tests {
             (anyhow!("refused").context(Code::RuntimeUnreachable.error("no CRI")), Code::RuntimeUnreachable),
             (CertificateError::Pki(PkiError::Record(newer)).into(), Code::DataVersion),
             (PkiError::Record(full).into(), Code::DiskFull),
-            (SnapshotError::Folder(OpenError::Foreign { path: "x".into() }).into(), Code::DataForeign),
+            (SnapshotError::Directory(OpenError::Foreign { path: "x".into() }).into(), Code::DataForeign),
             (MasterError::from(received).into(), Code::ClockSkew),
             (io::Error::from(ErrorKind::AddrInUse).into(), Code::PortTaken),
             (anyhow!("/srv/another cluster is corrupt: No space left"), Code::NodeFailed),

@@ -1,6 +1,6 @@
 //! Which container runtime a node uses. The data folder remembers it: pods of one are not seen by another.
 
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result, ensure};
 use orlop_container::cni::{CniConfig, CniNetwork};
 use orlop_container::cri::PodSandboxFilter;

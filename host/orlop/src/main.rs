@@ -6,9 +6,9 @@
 mod address;
 mod cli;
 mod codes;
+mod directories;
 mod driver;
 mod embedded;
-mod folders;
 mod image_service;
 mod rejoin;
 mod requirements;
@@ -53,7 +53,7 @@ fn run(args: cli::Args) -> Result<ExitCode> {
             clap_complete::generate(shell, &mut cli::Args::command(), "orlop", &mut script);
             Ok(std::io::Write::write_all(&mut std::io::stdout(), &script)?)
         }
-        cli::Command::Man { folder } => Ok(clap_mangen::generate_to(cli::Args::command(), folder)?),
+        cli::Command::Man { directory } => Ok(clap_mangen::generate_to(cli::Args::command(), directory)?),
         cli::Command::Dashboard(args) => cli::dashboard::run(&args),
         cli::Command::Doctor(args) => return cli::doctor::run(&args),
         cli::Command::Cluster(args) => cli::cluster::run(&args),

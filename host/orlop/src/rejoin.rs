@@ -1,6 +1,6 @@
 //! What `orlop rejoin` leaves for the next start of the node.
 
-use crate::folders::{Layout, remove_file};
+use crate::directories::{Layout, remove_file};
 use anyhow::{Context, Result};
 use orlop_client::https::ServerAddress;
 use orlop_doctor::Code;

@@ -16,13 +16,13 @@ use std::thread;
 const KINDS: [&str; 4] = ["scheduler", "controllers", "admission", "clouds"];
 
 /// The folder of all artifacts.
-pub(crate) fn folder() -> PathBuf {
+pub(crate) fn directory() -> PathBuf {
     target().join("orlop")
 }
 
 /// The image for examples and tests.
 pub(crate) fn image_file() -> PathBuf {
-    folder().join("busybox.tar")
+    directory().join("busybox.tar")
 }
 
 /// How `orlop` is compiled.
@@ -99,7 +99,7 @@ fn guests() -> Result<()> {
     chosen.push(format!("--target={}", orlop_preflight::WASM));
     progress::build("plugins", &chosen, &["--profile", "guest"])?;
 
-    let out = folder().join("plugins");
+    let out = directory().join("plugins");
     fs::create_dir_all(&out)?;
     let mut current = BTreeSet::new();
     for package in &packages {
@@ -123,8 +123,8 @@ fn guests() -> Result<()> {
 fn shim() -> Result<()> {
     step("building the pod supervisor");
     run(cargo().args(["build", "--quiet", "--profile", "shim", "-p", "orlop-shim"]))?;
-    fs::create_dir_all(folder())?;
-    copy_if_changed(&target().join("shim/orlop-shim"), &folder().join("orlop-shim"))
+    fs::create_dir_all(directory())?;
+    copy_if_changed(&target().join("shim/orlop-shim"), &directory().join("orlop-shim"))
 }
 
 /// Builds the binary for tests; needs [`carried`].
@@ -137,7 +137,7 @@ pub(crate) fn for_tests() -> Result<()> {
 /// Builds the image for examples and tests.
 fn test_image() -> Result<()> {
     let busybox = which("busybox").context("busybox is missing: install Debian's package busybox-static")?;
-    fs::create_dir_all(folder())?;
+    fs::create_dir_all(directory())?;
     let bytes = crate::image::busybox(&busybox)?;
     write_if_changed(&image_file(), &bytes)
 }
@@ -152,10 +152,10 @@ fn guest_packages() -> Result<Vec<String>> {
 }
 
 /// The packages in a folder of the tree, named after their own folders.
-fn packages(folder: &str, prefix: &str) -> Result<Vec<String>> {
-    let folder = root().join(folder);
+fn packages(directory: &str, prefix: &str) -> Result<Vec<String>> {
+    let directory = root().join(directory);
     let mut packages = Vec::new();
-    for entry in fs::read_dir(&folder).with_context(|| format!("cannot read {}", folder.display()))? {
+    for entry in fs::read_dir(&directory).with_context(|| format!("cannot read {}", directory.display()))? {
         let entry = entry?;
         if entry.path().join("Cargo.toml").is_file() {
             packages.push(format!("{prefix}{}", entry.file_name().to_string_lossy()));

@@ -39,7 +39,7 @@ pub(crate) fn up(size: Size) -> Result<()> {
     if !size.is_one() {
         return several::up(size);
     }
-    fs::create_dir_all(server.folder())?;
+    fs::create_dir_all(server.directory())?;
     match server.running() {
         Some(running) if running.current => step(&format!("orlop runs already (pid {})", running.pid)),
         Some(running) => {
@@ -69,8 +69,8 @@ pub(crate) fn up(size: Size) -> Result<()> {
 /// Stops and removes all that `up` made.
 pub(crate) fn down() -> Result<()> {
     let server = Process::new(target().join("up"));
-    if !server.folder().exists() {
-        eprintln!("nothing to do: there is no {}", server.folder().display());
+    if !server.directory().exists() {
+        eprintln!("nothing to do: there is no {}", server.directory().display());
         return Ok(());
     }
     if !prerequisites::is_root()? {
@@ -92,8 +92,8 @@ pub(crate) fn down() -> Result<()> {
             .arg("--data-dir")
             .arg(server.data()))?;
     }
-    fs::remove_dir_all(server.folder())
-        .with_context(|| format!("cannot remove {}", server.folder().display()))?;
+    fs::remove_dir_all(server.directory())
+        .with_context(|| format!("cannot remove {}", server.directory().display()))?;
     Ok(())
 }
 

@@ -55,8 +55,8 @@ pub(crate) fn runner(profile: &str, threads: usize) -> Command {
     // With the features of the whole workspace, no dependency is compiled twice.
     command.args(["--workspace", "--no-fail-fast"]);
     command.env("ORLOP_BIN", artifacts::binary(Profile::Dev));
-    command.env("ORLOP_SHIM", artifacts::folder().join("orlop-shim"));
-    command.env("ORLOP_PLUGINS", artifacts::folder().join("plugins"));
+    command.env("ORLOP_SHIM", artifacts::directory().join("orlop-shim"));
+    command.env("ORLOP_PLUGINS", artifacts::directory().join("plugins"));
     command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
     command
 }

@@ -41,8 +41,8 @@ pub(crate) fn reported(work: impl FnOnce() -> Result<()>) -> Result<()> {
         }
     }
     eprint!("\n{report}");
-    let kept = fs::create_dir_all(artifacts::folder())
-        .and_then(|()| fs::write(artifacts::folder().join("timings.txt"), report));
+    let kept = fs::create_dir_all(artifacts::directory())
+        .and_then(|()| fs::write(artifacts::directory().join("timings.txt"), report));
     result.and(kept.map_err(Into::into))
 }
 

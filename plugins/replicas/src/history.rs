@@ -15,7 +15,7 @@ const RESOURCE: &str = "controllerrevisions";
 const PREFIX: usize = 223;
 /// Failures in a row after which a name counts as taken. What is there already, made a moment ago by another master, is in
 /// the cache by then.
-const PATIENCE: u32 = 3;
+const TIMEOUT: u32 = 3;
 
 /// A ControllerRevision.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -162,7 +162,7 @@ pub fn create(
 /// Whether the name of a new revision is that of another object, so that the set must count a collision.
 pub fn is_name_taken(item: &Item<'_>) -> bool {
     let taken = item.failure.as_ref().is_some_and(|f| f.resource == RESOURCE && f.reason == "AlreadyExists");
-    taken && item.attempt >= PATIENCE
+    taken && item.attempt >= TIMEOUT
 }
 
 #[cfg(test)]

@@ -256,7 +256,7 @@ impl Cgroups {
     }
 
     /// The folder of a cgroup for a v1 controller (on v2 the one folder).
-    pub fn folder(&self, controller: &str, path: &str) -> Option<PathBuf> {
+    pub fn directory(&self, controller: &str, path: &str) -> Option<PathBuf> {
         let mount = match self.version() {
             Version::V1 => self.mounts.v1.get(controller)?,
             Version::V2 => self.mounts.unified.as_ref()?,
@@ -266,11 +266,11 @@ impl Cgroups {
 
     fn everywhere(&self, path: &str) -> Result<Vec<PathBuf>, RuntimeError> {
         let inner = relative(path)?;
-        let mut folders: Vec<PathBuf> =
+        let mut directories: Vec<PathBuf> =
             self.mounts.v1.values().chain(&self.mounts.unified).map(|m| m.join(inner)).collect();
-        folders.sort();
-        folders.dedup();
-        Ok(folders)
+        directories.sort();
+        directories.dedup();
+        Ok(directories)
     }
 
     /// Makes a cgroup, its parents included.
@@ -279,24 +279,24 @@ impl Cgroups {
     /// `Io`, `InvalidArgument`.
     pub fn create(&self, path: &str) -> Result<(), RuntimeError> {
         let inner = relative(path)?;
-        let make = |folder: &Path| {
-            fs::create_dir_all(folder)
-                .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))
+        let make = |directory: &Path| {
+            fs::create_dir_all(directory)
+                .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))
         };
         match (self.version(), &self.mounts.unified) {
             (Version::V2, Some(root)) => {
-                let mut folder = root.clone();
+                let mut directory = root.clone();
                 for part in inner.split('/') {
-                    delegate(&folder)?;
-                    folder.push(part);
-                    make(&folder)?;
+                    delegate(&directory)?;
+                    directory.push(part);
+                    make(&directory)?;
                 }
-                delegate(&folder)
+                delegate(&directory)
             }
             _ => {
                 for controller in POD_CONTROLLERS {
-                    if let Some(folder) = self.folder(controller, inner) {
-                        make(&folder)?;
+                    if let Some(directory) = self.directory(controller, inner) {
+                        make(&directory)?;
                     }
                 }
                 Ok(())
@@ -313,7 +313,7 @@ impl Cgroups {
         if self.version() == Version::V1 && !resources.unified.is_empty() {
             return Err(RuntimeError::InvalidArgument("unified resources need cgroup v2".to_owned()));
         }
-        if resources.pids_limit > 0 && self.folder("pids", path).is_none() {
+        if resources.pids_limit > 0 && self.directory("pids", path).is_none() {
             return Err(RuntimeError::Unavailable(
                 "cannot limit processes: mount the pids cgroup controller, or remove --pod-max-pids"
                     .to_owned(),
@@ -321,14 +321,14 @@ impl Cgroups {
         }
         let mut refused = Vec::new();
         for setting in settings(self.version(), resources) {
-            let Some(folder) = self.folder(setting.controller, path) else { continue };
+            let Some(directory) = self.directory(setting.controller, path) else { continue };
             if setting.file.contains('/') {
                 return Err(RuntimeError::InvalidArgument(format!(
                     "\"{}\" is not a cgroup file",
                     setting.file
                 )));
             }
-            let file = folder.join(&setting.file);
+            let file = directory.join(&setting.file);
             // Not every kernel limits swap.
             if is_swap_limit(&setting.file) && !file.exists() {
                 continue;
@@ -345,20 +345,20 @@ impl Cgroups {
     pub fn limits_swap(&self, path: &str) -> bool {
         let file =
             if self.version() == Version::V1 { "memory.memsw.limit_in_bytes" } else { "memory.swap.max" };
-        self.folder("memory", path).is_some_and(|folder| folder.join(file).exists())
+        self.directory("memory", path).is_some_and(|directory| directory.join(file).exists())
     }
 
     /// The file whose `oom_kill` line counts kills for lack of memory.
     pub fn oom_file(&self, path: &str) -> Option<PathBuf> {
         let file = if self.version() == Version::V1 { "memory.oom_control" } else { "memory.events" };
-        Some(self.folder("memory", path)?.join(file))
+        Some(self.directory("memory", path)?.join(file))
     }
 
     /// Process ids in a cgroup and those below it.
     pub fn pids(&self, path: &str) -> Vec<i32> {
         let mut pids = Vec::new();
-        for folder in self.everywhere(path).unwrap_or_default() {
-            collect_pids(&folder, &mut pids);
+        for directory in self.everywhere(path).unwrap_or_default() {
+            collect_pids(&directory, &mut pids);
         }
         pids.sort_unstable();
         pids.dedup();
@@ -368,10 +368,10 @@ impl Cgroups {
     /// Kills everything in a cgroup and below. True when something was there.
     pub fn kill(&self, path: &str) -> bool {
         if self.version() == Version::V2
-            && let Some(folder) = self.folder("", path)
+            && let Some(directory) = self.directory("", path)
             && relative(path).is_ok()
             && !self.pids(path).is_empty()
-            && fs::write(folder.join("cgroup.kill"), "1").is_ok()
+            && fs::write(directory.join("cgroup.kill"), "1").is_ok()
         {
             return true;
         }
@@ -393,19 +393,19 @@ impl Cgroups {
         let mut pause = Duration::from_micros(500);
         loop {
             let mut busy = None;
-            for folder in self.everywhere(path)? {
-                match remove_tree(&folder) {
+            for directory in self.everywhere(path)? {
+                match remove_tree(&directory) {
                     Ok(()) => {}
                     Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                    Err(e) if e.raw_os_error() == Some(libc::EBUSY) => busy = Some(folder),
-                    Err(e) => return Err(RuntimeError::io(format!("remove {}", folder.display()), e)),
+                    Err(e) if e.raw_os_error() == Some(libc::EBUSY) => busy = Some(directory),
+                    Err(e) => return Err(RuntimeError::io(format!("remove {}", directory.display()), e)),
                 }
             }
-            let Some(folder) = busy else { return Ok(()) };
+            let Some(directory) = busy else { return Ok(()) };
             if Instant::now() > deadline {
                 return Err(RuntimeError::DeadlineExceeded(format!(
                     "{} still has processes",
-                    folder.display()
+                    directory.display()
                 )));
             }
             self.kill(path);
@@ -417,16 +417,16 @@ impl Cgroups {
     /// Removes what is empty of a cgroup and those below it. Kills nothing. Those of pods stay: one may be another
     /// node's, and have its limits but no process yet.
     pub fn prune(&self, path: &str) {
-        for folder in self.everywhere(path).unwrap_or_default() {
-            prune_tree(&folder);
+        for directory in self.everywhere(path).unwrap_or_default() {
+            prune_tree(&directory);
         }
     }
 }
 
 /// Hands the controllers that pods need down to a v2 cgroup's children.
-fn delegate(folder: &Path) -> Result<(), RuntimeError> {
-    let available = fs::read_to_string(folder.join("cgroup.controllers")).unwrap_or_default();
-    let enabled = fs::read_to_string(folder.join("cgroup.subtree_control")).unwrap_or_default();
+fn delegate(directory: &Path) -> Result<(), RuntimeError> {
+    let available = fs::read_to_string(directory.join("cgroup.controllers")).unwrap_or_default();
+    let enabled = fs::read_to_string(directory.join("cgroup.subtree_control")).unwrap_or_default();
     let missing: Vec<String> = ["cpuset", "cpu", "io", "memory", "pids"]
         .iter()
         .filter(|c| {
@@ -437,26 +437,26 @@ fn delegate(folder: &Path) -> Result<(), RuntimeError> {
     if missing.is_empty() {
         Ok(())
     } else {
-        write(&folder.join("cgroup.subtree_control"), &missing.join(" "))
+        write(&directory.join("cgroup.subtree_control"), &missing.join(" "))
     }
 }
 
-fn collect_pids(folder: &Path, pids: &mut Vec<i32>) {
-    if let Ok(text) = fs::read_to_string(folder.join("cgroup.procs")) {
+fn collect_pids(directory: &Path, pids: &mut Vec<i32>) {
+    if let Ok(text) = fs::read_to_string(directory.join("cgroup.procs")) {
         pids.extend(text.lines().filter_map(|l| l.parse::<i32>().ok()).filter(|p| *p > 0));
     }
-    for child in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for child in fs::read_dir(directory).into_iter().flatten().flatten() {
         if child.file_type().is_ok_and(|t| t.is_dir()) {
             collect_pids(&child.path(), pids);
         }
     }
 }
 
-fn remove_tree(folder: &Path) -> io::Result<()> {
-    match fs::remove_dir(folder) {
+fn remove_tree(directory: &Path) -> io::Result<()> {
+    match fs::remove_dir(directory) {
         // A cgroup with children answers EBUSY too.
         Err(e) if e.raw_os_error() == Some(libc::EBUSY) => {
-            for child in fs::read_dir(folder)?.flatten() {
+            for child in fs::read_dir(directory)?.flatten() {
                 match child
                     .file_type()
                     .and_then(|t| if t.is_dir() { remove_tree(&child.path()) } else { Ok(()) })
@@ -466,14 +466,14 @@ fn remove_tree(folder: &Path) -> io::Result<()> {
                     other => other?,
                 }
             }
-            fs::remove_dir(folder)
+            fs::remove_dir(directory)
         }
         other => other,
     }
 }
 
-fn prune_tree(folder: &Path) {
-    for child in fs::read_dir(folder).into_iter().flatten().flatten() {
+fn prune_tree(directory: &Path) {
+    for child in fs::read_dir(directory).into_iter().flatten().flatten() {
         if child.file_type().is_ok_and(|t| t.is_dir())
             && !child.file_name().as_encoded_bytes().starts_with(b"pod")
         {
@@ -481,7 +481,7 @@ fn prune_tree(folder: &Path) {
         }
     }
     // One that is in use refuses.
-    let _ = fs::remove_dir(folder);
+    let _ = fs::remove_dir(directory);
 }
 
 #[cfg(test)]
@@ -582,19 +582,19 @@ mod tests {
 
     #[test]
     fn v2_files_are_written_and_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let mounts = Mounts { v1: BTreeMap::new(), unified: Some(folder.path().to_owned()) };
-        fs::write(folder.path().join("cgroup.controllers"), "cpu memory pids\n").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let mounts = Mounts { v1: BTreeMap::new(), unified: Some(directory.path().to_owned()) };
+        fs::write(directory.path().join("cgroup.controllers"), "cpu memory pids\n").unwrap();
         let cgroups = Cgroups::at(mounts);
         cgroups.create("/orlop/pod1").unwrap();
         assert_eq!(
-            fs::read_to_string(folder.path().join("cgroup.subtree_control")).unwrap(),
+            fs::read_to_string(directory.path().join("cgroup.subtree_control")).unwrap(),
             "+cpu +memory +pids"
         );
         let r =
             LinuxContainerResources { cpu_shares: 1024, memory_limit_in_bytes: 1000, ..Default::default() };
         cgroups.apply("/orlop/pod1", &r).unwrap();
-        let pod = folder.path().join("orlop/pod1");
+        let pod = directory.path().join("orlop/pod1");
         assert_eq!(fs::read_to_string(pod.join("memory.max")).unwrap(), "1000");
         fs::write(pod.join("memory.current"), "800\n").unwrap();
         fs::write(pod.join("memory.stat"), "anon 500\ninactive_file 100\npgfault 3\n").unwrap();

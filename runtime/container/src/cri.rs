@@ -173,7 +173,7 @@ pub trait ImageService: Send + Sync + 'static {
     }
 
     /// A folder on the file system that holds the images, where that may be another than the node's.
-    async fn image_folder(&self) -> Option<PathBuf> {
+    async fn image_directory(&self) -> Option<PathBuf> {
         None
     }
 

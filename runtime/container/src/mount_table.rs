@@ -17,16 +17,16 @@ fn read() -> io::Result<Vec<(PathBuf, bool)>> {
 ///
 /// # Errors
 /// Where there is no `/proc`.
-pub fn below(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    Ok(read()?.into_iter().map(|(point, _)| point).filter(|point| point.starts_with(folder)).collect())
+pub fn below(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    Ok(read()?.into_iter().map(|(point, _)| point).filter(|point| point.starts_with(directory)).collect())
 }
 
 /// Whether what is mounted below a folder propagates to other namespaces.
 ///
 /// # Errors
 /// Where there is no `/proc`.
-pub fn is_shared(folder: &Path) -> io::Result<bool> {
-    let above = read()?.into_iter().filter(|(point, _)| folder.starts_with(point));
+pub fn is_shared(directory: &Path) -> io::Result<bool> {
+    let above = read()?.into_iter().filter(|(point, _)| directory.starts_with(point));
     Ok(above.max_by_key(|(point, _)| point.as_os_str().len()).is_some_and(|(_, shared)| shared))
 }
 

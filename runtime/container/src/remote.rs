@@ -40,7 +40,7 @@ const IMAGE: &str = "orlop.dev/image";
 /// Annotation of a container: the id of its image.
 const IMAGE_ID: &str = "orlop.dev/image-id";
 /// How long a call may take: the kubelet's `runtimeRequestTimeout`.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The same for a question about the runtime itself.
 const BRIEF: Duration = Duration::from_secs(5);
 /// The same for what has no limit.
@@ -140,8 +140,8 @@ impl RemoteRuntime {
         self.withdraw_network()
     }
 
-    fn cni(&self) -> cni::Folders<'_> {
-        cni::Folders {
+    fn cni(&self) -> cni::Directories<'_> {
+        cni::Directories {
             programs: &self.facts.cni_programs,
             networks: &self.facts.cni_networks,
             owner: &self.config.owner,
@@ -149,7 +149,7 @@ impl RemoteRuntime {
     }
 
     async fn call<A: Message + Default>(&self, method: &'static str, request: &impl Message) -> Result<A> {
-        self.call_within(method, request, PATIENCE).await
+        self.call_within(method, request, TIMEOUT).await
     }
 
     async fn call_within<A: Message + Default>(
@@ -177,7 +177,7 @@ impl RemoteRuntime {
     }
 
     async fn by_id<A: Message + Default>(&self, method: &'static str, id: &str) -> Result<A> {
-        self.about(method, id, &wire::Text { text: id.to_owned() }, PATIENCE).await
+        self.about(method, id, &wire::Text { text: id.to_owned() }, TIMEOUT).await
     }
 
     /// What a sandbox was made of.

@@ -38,7 +38,7 @@ use crate::error::RuntimeError;
 use crate::image::pull::Puller;
 use crate::image::registries::Registries;
 use crate::image::store::{ImageStore, Lease};
-use records::{ContainerRecord, Folders, SandboxRecord};
+use records::{ContainerRecord, Directories, SandboxRecord};
 
 pub use cleanup::{cleanup_all, cleanup_pods};
 
@@ -99,7 +99,7 @@ pub struct RuncRuntime {
 
 pub(crate) struct Inner {
     pub(crate) config: RuncConfig,
-    pub(crate) folders: Folders,
+    pub(crate) directories: Directories,
     pub(crate) store: Arc<ImageStore>,
     pub(crate) puller: Puller,
     pub(crate) cgroups: Cgroups,
@@ -201,34 +201,34 @@ impl RuncRuntime {
     /// `FailedPrecondition` when another process uses `root`; `Unavailable` without cgroups; `Io`;
     /// `NewerFormat` if a later release wrote the records.
     pub async fn open(config: RuncConfig) -> Result<Self, RuntimeError> {
-        let folders = Folders { root: config.root.clone(), run: config.run.clone() };
+        let directories = Directories { root: config.root.clone(), run: config.run.clone() };
         let (lock, store, cgroups, runc) = blocking({
-            let folders = folders.clone();
+            let directories = directories.clone();
             let (wanted, cgroup_root) = (config.runc.clone(), config.cgroup_root.clone());
             move || {
                 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-                for folder in [&folders.root, &folders.run] {
+                for directory in [&directories.root, &directories.run] {
                     std::fs::DirBuilder::new()
                         .recursive(true)
                         .mode(0o711)
-                        .create(folder)
-                        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
+                        .create(directory)
+                        .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
                 }
                 // Containers' files are nobody else's business.
-                let _ = std::fs::set_permissions(&folders.run, std::fs::Permissions::from_mode(0o711));
-                for folder in ["sandboxes", "containers"] {
-                    let folder = folders.root.join(folder);
-                    std::fs::create_dir_all(&folder)
-                        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
+                let _ = std::fs::set_permissions(&directories.run, std::fs::Permissions::from_mode(0o711));
+                for directory in ["sandboxes", "containers"] {
+                    let directory = directories.root.join(directory);
+                    std::fs::create_dir_all(&directory)
+                        .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
                 }
-                let lock = take_lock(&folders.root)?;
+                let lock = take_lock(&directories.root)?;
                 orlop_durable::write_unsynced(
-                    folders.root.join(CGROUP_ROOT),
+                    directories.root.join(CGROUP_ROOT),
                     cgroup_root,
                     orlop_durable::PUBLIC,
                 )
                 .map_err(|e| RuntimeError::io("note the cgroup root", e))?;
-                let store = ImageStore::open(&folders.root.join("images"))?;
+                let store = ImageStore::open(&directories.root.join("images"))?;
                 let cgroups = Cgroups::detect()?;
                 let runc = facts::find_runc(wanted.as_deref()).ok();
                 Ok((lock, Arc::new(store), cgroups, runc))
@@ -238,7 +238,7 @@ impl RuncRuntime {
         let puller = Puller::new(store.clone(), config.registries.clone());
         let inner = Arc::new(Inner {
             config,
-            folders,
+            directories,
             store,
             puller,
             cgroups,

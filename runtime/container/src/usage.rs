@@ -7,11 +7,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Bytes and inodes below a folder, on its own file system. Hard links count once.
-pub fn measure(folder: &Path) -> FilesystemUsage {
-    let mut usage = FilesystemUsage { timestamp: now(), mountpoint: folder.to_owned(), ..Default::default() };
+pub fn measure(directory: &Path) -> FilesystemUsage {
+    let mut usage =
+        FilesystemUsage { timestamp: now(), mountpoint: directory.to_owned(), ..Default::default() };
     let mut seen = std::collections::HashSet::new();
-    let Ok(top) = fs::symlink_metadata(folder) else { return usage };
-    let mut open = vec![folder.to_owned()];
+    let Ok(top) = fs::symlink_metadata(directory) else { return usage };
+    let mut open = vec![directory.to_owned()];
     while let Some(path) = open.pop() {
         for entry in fs::read_dir(&path).into_iter().flatten().flatten() {
             let Ok(meta) = entry.metadata() else { continue };

@@ -86,22 +86,22 @@ pub fn audit_annotation(warning: &str) -> Option<(&str, &str)> {
 }
 
 /// Warnings of one verdict.
-const MOST_WARNINGS: usize = 16;
+const MAX_WARNINGS: usize = 16;
 
 /// Bytes of a warning. Plugins are promised 256; those of the program say what upstream's say, however long.
-const LONGEST_WARNING: usize = 4096;
+const MAX_WARNING: usize = 4096;
 
 fn checked(verdicts: Vec<Verdict>, expected: usize) -> Result<Vec<Verdict>, PluginError> {
     if verdicts.len() != expected {
         return Err(PluginError::bad_output(format!("{} verdicts for {expected} requests", verdicts.len())));
     }
     let is_too_much = |v: &&Verdict| {
-        v.warnings.len() > MOST_WARNINGS || v.warnings.iter().any(|warning| warning.len() > LONGEST_WARNING)
+        v.warnings.len() > MAX_WARNINGS || v.warnings.iter().any(|warning| warning.len() > MAX_WARNING)
     };
     if let Some(v) = verdicts.iter().find(is_too_much) {
         let longest = v.warnings.iter().map(String::len).max().unwrap_or(0);
         return Err(PluginError::bad_output(format!(
-            "{} warnings of up to {longest} bytes, more than {MOST_WARNINGS} of {LONGEST_WARNING}",
+            "{} warnings of up to {longest} bytes, more than {MAX_WARNINGS} of {MAX_WARNING}",
             v.warnings.len()
         )));
     }

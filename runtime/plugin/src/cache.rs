@@ -28,18 +28,18 @@ const LOCK: &str = "lock-";
 const CHECKSUM: &str = "crc32";
 
 pub(crate) struct Cache {
-    folder: PathBuf,
+    directory: PathBuf,
     compatibility: String,
 }
 
 impl Cache {
-    /// Opens `folder`, making it where it is missing.
+    /// Opens `directory`, making it where it is missing.
     ///
     /// # Errors
     /// Where it cannot be made, or where somebody else may write to it.
-    pub(crate) fn open(folder: &Path, compatibility: String) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        let meta = fs::symlink_metadata(folder)?;
+    pub(crate) fn open(directory: &Path, compatibility: String) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        let meta = fs::symlink_metadata(directory)?;
         let ours = meta.is_dir() && meta.uid() == nix::unistd::geteuid().as_raw() && meta.mode() & 0o077 == 0;
         if !ours {
             return Err(io::Error::new(
@@ -47,20 +47,20 @@ impl Cache {
                 "the folder of compiled plugins must be a folder of our own user with mode 0700",
             ));
         }
-        Ok(Self { folder: folder.to_owned(), compatibility })
+        Ok(Self { directory: directory.to_owned(), compatibility })
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     fn path(&self, digest: &Digest) -> PathBuf {
-        self.folder.join(format!("{}-{}.cwasm", digest.hex(), self.compatibility))
+        self.directory.join(format!("{}-{}.cwasm", digest.hex(), self.compatibility))
     }
 
     /// Waits until no other process compiles the same bytes. Where that cannot be told, two do, and either result is good.
     pub(crate) fn alone(&self, digest: &Digest) -> Option<Flock<File>> {
-        let path = self.folder.join(format!("{LOCK}{}", digest.hex()));
+        let path = self.directory.join(format!("{LOCK}{}", digest.hex()));
         let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path).ok()?;
         Flock::lock(file, FlockArg::LockExclusive).ok()
     }
@@ -94,7 +94,7 @@ impl Cache {
 
     /// Removes what is too many, oldest first, and what a killed process left half-written.
     fn trim(&self) {
-        let Ok(entries) = fs::read_dir(&self.folder) else { return };
+        let Ok(entries) = fs::read_dir(&self.directory) else { return };
         let mut files: Vec<(std::time::SystemTime, u64, PathBuf)> = Vec::new();
         for entry in entries.flatten() {
             let path = entry.path();
@@ -160,16 +160,16 @@ mod tests {
     #[test]
     fn what_is_too_large_together_goes_oldest_first() {
         let parent = tempfile::tempdir().unwrap();
-        let folder = parent.path().join("compiled");
-        let cache = Cache::open(&folder, "test".to_owned()).unwrap();
+        let directory = parent.path().join("compiled");
+        let cache = Cache::open(&directory, "test".to_owned()).unwrap();
         let begin = std::time::SystemTime::UNIX_EPOCH;
         for age in 0..4_u64 {
-            let file = File::create(folder.join(format!("{age}.cwasm"))).unwrap();
+            let file = File::create(directory.join(format!("{age}.cwasm"))).unwrap();
             file.set_len(MAX_BYTES / 3).unwrap();
             file.set_modified(begin + std::time::Duration::from_secs(1000 - age)).unwrap();
         }
         cache.trim();
-        let there = |age: u64| folder.join(format!("{age}.cwasm")).exists();
+        let there = |age: u64| directory.join(format!("{age}.cwasm")).exists();
         assert_eq!([0, 1, 2, 3].map(there), [true, true, true, false]);
     }
 
@@ -180,7 +180,7 @@ mod tests {
         let (one, other) = (Digest::of(b"one"), Digest::of(b"other"));
         let held = cache.alone(&one).unwrap();
         let is_free = || {
-            let file = File::open(cache.folder.join(format!("{LOCK}{}", one.hex()))).unwrap();
+            let file = File::open(cache.directory.join(format!("{LOCK}{}", one.hex()))).unwrap();
             Flock::lock(file, FlockArg::LockExclusiveNonblock).is_ok()
         };
         assert!(!is_free());

@@ -113,11 +113,11 @@ fn feed(mut child: Child, wasm: &[u8]) -> io::Result<(std::process::ExitStatus, 
     Ok((status, String::from_utf8_lossy(&message).trim().to_owned()))
 }
 
-/// The child: compiles what standard input brings into the cache `folder`.
+/// The child: compiles what standard input brings into the cache `directory`.
 ///
 /// The exit status is 0, or says to [`Runtime::compile`] of the parent what is wrong.
 #[must_use]
-pub fn compile_from_stdin(folder: &Path) -> ExitCode {
+pub fn compile_from_stdin(directory: &Path) -> ExitCode {
     for (limit, most) in [(Resource::RLIMIT_CPU, MAX_CPU_SECONDS), (Resource::RLIMIT_AS, MAX_ADDRESS_SPACE)] {
         // A limit that is lower already stays.
         let held = getrlimit(limit).map_or(most, |(soft, hard)| soft.min(hard));
@@ -134,7 +134,7 @@ pub fn compile_from_stdin(folder: &Path) -> ExitCode {
         eprintln!("standard input cannot be read: {error}");
         return UNABLE.into();
     }
-    let options = RuntimeOptions { cache: Some(folder.to_owned()), ..RuntimeOptions::default() };
+    let options = RuntimeOptions { cache: Some(directory.to_owned()), ..RuntimeOptions::default() };
     let compiled = match Runtime::new(&options) {
         Ok(runtime) => runtime.compile(&wasm),
         Err(error) => {

@@ -4,7 +4,7 @@ use nix::time::{ClockId, clock_gettime};
 use std::time::{Duration, Instant};
 
 /// By the clock a call may take so many times its deadline.
-const MOST_WAITING: u32 = 10;
+const MAX_WAITING: u32 = 10;
 
 /// The deadline of a call that runs on this thread.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Deadline {
             return Some(self.given.saturating_sub(elapsed));
         }
         let left = self.given.saturating_sub(used().saturating_sub(self.used));
-        (!left.is_zero() && elapsed < self.given.saturating_mul(MOST_WAITING)).then_some(left)
+        (!left.is_zero() && elapsed < self.given.saturating_mul(MAX_WAITING)).then_some(left)
     }
 }
 
@@ -52,9 +52,6 @@ mod tests {
         assert!(deadline.left().is_some(), "it slept");
         while deadline.begun.elapsed() < Duration::from_secs(10) && deadline.left().is_some() {}
         let ran = used().saturating_sub(deadline.used);
-        assert!(
-            ran >= deadline.given || deadline.begun.elapsed() >= deadline.given * MOST_WAITING,
-            "{ran:?}"
-        );
+        assert!(ran >= deadline.given || deadline.begun.elapsed() >= deadline.given * MAX_WAITING, "{ran:?}");
     }
 }

@@ -25,10 +25,10 @@ pub enum RuntimeError {
     #[error("the epoch thread could not be started")]
     Thread(#[source] io::Error),
     /// The cache folder is not usable; an operator must repair it.
-    #[error("the folder of compiled plugins {} cannot be used", .folder.display())]
+    #[error("the folder of compiled plugins {} cannot be used", .directory.display())]
     Cache {
         /// The folder.
-        folder: PathBuf,
+        directory: PathBuf,
         /// Why.
         #[source]
         source: io::Error,
@@ -73,9 +73,9 @@ impl Runtime {
         let ticker = Ticker::start(vec![hot.clone(), background.clone()]).map_err(RuntimeError::Thread)?;
         let cache = match &options.cache {
             None => None,
-            Some(folder) => {
-                let cache = Cache::open(folder, compatibility(&hot))
-                    .map_err(|source| RuntimeError::Cache { folder: folder.clone(), source })?;
+            Some(directory) => {
+                let cache = Cache::open(directory, compatibility(&hot))
+                    .map_err(|source| RuntimeError::Cache { directory: directory.clone(), source })?;
                 Some(cache)
             }
         };
@@ -123,7 +123,7 @@ impl Runtime {
         if let Some(component) = cache.load(engine, digest) {
             return Ok(Some(component));
         }
-        let done = compiler.compile(wasm, cache.folder())?;
+        let done = compiler.compile(wasm, cache.directory())?;
         Ok(if done { cache.load(engine, digest) } else { None })
     }
 

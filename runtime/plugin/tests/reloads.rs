@@ -65,8 +65,8 @@ fn schedule(runtime: &Runtime, wasm: &[u8]) -> Vec<u64> {
 
 #[test]
 fn ten_thousand_reloads_leak_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let options = RuntimeOptions { cache: Some(folder.path().join("cache")), ..RuntimeOptions::default() };
+    let directory = tempfile::tempdir().unwrap();
+    let options = RuntimeOptions { cache: Some(directory.path().join("cache")), ..RuntimeOptions::default() };
     let runtime = Runtime::new(&options).unwrap();
     let allowing = admission::plugin("Same", admission::ALLOW);
     let denying = admission::plugin("Same", admission::DENY);

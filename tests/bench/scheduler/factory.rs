@@ -43,11 +43,11 @@ pub(crate) struct Wasm {
 }
 
 impl Wasm {
-    pub(crate) fn load(folder: &Path) -> Self {
-        let cache = folder.with_file_name("plugin-cache");
+    pub(crate) fn load(directory: &Path) -> Self {
+        let cache = directory.with_file_name("plugin-cache");
         let options = RuntimeOptions { cache: Some(cache), ..RuntimeOptions::default() };
         let runtime = Runtime::new(&options).expect("a runtime");
-        let files = std::fs::read_dir(folder).expect("run `cargo xtask plugins` first").flatten();
+        let files = std::fs::read_dir(directory).expect("run `cargo xtask plugins` first").flatten();
         let wasm = files.map(|f| f.path()).filter(|p| p.extension().is_some_and(|e| e == "wasm"));
         let plugins = wasm
             .filter_map(|path| {

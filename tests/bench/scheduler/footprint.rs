@@ -37,7 +37,7 @@ fn resident() -> f64 {
 }
 
 /// Prints what each step added. Objects of nodes and pods are the watch cache's and made beforehand.
-pub(crate) fn measure(folder: &Path) {
+pub(crate) fn measure(directory: &Path) {
     let shape = |number: u32| Shape::ALL[(number / (PODS / 4)) as usize % 4];
     let nodes: Vec<_> = (0..NODES).map(|i| object(&node(i))).collect();
     let news: Vec<_> = (0..PODS).map(|i| named_pod(shape(i), i % 10, i, None)).collect();
@@ -46,7 +46,7 @@ pub(crate) fn measure(folder: &Path) {
     // The engine holds one object of each pod, which in the real binary is the watch cache's.
     let objects = resident() - before;
     let first = resident();
-    let wasm = Wasm::load(folder);
+    let wasm = Wasm::load(directory);
     let compiled = resident();
     let mut engine = Engine::new(vec![profile(&wasm)], Backoff::default(), 7);
     let started = resident();

@@ -24,16 +24,16 @@ const PARTS: [&str; 5] = ["plugins", "class", "pod", "engine", "footprint"];
 
 fn main() {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/orlop/plugins");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/orlop/plugins");
     if wanted == [footprint::CHILD] {
-        return footprint::measure(&folder);
+        return footprint::measure(&directory);
     }
     let runs = |part: &str| wanted.is_empty() || wanted.iter().any(|w| w == part || w == "scheduler");
     if !PARTS.into_iter().any(runs) {
         return;
     }
     println!("scheduler bench; machine noise: {}", noise());
-    let wasm = factory::Wasm::load(&folder);
+    let wasm = factory::Wasm::load(&directory);
     factory::agree(&wasm);
     if runs("plugins") {
         plugins::report(&wasm);

@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use targets::Target;
 
 /// Longest time that one case may take. Far above every deadline: machines that run tests are busy.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// When to stop.
 #[derive(Clone, Copy, Debug)]
@@ -79,12 +79,12 @@ fn case(target: &Target, input: &[u8]) -> Result<()> {
     let fault = match outcome {
         Err(_) => "it panicked".to_owned(),
         Ok(Err(error)) => format!("{error:#}"),
-        Ok(Ok(())) if taken > PATIENCE => format!("it took {taken:?}"),
+        Ok(Ok(())) if taken > TIMEOUT => format!("it took {taken:?}"),
         Ok(Ok(())) => return Ok(()),
     };
-    let folder = corpus(target.name);
-    fs::create_dir_all(&folder)?;
-    let file = folder.join(orlop_plugin::Digest::of(input).hex());
+    let directory = corpus(target.name);
+    fs::create_dir_all(&directory)?;
+    let file = directory.join(orlop_plugin::Digest::of(input).hex());
     fs::write(&file, input)?;
     bail!("{}: {fault}; the input is {}", target.name, file.display())
 }

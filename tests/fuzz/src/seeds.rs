@@ -81,11 +81,11 @@ pub fn plugins() -> Result<Vec<Vec<u8>>> {
 /// # Errors
 /// Where they cannot be read.
 pub fn frozen() -> Result<Vec<Vec<u8>>> {
-    let folder = repository().join("tests/fixtures/frozen");
+    let directory = repository().join("tests/fixtures/frozen");
     let mut plugins = plugins()?;
     for name in ["node-name", "namespace-lifecycle"] {
         let mut wasm = Vec::new();
-        GzDecoder::new(fs::File::open(folder.join(format!("{name}.wasm.gz")))?).read_to_end(&mut wasm)?;
+        GzDecoder::new(fs::File::open(directory.join(format!("{name}.wasm.gz")))?).read_to_end(&mut wasm)?;
         plugins.push(wasm);
     }
     Ok(plugins)

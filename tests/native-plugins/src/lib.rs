@@ -17,9 +17,9 @@ fn make<P: BatchPlugin + Send>(args: &[u8]) -> Result<Box<dyn BatchPlugin + Send
 }
 
 macro_rules! builtin {
-    ($folder:literal, $plugin:ty) => {
+    ($directory:literal, $plugin:ty) => {
         (
-            include_str!(concat!("../../../plugins/scheduler/", $folder, "/manifest.json")),
+            include_str!(concat!("../../../plugins/scheduler/", $directory, "/manifest.json")),
             make::<$plugin> as Make,
         )
     };

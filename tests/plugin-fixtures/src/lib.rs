@@ -78,9 +78,9 @@ fn leb128(out: &mut Vec<u8>, mut value: usize) {
 #[must_use]
 pub fn built_in() -> &'static [(&'static str, &'static [u8])] {
     static PLUGINS: LazyLock<Vec<(&str, &[u8])>> = LazyLock::new(|| {
-        let folder = artifacts().join("plugins");
-        let files = fs::read_dir(&folder).unwrap_or_else(|error| {
-            panic!("{}: {error}; run `cargo xtask plugins` first", folder.display());
+        let directory = artifacts().join("plugins");
+        let files = fs::read_dir(&directory).unwrap_or_else(|error| {
+            panic!("{}: {error}; run `cargo xtask plugins` first", directory.display());
         });
         let mut plugins: Vec<(&str, &[u8])> = Vec::new();
         for path in files

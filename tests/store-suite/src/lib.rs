@@ -14,7 +14,7 @@ use std::time::Duration;
 /// A store that was just opened.
 pub type Opened = Arc<dyn Store>;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn b(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
@@ -74,7 +74,7 @@ async fn follow_until(store: &dyn Store, span: (&str, &str), after: u64, revisio
 }
 
 async fn next(rx: &mut WatchReceiver) -> Option<Result<WatchBatch, StoreError>> {
-    tokio::time::timeout(PATIENCE, rx.recv()).await.expect("no event")
+    tokio::time::timeout(TIMEOUT, rx.recv()).await.expect("no event")
 }
 
 /// What came of a watch so far.

@@ -12,7 +12,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// How long a test waits for a state of the kernel.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 type Task = Box<dyn FnOnce() + Send>;
 
@@ -185,7 +185,7 @@ impl Netns {
                 match UdpSocket::bind(("0.0.0.0", from_port)) {
                     Ok(socket) => break socket,
                     // A child between fork and exec still holds the last one.
-                    Err(e) => assert!(started.elapsed() < PATIENCE, "{e}"),
+                    Err(e) => assert!(started.elapsed() < TIMEOUT, "{e}"),
                 }
             };
             socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
@@ -253,7 +253,7 @@ pub fn at(ip: &str, port: u16) -> SocketAddr {
 pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     let started = Instant::now();
     while !done() {
-        assert!(started.elapsed() < PATIENCE, "timed out waiting until {what}");
+        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

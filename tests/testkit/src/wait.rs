@@ -4,16 +4,16 @@ use anyhow::{Result, bail};
 use std::time::{Duration, Instant};
 
 /// How long a test waits for a state before it fails; generous, because test machines are busy.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until `holds` is true.
 ///
 /// # Errors
-/// Names `what` where it did not become true within [`PATIENCE`].
+/// Names `what` where it did not become true within [`TIMEOUT`].
 pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) -> Result<()> {
     let began = Instant::now();
     while !holds() {
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             bail!("timed out waiting until {what}");
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -24,14 +24,14 @@ pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) -> Result<(
 /// Waits until the future that `holds` makes answers true.
 ///
 /// # Errors
-/// Names `what` where it did not become true within [`PATIENCE`].
+/// Names `what` where it did not become true within [`TIMEOUT`].
 pub async fn eventually_async<F: Future<Output = bool>>(
     what: &str,
     mut holds: impl FnMut() -> F,
 ) -> Result<()> {
     let began = Instant::now();
     while !holds().await {
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             bail!("timed out waiting until {what}");
         }
         tokio::time::sleep(Duration::from_millis(2)).await;

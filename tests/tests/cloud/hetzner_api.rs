@@ -57,7 +57,7 @@ pub(crate) struct Project {
     booted: BTreeMap<u64, (Option<Running>, Hardware)>,
     /// Network namespace and address of the router, which has the load balancers, too.
     router: (PathBuf, Ipv4Addr),
-    folder: PathBuf,
+    directory: PathBuf,
     /// The next server is made, and nobody is told.
     pub(crate) loses_an_answer: bool,
     /// The next attachment begins, and fails.
@@ -81,7 +81,7 @@ fn list<'v>(resource: &'v mut Value, field: &str) -> Result<&'v mut Vec<Value>> 
 }
 
 impl Project {
-    pub(crate) fn new(free: Vec<Hardware>, router: (PathBuf, Ipv4Addr), folder: PathBuf) -> Self {
+    pub(crate) fn new(free: Vec<Hardware>, router: (PathBuf, Ipv4Addr), directory: PathBuf) -> Self {
         let foreign = json!({ "destination": "192.0.2.0/24", "gateway": router.1 });
         let resources =
             [(("networks".to_owned(), NETWORK), json!({ "id": NETWORK, "routes": [foreign] }))].into();
@@ -93,7 +93,7 @@ impl Project {
             free,
             booted,
             router,
-            folder,
+            directory,
             loses_an_answer,
             fails_to_attach,
             latest,
@@ -243,7 +243,7 @@ impl Project {
             "volumes" => {
                 let size =
                     body["size"].as_u64().filter(|size| *size >= 10).context("the size is 10 at least")?;
-                let file = self.folder.join(format!("volume-{id}"));
+                let file = self.directory.join(format!("volume-{id}"));
                 std::fs::File::create(&file)?.set_len(size << 30)?;
                 let device = succeed(Command::new("losetup").args(["--find", "--show"]).arg(file))?;
                 json!({ "status": "creating", "size": size, "server": null, "linux_device": device.trim() })

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, Options};
 
 #[test]
-fn the_data_folder_of_4e9cf5e_opens_whole() -> Result<()> {
+fn the_data_directory_of_4e9cf5e_opens_whole() -> Result<()> {
     // Its images are in the folder, too: nothing is imported.
     let options = Options { data: Some("4e9cf5e.tar.gz"), without_image: true, ..Options::default() };
     let c = Cluster::start_with(options)?;

@@ -15,9 +15,9 @@ fn profile(c: &Cluster, plugins: &[(&str, &str)]) -> Result<()> {
         "  - schedulerName: default-scheduler\n    plugins: {{multiPoint: {{enabled: [{enabled}]}}}}\n    \
          pluginConfig:\n{arguments}"
     );
-    let folder = c.dir().join("policies");
-    fs::write(folder.join("scheduler.new"), text.replace(NAME, &head))?;
-    fs::rename(folder.join("scheduler.new"), folder.join("scheduler.yaml"))?;
+    let directory = c.dir().join("policies");
+    fs::write(directory.join("scheduler.new"), text.replace(NAME, &head))?;
+    fs::rename(directory.join("scheduler.new"), directory.join("scheduler.yaml"))?;
     eventually("the profile with the plugins", || {
         let log = fs::read_to_string(c.dir().join("orlop.log"))?;
         let last = log.lines().rfind(|l| l.contains("scheduler profiles put to work")).unwrap_or_default();

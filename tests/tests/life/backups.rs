@@ -73,7 +73,7 @@ fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
         ensure!(passed(backup(&machines, "create s3://shelf/lab --key key --keep 1")?)?.contains("verified"));
     }
     machines.kubectl(0, &words("create configmap later"))?;
-    let stored: Vec<_> = fs::read_dir(bucket.folder.join("lab"))?.collect::<Result<_, _>>()?;
+    let stored: Vec<_> = fs::read_dir(bucket.directory.join("lab"))?.collect::<Result<_, _>>()?;
     let bytes = fs::read(stored.first().filter(|_| stored.len() == 1).context("not one backup")?.path())?;
     fs::write(dir.join("cut.tar.zst.enc"), bytes.split_last().context("it is empty")?.1)?;
     refused(backup(&machines, "verify cut.tar.zst.enc --key key")?, "damaged")?;
@@ -100,8 +100,9 @@ fn a_cluster_comes_back_from_a_bucket() -> Result<()> {
 
 #[test]
 fn a_backup_of_format_1_stays_usable() -> Result<()> {
-    let folder = repository().join("tests/fixtures/backup");
-    let said = succeed(Command::new(binary()?).current_dir(folder).args(words("backup verify . --key key")))?;
+    let directory = repository().join("tests/fixtures/backup");
+    let said =
+        succeed(Command::new(binary()?).current_dir(directory).args(words("backup verify . --key key")))?;
     ensure!(said.contains("is whole"), "{said}");
     Ok(())
 }

@@ -10,24 +10,26 @@ const SECRET: &str = "not-to-be-shown-anywhere";
 
 /// Debian's is older than the command.
 fn rclone() -> Result<PathBuf> {
-    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("rclone");
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("rclone");
     let serves = |program: &PathBuf| {
         capture(Command::new(program).args(["serve", "s3", "--help"]))
             .is_ok_and(|out| out.stdout.contains("--auth-key"))
     };
-    if let Some(program) = ["rclone".into(), folder.join("bin/rclone")].into_iter().find(serves) {
+    if let Some(program) = ["rclone".into(), directory.join("bin/rclone")].into_iter().find(serves) {
         return Ok(program);
     }
     succeed(
-        Command::new("micromamba").args(["create", "-yq", "-c", "conda-forge", "rclone", "-p"]).arg(&folder),
+        Command::new("micromamba")
+            .args(["create", "-yq", "-c", "conda-forge", "rclone", "-p"])
+            .arg(&directory),
     )
     .context("this test needs rclone 1.65 or later, or micromamba to install it")?;
-    Ok(folder.join("bin/rclone"))
+    Ok(directory.join("bin/rclone"))
 }
 
 /// Has the bucket `shelf`.
 pub(crate) struct Bucket {
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     url: String,
     _server: Running,
 }
@@ -53,7 +55,7 @@ impl Bucket {
         eventually("the bucket to answer", || {
             Ok(capture(machines.lan().command(at, "curl").args(["-s", &url]))?.success.then_some(()))
         })?;
-        Ok(Self { folder: root.join("shelf"), url, _server: server })
+        Ok(Self { directory: root.join("shelf"), url, _server: server })
     }
 
     pub(crate) fn tell<'a>(&self, command: &'a mut Command) -> &'a mut Command {

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use orlop_etcd::{Cluster, EtcdStore};
 use orlop_store_suite::history::Recorder;
-use orlop_tests::{Machines, PATIENCE, Running, eventually};
+use orlop_tests::{Machines, Running, TIMEOUT, eventually};
 use std::fs;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -73,7 +73,7 @@ fn record(machines: &mut Machines) -> Result<()> {
                 anyhow::Ok(())
             };
             tokio::select! {
-                done = tokio::time::timeout(PATIENCE, clients) => done?,
+                done = tokio::time::timeout(TIMEOUT, clients) => done?,
                 ended = recorder.follow(&store, 0) => anyhow::bail!("the watch has ended: {ended:?}"),
             }
         })?;
@@ -178,10 +178,10 @@ fn a_cluster_moves_to_an_etcd_and_back() -> Result<()> {
         kubectl(&machines, 0, &format!("label node worker-1 --overwrite n={n}")).map(drop)
     })?;
 
-    let (url, folder) = (format!("http://{}:12379", machines.address(2)), machines.dir().join("etcd"));
+    let (url, directory) = (format!("http://{}:12379", machines.address(2)), machines.dir().join("etcd"));
     let mut etcd = machines.lan().command(2, "etcd");
     etcd.args(["--listen-client-urls", &url, "--advertise-client-urls", &url, "--data-dir"])
-        .arg(folder)
+        .arg(directory)
         .stderr(Stdio::null());
     let (flag, to) =
         (format!("--etcd-servers={url}"), |place| format!("migrate --to {place} --etcd-servers={url}"));

@@ -38,10 +38,13 @@ fn the_node_answers_nobody_without_a_name_and_a_right() -> Result<()> {
     ))?;
     logs_of(&c, &["web"], "hello")?;
 
-    let of = |folder: &str, name: &str| {
-        let folder =
-            if folder.is_empty() { repository().join("host/trust/pki/testdata") } else { c.dir().join(folder) };
-        ["crt", "key"].map(|kind| folder.join(format!("{name}.{kind}")).to_string_lossy().into_owned())
+    let of = |directory: &str, name: &str| {
+        let directory = if directory.is_empty() {
+            repository().join("host/trust/pki/testdata")
+        } else {
+            c.dir().join(directory)
+        };
+        ["crt", "key"].map(|kind| directory.join(format!("{name}.{kind}")).to_string_lossy().into_owned())
     };
     let (stranger, admin) = (of("", "version1"), of("data/pki", "admin"));
     let stranger = ["--cert", &stranger[0], "--key", &stranger[1]];

@@ -105,11 +105,11 @@ fn a_log_is_whole_though_rotated(c: &Cluster) -> Result<()> {
 }
 
 /// Log files below a folder that were rotated away.
-fn rotated(folder: &Path) -> Result<Vec<PathBuf>> {
+fn rotated(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let mut open = vec![folder.join("node/logs")];
-    while let Some(folder) = open.pop() {
-        for entry in std::fs::read_dir(&folder).with_context(|| folder.display().to_string())? {
+    let mut open = vec![directory.join("node/logs")];
+    while let Some(directory) = open.pop() {
+        for entry in std::fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let path = entry?.path();
             if path.is_dir() {
                 open.push(path);

@@ -39,22 +39,22 @@ const ASKED: [&str; 22] = [
 ];
 
 fn prometheus(c: &Cluster) -> Result<Running> {
-    let (examples, folder) = (repository().join("examples/prometheus"), c.dir().join("prometheus"));
-    fs::create_dir(&folder)?;
+    let (examples, directory) = (repository().join("examples/prometheus"), c.dir().join("prometheus"));
+    fs::create_dir(&directory)?;
     c.apply(&fs::read_to_string(examples.join("access.yaml"))?)?;
     for (file, key) in [("token", "{.data.token}"), ("ca.crt", r"{.data.ca\.crt}")] {
         let value = eventually(file, || {
             Ok(Some(c.jsonpath(&["-n", "kube-system", "secret", "prometheus"], key)?)
                 .filter(|v| !v.is_empty()))
         })?;
-        fs::write(folder.join(file), STANDARD.decode(value)?)?;
+        fs::write(directory.join(file), STANDARD.decode(value)?)?;
     }
-    fs::copy(examples.join("alerts.yaml"), folder.join("alerts.yaml"))?;
+    fs::copy(examples.join("alerts.yaml"), directory.join("alerts.yaml"))?;
     let address = c.netns().address().to_string();
     let config = fs::read_to_string(examples.join("prometheus.yaml"))?;
     let config = config.replace("MASTER", &address).replace("NODE", &address).replace("30s", "3s");
-    fs::write(folder.join("prometheus.yaml"), config)?;
-    succeed(Command::new("promtool").args(["check", "config", "prometheus.yaml"]).current_dir(&folder))?;
+    fs::write(directory.join("prometheus.yaml"), config)?;
+    succeed(Command::new("promtool").args(["check", "config", "prometheus.yaml"]).current_dir(&directory))?;
     let mut command = c.command("prometheus");
     command.args([
         "--config.file=prometheus.yaml",
@@ -62,7 +62,11 @@ fn prometheus(c: &Cluster) -> Result<Running> {
         "--web.listen-address=127.0.0.1:9090",
     ]);
     Ok(Running(
-        command.env_remove("GOGC").current_dir(&folder).stderr(File::create(folder.join("log"))?).spawn()?,
+        command
+            .env_remove("GOGC")
+            .current_dir(&directory)
+            .stderr(File::create(directory.join("log"))?)
+            .spawn()?,
     ))
 }
 

@@ -13,16 +13,16 @@ const PARENT: &str = "00f067aa0ba902b7";
 
 /// The folder that has the decoder. It is fetched once.
 fn decoder() -> Result<PathBuf> {
-    let folder = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?.with_file_name(DECODER);
-    if !folder.exists() {
-        let part = tempfile::tempdir_in(folder.parent().context("no folder")?)?;
+    let directory = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?.with_file_name(DECODER);
+    if !directory.exists() {
+        let part = tempfile::tempdir_in(directory.parent().context("no folder")?)?;
         let pip =
             ["-m", "pip", "install", "--quiet", "--retries", "2", "--timeout", "20", DECODER, "--target"];
         succeed(Command::new("python3").args(pip).arg(part.path()))
             .context("this test needs the network to PyPI")?;
-        fs::rename(part.keep(), &folder)?;
+        fs::rename(part.keep(), &directory)?;
     }
-    Ok(folder)
+    Ok(directory)
 }
 
 fn spans(c: &Cluster) -> Result<Vec<Value>> {
@@ -128,14 +128,17 @@ fn a_request_and_the_way_of_its_pod_are_traced() -> Result<()> {
 
 #[test]
 fn flags_that_cannot_work_are_refused() -> Result<()> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     for (flags, said) in [
         ("--tracing-endpoint=collector:4317", "gRPC is not supported"),
         ("--tracing-endpoint=http://127.0.0.1:4318 --tracing-pods=5", "from 0 to 1"),
         ("--tracing-requests=1", "--tracing-endpoint"),
     ] {
         let out = capture(
-            Command::new(binary()?).args(["server", "--data-dir"]).arg(folder.path()).args(flags.split(' ')),
+            Command::new(binary()?)
+                .args(["server", "--data-dir"])
+                .arg(directory.path())
+                .args(flags.split(' ')),
         )?;
         ensure!(!out.success && out.stderr.contains(said), "{flags}: {out:?}");
     }

@@ -6,10 +6,10 @@ use orlop_tests::{Cluster, eventually};
 const CONTAINER: &str = "name: c, image: busybox, imagePullPolicy: Never";
 
 /// Fails once: of pods that share a folder, one alone can make another in it.
-fn flaky(folder: &str) -> String {
+fn flaky(directory: &str) -> String {
     format!(
         "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: flaky}}\nspec:\n  completions: 3\n  parallelism: 2\n  template:\n    \
-         spec:\n      restartPolicy: Never\n      volumes: [{{name: d, hostPath: {{path: {folder}}}}}]\n      containers:\n      - \
+         spec:\n      restartPolicy: Never\n      volumes: [{{name: d, hostPath: {{path: {directory}}}}}]\n      containers:\n      - \
          {{{CONTAINER}, volumeMounts: [{{name: d, mountPath: /d}}], command: [sh, -c, '! mkdir /d/first']}}\n"
     )
 }

@@ -11,9 +11,9 @@ fn a_statefulset_keeps_its_data_until_its_claim_is_deleted(driver: Driver) -> Re
     c.apply(&fs::read_to_string(repository().join("docs/examples/notes.yaml"))?)?;
     let claim = ["pvc", "data-notes-0"];
     c.wait_for(&["pod", "notes-0"], "{.status.phase}", "Running")?;
-    let folder = PathBuf::from(c.jsonpath(&["pv"], "{.items[0].spec.local.path}")?);
+    let directory = PathBuf::from(c.jsonpath(&["pv"], "{.items[0].spec.local.path}")?);
     let started = |times: usize| {
-        let lines = || fs::read_to_string(folder.join("starts")).unwrap_or_default().lines().count();
+        let lines = || fs::read_to_string(directory.join("starts")).unwrap_or_default().lines().count();
         eventually("one more start", || Ok((lines() == times).then_some(())))
     };
     started(1)?;
@@ -36,7 +36,7 @@ fn a_statefulset_keeps_its_data_until_its_claim_is_deleted(driver: Driver) -> Re
     ensure!(c.kubectl(&["exec", "notes-0", "--", "stat", "-c", "%g", "/data/starts"])? == "2000\n");
     c.kubectl(&["delete", "statefulset", "notes"])?;
     c.wait_for(&["pv"], "{.items}", "[]")?;
-    ensure!(!folder.exists(), "{} stayed", folder.display());
+    ensure!(!directory.exists(), "{} stayed", directory.display());
     Ok(())
 }
 
@@ -49,12 +49,12 @@ impl Drop for Disk {
     }
 }
 
-fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not(driver: Driver) -> Result<()> {
+fn pods_get_directories_and_disks_of_their_node_or_are_told_why_not(driver: Driver) -> Result<()> {
     let c = Cluster::on(driver, &[])?;
-    let folder = c.dir().join("disk");
-    fs::create_dir(&folder)?;
-    fs::write(folder.join("image"), "raw ".repeat(1024))?;
-    let attached = capture(Command::new("losetup").args(["--find", "--show"]).arg(folder.join("image")))?;
+    let directory = c.dir().join("disk");
+    fs::create_dir(&directory)?;
+    fs::write(directory.join("image"), "raw ".repeat(1024))?;
+    let attached = capture(Command::new("losetup").args(["--find", "--show"]).arg(directory.join("image")))?;
     ensure!(attached.success, "{}", attached.stderr);
     let disk = Disk(attached.stdout.trim().to_owned());
     let size = "resources: {requests: {storage: 1Mi}}";
@@ -89,7 +89,7 @@ fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not(driver: Driver) 
   volumeMounts: [{name: host, mountPath: /host}, {name: own, mountPath: /own}]";
     let all = [
         pair("raw", "Block", &format!("local: {{path: {}}}", disk.0)),
-        pair("host", "Filesystem", &format!("hostPath: {{path: {}}}", folder.display())),
+        pair("host", "Filesystem", &format!("hostPath: {{path: {}}}", directory.display())),
         pair("gone", "Filesystem", "local: {path: /no/such/disk}"),
         pod("reads", reads, &[claim("raw"), claim("host"), own("ReadWriteOnce")].join(", ")),
         pod("gone", "volumeMounts: [{name: gone, mountPath: /d}]", &claim("gone")),
@@ -104,11 +104,11 @@ fn pods_get_folders_and_disks_of_their_node_or_are_told_why_not(driver: Driver) 
     })?;
     c.kubectl(&["delete", "pods", "--all", "--timeout=60s"])?;
     c.wait_for(&["pv"], "{.items[*].metadata.name}", "gone host raw")?;
-    ensure!(folder.join("image").exists(), "the data of a volume went with its pod");
+    ensure!(directory.join("image").exists(), "the data of a volume went with its pod");
     Ok(())
 }
 
 on_both_drivers!(
     a_statefulset_keeps_its_data_until_its_claim_is_deleted,
-    pods_get_folders_and_disks_of_their_node_or_are_told_why_not
+    pods_get_directories_and_disks_of_their_node_or_are_told_why_not
 );

@@ -1,6 +1,6 @@
 //! The tree of an expression: nodes in one table, which name each other by their place in it.
 
-use crate::MOST_LEVELS;
+use crate::MAX_LEVELS;
 use crate::functions::Entry;
 use crate::pattern::Pattern;
 use crate::value::Value;
@@ -160,7 +160,7 @@ impl Ast {
         let mut levels = 0;
         children(&expr, |child| levels = levels.max(self.nodes.get(child).map_or(0, |node| node.levels)));
         levels = levels.saturating_add(1);
-        self.is_too_deep |= levels > MOST_LEVELS;
+        self.is_too_deep |= levels > MAX_LEVELS;
         self.nodes.push(Node { expr, at, levels });
         self.nodes.len() - 1
     }

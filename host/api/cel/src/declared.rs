@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Bytes of the largest request.
 const REQUEST: u64 = 3 * 1024 * 1024;
 /// The longest text of a moment or a duration, quotes included.
-const LONGEST_TIME: u64 = 32;
+const MAX_TIME: u64 = 32;
 /// `"2006-01-02"`
 const DATE: u64 = 12;
 
@@ -172,9 +172,9 @@ impl Decl {
     fn of_string(schema: &Value) -> Self {
         let (of, most, least) = match text(schema, "format") {
             "byte" => (Type::Bytes, bound(schema, "maxLength").unwrap_or(REQUEST - 2), 2),
-            "duration" => (Type::Duration, LONGEST_TIME, 3),
+            "duration" => (Type::Duration, MAX_TIME, 3),
             "date" => (Type::Timestamp, DATE, DATE),
-            "date-time" => (Type::Timestamp, LONGEST_TIME, 21),
+            "date-time" => (Type::Timestamp, MAX_TIME, 21),
             _ => {
                 let values = schema.get("enum").and_then(Value::as_array).filter(|values| !values.is_empty());
                 let longest = values.map(|values| {

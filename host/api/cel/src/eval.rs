@@ -5,7 +5,7 @@
 
 mod fold;
 
-use crate::MOST_LEVELS;
+use crate::MAX_LEVELS;
 use crate::ast::{Assignment, Call, Expr, Form, NodeId, Pair};
 use crate::cost::{self, NEW_LIST, NEW_MAP, NEW_OBJECT};
 use crate::functions::{Args, Outcome};
@@ -96,7 +96,7 @@ impl<'a> Activation<'a> {
 
     fn eval(&mut self, program: &'a Program, id: NodeId) -> Outcome<'a> {
         // Composed variables lead from one expression to the next.
-        if self.levels > MOST_LEVELS * 2 {
+        if self.levels > MAX_LEVELS * 2 {
             return Err(Failure::new("expression recursion limit exceeded"));
         }
         self.levels += 1;

@@ -1,6 +1,6 @@
 //! What is wrong with an expression, and where.
 
-use crate::MOST_CHARACTERS;
+use crate::MAX_CHARACTERS;
 use std::fmt;
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl Issues {
     pub(crate) fn new(source: &str, mut issues: Vec<Issue>) -> Self {
         issues.sort_by_key(|issue| issue.at.map_or(0, |at| at + 1));
         // Nothing is shown of what is too long to be read.
-        let shown = if source.len() > MOST_CHARACTERS * 4 { "" } else { source };
+        let shown = if source.len() > MAX_CHARACTERS * 4 { "" } else { source };
         Self { source: shown.into(), issues }
     }
 

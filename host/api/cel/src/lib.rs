@@ -6,7 +6,7 @@
 //!
 //! Errors are worded as cel-go's, costs are counted as there: what is accepted, refused and told is the same.
 //!
-//! Invariants: an expression is no longer than [`MOST_CHARACTERS`] and no deeper than [`MOST_LEVELS`], so recursion ends;
+//! Invariants: an expression is no longer than [`MAX_CHARACTERS`] and no deeper than [`MAX_LEVELS`], so recursion ends;
 //! each step of an evaluation is paid for before the next, and so is room for what a function makes.
 //!
 //! Why not a crate: `cel` has a parser (with an ANTLR runtime below it) and an interpreter, but no static types, which say
@@ -46,9 +46,9 @@ pub use types::{ObjectType, Type};
 pub use value::{Built, Key, List, Map, Text, Value};
 
 /// Characters of an expression.
-pub const MOST_CHARACTERS: usize = 100_000;
+pub const MAX_CHARACTERS: usize = 100_000;
 /// How deep expressions may be nested.
-pub const MOST_LEVELS: u16 = 250;
+pub const MAX_LEVELS: u16 = 250;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@
 use crate::ast::{Ast, Call, Expr, Form, NodeId};
 use crate::issue::Issue;
 use crate::lexer::{Kind, Token, tokens};
-use crate::{MOST_CHARACTERS, MOST_LEVELS, macros};
+use crate::{MAX_CHARACTERS, MAX_LEVELS, macros};
 
 mod terms;
 
@@ -44,9 +44,9 @@ pub(crate) struct Parser<'s> {
 /// All faults that were found.
 pub(crate) fn parse(source: &str) -> Result<(Ast, NodeId), Vec<Issue>> {
     let length = source.chars().count();
-    if length > MOST_CHARACTERS {
+    if length > MAX_CHARACTERS {
         let message =
-            format!("expression code point size exceeds limit: size: {length}, limit {MOST_CHARACTERS}");
+            format!("expression code point size exceeds limit: size: {length}, limit {MAX_CHARACTERS}");
         return Err(vec![Issue { at: None, message }]);
     }
     let mut issues = Vec::new();
@@ -88,7 +88,7 @@ impl<'s> Parser<'s> {
     }
 
     fn too_deep(&mut self) {
-        let message = format!("expression recursion limit exceeded: {MOST_LEVELS}");
+        let message = format!("expression recursion limit exceeded: {MAX_LEVELS}");
         let issue = Issue { at: None, message };
         if !self.issues.contains(&issue) {
             self.issues.push(issue);
@@ -124,7 +124,7 @@ impl<'s> Parser<'s> {
 
     fn expression(&mut self) -> Parsed<NodeId> {
         self.levels += 1;
-        if self.levels > MOST_LEVELS {
+        if self.levels > MAX_LEVELS {
             self.too_deep();
             return Err(Stop);
         }

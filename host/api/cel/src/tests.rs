@@ -1,7 +1,7 @@
 //! Whole expressions: what they give, what is told of broken ones, what they cost.
 
 use crate::{
-    Activation, Authorizer, Check, Decision, Decl, Env, Failure, MOST_LEVELS, Program, Subject, Type, Value,
+    Activation, Authorizer, Check, Decision, Decl, Env, Failure, MAX_LEVELS, Program, Subject, Type, Value,
     Variable,
 };
 use serde_json::{Value as Json, json};
@@ -256,7 +256,7 @@ fn the_host_authorizes() {
 
 #[test]
 fn what_is_nested_too_deep_is_refused() {
-    let most = usize::from(MOST_LEVELS);
+    let most = usize::from(MAX_LEVELS);
     for source in
         ["(".repeat(5000), "[".repeat(5000), vec!["1"; 5000].join(" + "), format!("any{}", ".a".repeat(5000))]
     {

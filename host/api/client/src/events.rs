@@ -31,7 +31,7 @@ static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 /// Tries of one Event while the API cannot be reached, and the longest pause between two.
 const TRIES: u32 = 12;
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Longest message, in bytes.
 const LONGEST: usize = 1024;
 /// Time between two complaints of one kind.
@@ -211,7 +211,7 @@ impl Writer {
             match &error {
                 ApiError::Transport { .. } => {
                     tracing::debug!(source, reason, %error, "an event waits for the API");
-                    let pause = Duration::from_millis(250 << attempt).min(LONGEST_PAUSE);
+                    let pause = Duration::from_millis(250 << attempt).min(MAX_PAUSE);
                     tokio::time::sleep(pause).await;
                 }
                 // Its namespace is ending or gone; so is whoever would read it.

@@ -17,7 +17,7 @@ pub use compare::{Comparison, compare};
 pub use field_set::{FieldSet, PathElement};
 
 /// Most managers of plain updates; the oldest beyond are summed up as `ancient-changes`.
-const MOST_UPDATE_MANAGERS: usize = 10;
+const MAX_UPDATE_MANAGERS: usize = 10;
 const ANCIENT: &str = "ancient-changes";
 
 /// Who writes, how and when.
@@ -149,14 +149,14 @@ impl Managed {
     /// Sums up the oldest update managers where there are too many.
     fn cap(&mut self) {
         let count = self.entries.iter().filter(|e| !e.applies).count();
-        if count <= MOST_UPDATE_MANAGERS {
+        if count <= MAX_UPDATE_MANAGERS {
             return;
         }
         let (mut updates, rest): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.entries).into_iter().partition(|e| !e.applies);
         updates.sort_by(|a, b| (&a.time, &a.manager).cmp(&(&b.time, &b.manager)));
         self.entries = rest;
-        let mut excess = count - MOST_UPDATE_MANAGERS + 1;
+        let mut excess = count - MAX_UPDATE_MANAGERS + 1;
         for entry in updates {
             let bucket = self.entries.iter_mut().find(|e| {
                 e.manager == ANCIENT

@@ -67,7 +67,7 @@ impl Strategy for ApiServices {
     }
 
     fn validate(&self, _cx: &Context<'_>, service: &Value) -> Vec<Cause> {
-        faults(service)
+        errors(service)
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
@@ -115,7 +115,7 @@ impl Strategy for ApiServices {
     }
 }
 
-fn faults(object: &Value) -> Vec<Cause> {
+fn errors(object: &Value) -> Vec<Cause> {
     let mut out = Vec::new();
     let path = Path::new("spec");
     let field = |key: &str| text(object, &["spec", key]);
@@ -182,7 +182,7 @@ mod tests {
     fn found(name: &str, spec: Value) -> Vec<String> {
         let mut object = json!({"metadata": {"name": name}, "spec": spec});
         ApiServices.default(&mut object);
-        faults(&object).iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
+        errors(&object).iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
     }
 
     #[test]

@@ -59,32 +59,32 @@ fn each<'v>(of: &'v Value, list: &'v str, path: &'v Path) -> impl Iterator<Item 
 }
 
 impl Rule {
-    fn check(&self, value: &Value, path: &Path, faults: &mut Vec<Cause>) {
+    fn check(&self, value: &Value, path: &Path, errors: &mut Vec<Cause>) {
         let (said, number) = (value.as_str().unwrap_or_default(), value.as_i64().unwrap_or_default());
         match self {
             Self::Required
                 if value.is_null() || value == "" || value.as_array().is_some_and(Vec::is_empty) =>
             {
-                faults.push(required(path, ""))
+                errors.push(required(path, ""))
             }
             _ if value.is_null() => {}
-            Self::Format(rule) => faults.extend(rule(said).iter().map(|why| invalid(path, said, why))),
-            Self::OneOf(known) if !known.contains(&said) => faults.push(not_supported(path, said, known)),
+            Self::Format(rule) => errors.extend(rule(said).iter().map(|why| invalid(path, said, why))),
+            Self::OneOf(known) if !known.contains(&said) => errors.push(not_supported(path, said, known)),
             Self::NotNegative if number < 0 => {
-                faults.push(invalid(path, number, "must be greater than or equal to 0"))
+                errors.push(invalid(path, number, "must be greater than or equal to 0"))
             }
             Self::Between(least, most) if !(least..=most).contains(&&number) => {
-                faults.push(invalid(path, number, &format!("must be between {least} and {most}, inclusive")));
+                errors.push(invalid(path, number, &format!("must be between {least} and {most}, inclusive")));
             }
-            Self::AtMost(most) if said.len() > *most => faults.push(too_long(path, *most)),
+            Self::AtMost(most) if said.len() > *most => errors.push(too_long(path, *most)),
             Self::Unique(key) => {
                 let mut seen = BTreeSet::new();
                 let all = items(value, &[]).iter().map(|item| text(item, key.as_slice())).enumerate();
                 for (i, twice) in all.filter(|(_, one)| !seen.insert(*one)) {
-                    faults.push(duplicate(&key.iter().fold(path.index(i), |at, key| at.child(key)), twice));
+                    errors.push(duplicate(&key.iter().fold(path.index(i), |at, key| at.child(key)), twice));
                 }
             }
-            Self::With(check) => check(value, path, faults),
+            Self::With(check) => check(value, path, errors),
             _ => {}
         }
     }
@@ -115,8 +115,8 @@ static RULES: LazyLock<BTreeMap<TypeId, OfType>> = LazyLock::new(|| {
     all
 });
 
-/// Adds what is wrong with an object to `faults`: not about fields of which these speak already, nor what was wrong with `old`, too.
-pub fn check(id: TypeId, new: &Value, old: Option<&Value>, faults: &mut Vec<Cause>) {
+/// Adds what is wrong with an object to `errors`: not about fields of which these speak already, nor what was wrong with `old`, too.
+pub fn check(id: TypeId, new: &Value, old: Option<&Value>, errors: &mut Vec<Cause>) {
     let found = |object| {
         let mut found = Vec::new();
         let counts = |part: &str| part != "metadata" && old.is_none_or(|old| old.get(part) != new.get(part));
@@ -129,21 +129,21 @@ pub fn check(id: TypeId, new: &Value, old: Option<&Value>, faults: &mut Vec<Caus
     }
     let before: BTreeSet<_> =
         old.into_iter().flat_map(found).map(|fault| (fault.field, fault.message)).collect();
-    let told: BTreeSet<&str> = faults.iter().map(|fault| fault.field.as_str()).collect();
+    let told: BTreeSet<&str> = errors.iter().map(|fault| fault.field.as_str()).collect();
     more.retain(|fault| {
         !told.contains(&*fault.field) && !before.contains(&(fault.field.clone(), fault.message.clone()))
     });
-    faults.extend(more);
+    errors.extend(more);
 }
 
-fn of_struct(id: TypeId, value: &Value, counts: &dyn Fn(&str) -> bool, faults: &mut Vec<Cause>) {
+fn of_struct(id: TypeId, value: &Value, counts: &dyn Fn(&str) -> bool, errors: &mut Vec<Cause>) {
     let (Some(one), Some(fields)) = (schemas().get(id), value.as_object()) else { return };
     // The first rule that fails has said enough.
     let mut apply = |rules: &[Rule], value, path: &Path| {
-        let before = faults.len();
+        let before = errors.len();
         for rule in rules {
-            if faults.len() == before {
-                rule.check(value, path, faults);
+            if errors.len() == before {
+                rule.check(value, path, errors);
             }
         }
     };
@@ -161,28 +161,28 @@ fn of_struct(id: TypeId, value: &Value, counts: &dyn Fn(&str) -> bool, faults: &
         fields.iter().filter(|(name, value)| (value.is_object() || value.is_array()) && counts(name))
     {
         if let Some(field) = one.field(name) {
-            below(&field.node.shape, value, &|| name.clone(), faults);
+            below(&field.node.shape, value, &|| name.clone(), errors);
         }
     }
 }
 
 /// Paths grow on the way back, and only for faults.
-fn below(shape: &Shape, value: &Value, step: &dyn Fn() -> String, faults: &mut Vec<Cause>) {
-    let before = faults.len();
+fn below(shape: &Shape, value: &Value, step: &dyn Fn() -> String, errors: &mut Vec<Cause>) {
+    let before = errors.len();
     match (schemas().resolve(shape), value) {
-        (Resolved::Struct(id, _), _) => of_struct(id, value, &|_| true, faults),
+        (Resolved::Struct(id, _), _) => of_struct(id, value, &|_| true, errors),
         (Resolved::Shape(Shape::List(item)), Value::Array(items)) => {
             items
                 .iter()
                 .enumerate()
-                .for_each(|(i, one)| below(&item.shape, one, &|| format!("[{i}]"), faults));
+                .for_each(|(i, one)| below(&item.shape, one, &|| format!("[{i}]"), errors));
         }
         (Resolved::Shape(Shape::Map(item)), Value::Object(items)) => {
-            items.iter().for_each(|(key, one)| below(&item.shape, one, &|| format!("[{key}]"), faults));
+            items.iter().for_each(|(key, one)| below(&item.shape, one, &|| format!("[{key}]"), errors));
         }
         _ => {}
     }
-    for fault in faults.iter_mut().skip(before) {
+    for fault in errors.iter_mut().skip(before) {
         let dot = if fault.field.is_empty() || fault.field.starts_with('[') { "" } else { "." };
         fault.field = format!("{}{dot}{}", step(), fault.field);
     }

@@ -2,7 +2,7 @@
 //!
 //! Source: `pkg/apis/events/v1/conversion.go`, `ValidateEventCreate`.
 
-use crate::core::events::{COLUMNS, TTL, cells, namespace_faults};
+use crate::core::events::{COLUMNS, TTL, cells, namespace_errors};
 use crate::json::{number, text};
 use crate::{Column, Context, GarbageCollectionPolicy, Resource, SelectableField, Strategy};
 use orlop_apimachinery::field::{Path, invalid, required};
@@ -20,9 +20,9 @@ pub(crate) fn rows() -> Vec<Resource> {
 pub(crate) struct Events;
 
 /// Longest action, reason and reporting instance of the new form.
-const MOST_NAME: usize = 128;
+const MAX_NAME: usize = 128;
 /// Longest note of the new form.
-const MOST_NOTE: usize = 1024;
+const MAX_NOTE: usize = 1024;
 
 const NEW_FIELDS: &[SelectableField] = &[
     SelectableField::new("regarding.kind", &[&["regarding", "kind"]]),
@@ -59,44 +59,44 @@ fn rename<'a>(object: &mut Value, pairs: impl Iterator<Item = (&'a str, &'a str)
 }
 
 /// What the new form asks for beyond the old one. Source: `ValidateEventCreate`.
-fn strict_faults(event: &Value) -> Vec<Cause> {
-    let mut faults = Vec::new();
+fn strict_errors(event: &Value) -> Vec<Cause> {
+    let mut errors = Vec::new();
     for (key, qualified) in
         [("reportingController", true), ("reportingInstance", false), ("action", false), ("reason", false)]
     {
         let (path, value) = (Path::new(key), text(event, &[key]));
         if value.is_empty() {
-            faults.push(required(&path, ""));
+            errors.push(required(&path, ""));
         } else if qualified {
-            faults.extend(names::qualified_name(value).iter().map(|why| invalid(&path, value, why)));
-        } else if value.len() > MOST_NAME {
-            faults.push(invalid(&path, "", &format!("can have at most {MOST_NAME} characters")));
+            errors.extend(names::qualified_name(value).iter().map(|why| invalid(&path, value, why)));
+        } else if value.len() > MAX_NAME {
+            errors.push(invalid(&path, "", &format!("can have at most {MAX_NAME} characters")));
         }
     }
-    if text(event, &["note"]).len() > MOST_NOTE {
-        faults.push(invalid(&Path::new("message"), "", &format!("can have at most {MOST_NOTE} characters")));
+    if text(event, &["note"]).len() > MAX_NOTE {
+        errors.push(invalid(&Path::new("message"), "", &format!("can have at most {MAX_NOTE} characters")));
     }
     if text(event, &["eventTime"]).is_empty() {
-        faults.push(required(&Path::new("eventTime"), ""));
+        errors.push(required(&Path::new("eventTime"), ""));
     }
     let kind = text(event, &["type"]);
     if !matches!(kind, "Normal" | "Warning") {
-        faults.push(invalid(&Path::new("type"), "", &format!("has invalid value: {kind}")));
+        errors.push(invalid(&Path::new("type"), "", &format!("has invalid value: {kind}")));
     }
     for (old, new) in
         [("firstTimestamp", "deprecatedFirstTimestamp"), ("lastTimestamp", "deprecatedLastTimestamp")]
     {
         if !text(event, &[new]).is_empty() {
-            faults.push(invalid(&Path::new(old), "", "needs to be unset"));
+            errors.push(invalid(&Path::new(old), "", "needs to be unset"));
         }
     }
     if number(event, &["deprecatedCount"]) != 0 {
-        faults.push(invalid(&Path::new("count"), "", "needs to be unset"));
+        errors.push(invalid(&Path::new("count"), "", "needs to be unset"));
     }
     if ["component", "host"].iter().any(|key| !text(event, &["deprecatedSource", key]).is_empty()) {
-        faults.push(invalid(&Path::new("source"), "", "needs to be unset"));
+        errors.push(invalid(&Path::new("source"), "", "needs to be unset"));
     }
-    faults
+    errors
 }
 
 impl Strategy for Events {
@@ -105,13 +105,13 @@ impl Strategy for Events {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = namespace_faults(object, "regarding");
-        faults.extend(strict_faults(object));
-        faults
+        let mut errors = namespace_errors(object, "regarding");
+        errors.extend(strict_errors(object));
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = namespace_faults(new, "regarding");
+        let mut errors = namespace_errors(new, "regarding");
         let fixed = [
             "regarding",
             "related",
@@ -125,10 +125,10 @@ impl Strategy for Events {
         for key in fixed {
             if new.get(key) != old.get(key) {
                 let value = new.get(key).cloned().unwrap_or_default();
-                faults.push(invalid(&Path::new(key), value, "field is immutable"));
+                errors.push(invalid(&Path::new(key), value, "field is immutable"));
             }
         }
-        faults
+        errors
     }
 
     fn allow_create_on_update(&self) -> bool {
@@ -219,10 +219,10 @@ mod tests {
             bare.as_object_mut().unwrap().remove(key);
         }
         bare["deprecatedCount"] = 1.into();
-        let faults = with(|cx| Events.validate(cx, &bare));
-        let faults: Vec<String> = faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
+        let errors = with(|cx| Events.validate(cx, &bare));
+        let errors: Vec<String> = errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
         assert_eq!(
-            faults,
+            errors,
             [
                 "action: Required value",
                 "eventTime: Required value",

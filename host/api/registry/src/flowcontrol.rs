@@ -30,7 +30,7 @@ pub(crate) fn rows() -> Vec<Resource> {
 }
 
 /// Faults of `status.conditions`.
-fn condition_faults(object: &Value) -> Vec<Cause> {
+fn condition_errors(object: &Value) -> Vec<Cause> {
     let path = Path::new("status").child("conditions");
     let mut seen = BTreeSet::new();
     let mut out = Vec::new();

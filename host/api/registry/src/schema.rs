@@ -4,8 +4,8 @@ use orlop_apimachinery::schema::{LoadError, SchemaSet};
 use std::sync::LazyLock;
 
 macro_rules! data {
-    ($folder:literal: $($name:literal)*) => {
-        &[$(include_str!(concat!("../data/", $folder, "/", $name, ".txt"))),*]
+    ($directory:literal: $($name:literal)*) => {
+        &[$(include_str!(concat!("../data/", $directory, "/", $name, ".txt"))),*]
     };
 }
 

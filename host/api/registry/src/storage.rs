@@ -32,37 +32,37 @@ pub(crate) fn rows() -> Vec<Resource> {
 const IMMUTABLE: &str = "field is immutable";
 
 /// What the parameters of a class may have together, in keys and values.
-const LONGEST_PARAMETERS: usize = 256 << 10;
-const MOST_PARAMETERS: usize = 512;
+const MAX_PARAMETERS: usize = 256 << 10;
+const MAX_PARAMETERS: usize = 512;
 
 fn flag(object: &Value, path: &[&str]) -> bool {
     crate::at(object, path).and_then(Value::as_bool).unwrap_or(false)
 }
 
 /// The name of whoever makes the volumes of a class, at `key`.
-fn provisioner(class: &Value, key: &str, faults: &mut Vec<Cause>) {
+fn provisioner(class: &Value, key: &str, errors: &mut Vec<Cause>) {
     let (name, path) = (text(class, &[key]), Path::new(key));
     if name.is_empty() {
-        faults.push(required(&path, ""));
+        errors.push(required(&path, ""));
         return;
     }
     let found = names::qualified_name(&name.to_lowercase());
-    faults.extend(found.iter().map(|why| invalid(&path, name, why)));
+    errors.extend(found.iter().map(|why| invalid(&path, name, why)));
 }
 
 /// The `parameters` of a class.
-fn parameters(class: &Value, faults: &mut Vec<Cause>) {
+fn parameters(class: &Value, errors: &mut Vec<Cause>) {
     let Some(parameters) = class.get("parameters").and_then(Value::as_object) else { return };
     let path = Path::new("parameters");
-    if parameters.len() > MOST_PARAMETERS {
-        faults.push(too_long(&path, MOST_PARAMETERS));
+    if parameters.len() > MAX_PARAMETERS {
+        errors.push(too_long(&path, MAX_PARAMETERS));
         return;
     }
     if parameters.contains_key("") {
-        faults.push(invalid(&path, "", "field can not be empty."));
+        errors.push(invalid(&path, "", "field can not be empty."));
     }
-    if length(parameters) > LONGEST_PARAMETERS {
-        faults.push(too_long(&path, LONGEST_PARAMETERS));
+    if length(parameters) > MAX_PARAMETERS {
+        errors.push(too_long(&path, MAX_PARAMETERS));
     }
 }
 
@@ -72,14 +72,14 @@ fn length(map: &serde_json::Map<String, Value>) -> usize {
 }
 
 /// The name of a CSI driver, wherever one stands.
-fn driver_name(name: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn driver_name(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     if name.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
     }
     if name.len() > names::LABEL_MAX {
-        faults.push(too_long(path, names::LABEL_MAX));
+        errors.push(too_long(path, names::LABEL_MAX));
     }
-    faults.extend(names::dns1123_subdomain(&name.to_lowercase()).iter().map(|why| invalid(path, name, why)));
+    errors.extend(names::dns1123_subdomain(&name.to_lowercase()).iter().map(|why| invalid(path, name, why)));
 }
 
 #[cfg(test)]

@@ -17,10 +17,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let began = std::time::Instant::now();
     let mut arguments = std::env::args().skip(1);
-    let (Some(folder), Some(port)) = (arguments.next(), arguments.next()) else {
+    let (Some(directory), Some(port)) = (arguments.next(), arguments.next()) else {
         return Err("usage: serve FOLDER PORT".into());
     };
-    let (folder, port) = (PathBuf::from(folder), port.parse::<u16>()?);
+    let (directory, port) = (PathBuf::from(directory), port.parse::<u16>()?);
     let local = IpAddr::from([127, 0, 0, 1]);
     let config = Config { advertise_address: local, secure_port: port, ..Config::default() };
     let names = Names {
@@ -29,8 +29,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         addresses: vec![local],
         service_ip: config.service_network.first(),
     };
-    let pki = Pki::load_or_create(&folder.join("pki"), &names)?;
-    pki.write_kubeconfig(&folder.join("admin.kubeconfig"), &format!("https://127.0.0.1:{port}"))?;
+    let pki = Pki::load_or_create(&directory.join("pki"), &names)?;
+    pki.write_kubeconfig(&directory.join("admin.kubeconfig"), &format!("https://127.0.0.1:{port}"))?;
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let parts = Parts {
         store: MemoryStore::new(tracker.clone(), cancel.clone()),

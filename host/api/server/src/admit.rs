@@ -114,12 +114,12 @@ impl<'a> Change<'a> {
             let generation = old.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
             metadata::of(new)?.insert("generation".to_owned(), (generation + 1).into());
         }
-        let mut faults = metadata::faults(row, new);
+        let mut errors = metadata::errors(row, new);
         match self {
-            Self::Create => faults.extend(strategy.validate(cx, new)),
+            Self::Create => errors.extend(strategy.validate(cx, new)),
             Self::Bind => {}
             Self::Update(part, old) => {
-                faults.extend(metadata::update_faults(new, old));
+                errors.extend(metadata::update_errors(new, old));
                 match part {
                     Part::Main => {
                         let mut found = strategy.validate_update(cx, new, old);
@@ -129,14 +129,14 @@ impl<'a> Change<'a> {
                             let before: HashSet<Cause> = strategy.validate(cx, old).into_iter().collect();
                             found.retain(|fault| !before.contains(fault));
                         }
-                        faults.extend(found);
+                        errors.extend(found);
                     }
                     Part::Status => {
-                        faults.extend(target.part_strategy().validate_status_update(cx, new, old))
+                        errors.extend(target.part_strategy().validate_status_update(cx, new, old))
                     }
                     // What a scale writes must fit the schema too.
                     Part::Field if row.custom.is_some() => {
-                        faults.extend(strategy.validate_update(cx, new, old))
+                        errors.extend(strategy.validate_update(cx, new, old))
                     }
                     Part::Field => {}
                 }
@@ -145,9 +145,9 @@ impl<'a> Change<'a> {
         if self.is_guarded()
             && let Some(id) = schema::of_kind(&row.gvk())
         {
-            orlop_registry::constraints::check(id, new, self.old(), &mut faults);
+            orlop_registry::constraints::check(id, new, self.old(), &mut errors);
         }
-        refuse(row, new, faults)
+        refuse(row, new, errors)
     }
 }
 
@@ -322,15 +322,15 @@ pub(crate) fn options(operation: Operation, query: &WriteQuery) -> Value {
 }
 
 /// 422 with all faults, where there are any.
-fn refuse(row: &Resource, object: &Value, faults: Vec<Cause>) -> Result<(), Status> {
-    if faults.is_empty() {
+fn refuse(row: &Resource, object: &Value, errors: Vec<Cause>) -> Result<(), Status> {
+    if errors.is_empty() {
         return Ok(());
     }
     let name = match metadata::text(object, "name") {
         "" => metadata::text(object, "generateName"),
         name => name,
     };
-    Err(Status::invalid(&row.gvr.group, &row.kind, name, faults))
+    Err(Status::invalid(&row.gvr.group, &row.kind, name, errors))
 }
 
 fn spec_changed(new: &Value, old: &Value) -> bool {

@@ -36,7 +36,7 @@ use tokio_util::sync::CancellationToken;
 
 const ID: &str = "audit-id";
 /// Bytes of a user agent.
-const MOST_AGENT: usize = 1024;
+const MAX_AGENT: usize = 1024;
 
 /// What is audited, and where it is told.
 #[derive(Clone, Debug)]
@@ -121,8 +121,8 @@ impl Auditor {
             uri = format!("{uri}?{}", request.raw_query);
         }
         let agent = request.header(header::USER_AGENT).unwrap_or_default();
-        let agent = match agent.get(..MOST_AGENT) {
-            Some(beginning) if agent.len() > MOST_AGENT => format!("{beginning}...TRUNCATED"),
+        let agent = match agent.get(..MAX_AGENT) {
+            Some(beginning) if agent.len() > MAX_AGENT => format!("{beginning}...TRUNCATED"),
             _ => agent.to_owned(),
         };
         let source_ips = source_ips(&request.headers, request.peer);

@@ -54,16 +54,16 @@ impl<'b> Binding<'b> {
         }
         let node = at(body, &["target", "name"]).and_then(Value::as_str).unwrap_or_default();
         let kind = at(body, &["target", "kind"]).and_then(Value::as_str).unwrap_or_default();
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = field::Path::new("target");
         if !matches!(kind, "" | "Node") {
-            faults.push(field::not_supported(&path.child("kind"), kind, &["Node", "<empty>"]));
+            errors.push(field::not_supported(&path.child("kind"), kind, &["Node", "<empty>"]));
         }
         if node.is_empty() {
-            faults.push(field::required(&path.child("name"), ""));
+            errors.push(field::required(&path.child("name"), ""));
         }
-        if !faults.is_empty() {
-            return Err(Status::invalid("", "Binding", target.name, faults));
+        if !errors.is_empty() {
+            return Err(Status::invalid("", "Binding", target.name, errors));
         }
         Ok(Self {
             node,

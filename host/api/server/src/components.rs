@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The store must confirm a read in this time.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Names of the components, with the Lease by which they are known to run.
 const COMPONENTS: [(&str, Option<&str>); 3] = [
@@ -83,7 +83,7 @@ impl Core {
                 let found = cacher.and_then(|cacher| cacher.get(&format!("kube-system/{lease}")));
                 absence(found.map(|lease| lease.object().to_value()).as_ref(), jiff::Timestamp::now())
             }
-            None => match tokio::time::timeout(PATIENCE, self.store.read_index()).await {
+            None => match tokio::time::timeout(TIMEOUT, self.store.read_index()).await {
                 Ok(Ok(_)) => None,
                 Ok(Err(error)) => Some(error.to_string()),
                 Err(_) => Some("the store does not confirm reads".to_owned()),

@@ -28,12 +28,12 @@ pub enum ConfigurationError {
         source: orlop_yaml::Error,
     },
     /// It is something else, or says something that makes no sense.
-    #[error("{}: {faults}", path.display())]
+    #[error("{}: {errors}", path.display())]
     Invalid {
         /// Which file.
         path: PathBuf,
         /// All that is wrong with it.
-        faults: String,
+        errors: String,
     },
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn read<T: DeserializeOwned + Serialize>(
     kind: &str,
     versions: &[&str],
 ) -> Result<Configuration<T>, ConfigurationError> {
-    let invalid = |faults: String| ConfigurationError::Invalid { path: path.to_owned(), faults };
+    let invalid = |errors: String| ConfigurationError::Invalid { path: path.to_owned(), errors };
     let text =
         std::fs::read(path).map_err(|source| ConfigurationError::Read { path: path.to_owned(), source })?;
     let mut value: Value = orlop_yaml::from_slice(&text)
@@ -75,9 +75,9 @@ pub(crate) fn read<T: DeserializeOwned + Serialize>(
 }
 
 /// What is wrong with an object, as one text.
-pub(crate) fn told(faults: &[Cause]) -> String {
+pub(crate) fn told(errors: &[Cause]) -> String {
     let told: Vec<String> =
-        faults.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
+        errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
     told.join(", ")
 }
 

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// How soon a definition that waits for instances with finalizers is looked at again.
 const AGAIN: Duration = Duration::from_secs(1);
 /// How long instances may take to go before the definition says that they do not.
-const PATIENCE: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
+const TIMEOUT: jiff::SignedDuration = jiff::SignedDuration::from_secs(60);
 
 /// Follows the definitions until the server is cancelled.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -245,7 +245,7 @@ async fn cleanup(core: &Core, cx: &RequestCx, row: &Row, definition: &Value) -> 
         cacher.ensure_readable(&crate::cache::Scope::All)?;
         if cacher.len() > 0 {
             let is_late =
-                waits_since(definition).is_some_and(|since| cx.now.duration_since(since) >= PATIENCE);
+                waits_since(definition).is_some_and(|since| cx.now.duration_since(since) >= TIMEOUT);
             if is_late && reason != "InstanceDeletionCheck" {
                 let why =
                     "could not confirm zero CustomResources remaining: timed out waiting for the condition";

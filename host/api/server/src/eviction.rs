@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 /// How often an eviction is tried while the pod changes.
 const ATTEMPTS: usize = 16;
 /// Evictions that the controller of budgets has not seen yet.
-const MOST_DISRUPTED: usize = 2000;
+const MAX_DISRUPTED: usize = 2000;
 const REFUSAL: &str = "Cannot evict pod as it would violate the pod's disruption budget.";
 
 /// What the budgets of a pod say.
@@ -227,7 +227,7 @@ fn spend(budget: &Value, pod: &str, now: &str) -> Result<Value, Refusal> {
         return Err(Refusal::Forbidden("pdb disruptions allowed is negative"));
     }
     let disrupted = at(budget, &["status", "disruptedPods"]).and_then(Value::as_object);
-    if disrupted.is_some_and(|d| d.len() > MOST_DISRUPTED) {
+    if disrupted.is_some_and(|d| d.len() > MAX_DISRUPTED) {
         let why = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
         return Err(Refusal::Forbidden(why));
     }

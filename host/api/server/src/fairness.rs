@@ -34,7 +34,7 @@ use std::time::Duration;
 
 /// Objects that a list reads for each of its seats, and the most that it takes.
 const OBJECTS: usize = 100;
-const MOST_SEATS: usize = 10;
+const MAX_SEATS: usize = 10;
 
 /// All levels and schemas.
 pub(crate) struct Fairness {
@@ -200,5 +200,5 @@ pub(crate) fn width(core: &Core, path: &ResourcePath, verb: &str, query: &Query)
     let count = row.and_then(|row| core.cache.cacher(&row)).map_or(0, |cacher| cacher.len());
     let limit = query.number("limit").ok().flatten().and_then(|limit| usize::try_from(limit).ok());
     let read = limit.filter(|limit| *limit > 0).map_or(count, |limit| count.min(limit));
-    read.div_ceil(OBJECTS).clamp(1, MOST_SEATS)
+    read.div_ceil(OBJECTS).clamp(1, MAX_SEATS)
 }

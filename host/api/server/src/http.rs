@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 
 /// Bytes of an unwanted body that are read before the answer is sent.
-const MOST_DRAINED: usize = 64 << 20;
+const MAX_DRAINED: usize = 64 << 20;
 /// How long unwanted bodies may take to end.
 const DRAIN: Duration = Duration::from_secs(5);
 /// A request holds its seat while its body arrives. It gets this long, plus one second for each [`MIN_BODY_RATE`] received.
@@ -265,7 +265,7 @@ async fn answer(
 /// Reads what a client still sends, within bounds.
 async fn drain(mut body: Incoming) {
     let read = async {
-        let mut left = MOST_DRAINED;
+        let mut left = MAX_DRAINED;
         while let Some(Ok(frame)) = body.frame().await {
             let length = frame.data_ref().map_or(0, Bytes::len);
             let Some(rest) = left.checked_sub(length) else { return };

@@ -142,7 +142,7 @@ pub(crate) fn carry_over(new: &mut Value, old: &Value) -> Result<(), Status> {
 }
 
 /// Faults of names, labels, annotations, finalizers and owner references.
-pub(crate) fn faults(row: &Resource, object: &Value) -> Vec<Cause> {
+pub(crate) fn errors(row: &Resource, object: &Value) -> Vec<Cause> {
     let path = field::Path::new("metadata");
     let mut out = Vec::new();
     let name = text(object, "name");
@@ -175,12 +175,12 @@ pub(crate) fn faults(row: &Resource, object: &Value) -> Vec<Cause> {
         let counted = annotations.iter().filter(|(key, _)| !large.contains(&key.as_str()));
         names::check_annotations(counted, &path.child("annotations"), &mut out);
     }
-    finalizer_faults(row, object, &path, &mut out);
-    owner_faults(meta, &path, &mut out);
+    finalizer_errors(row, object, &path, &mut out);
+    owner_errors(meta, &path, &mut out);
     out
 }
 
-fn finalizer_faults(row: &Resource, object: &Value, path: &field::Path, out: &mut Vec<Cause>) {
+fn finalizer_errors(row: &Resource, object: &Value, path: &field::Path, out: &mut Vec<Cause>) {
     let list = finalizers(object);
     // Definitions and custom objects are held by names of any form.
     let any = row.custom.is_some() || row.gvr.group == orlop_registry::apiextensions::GROUP;
@@ -209,7 +209,7 @@ fn finalizer_faults(row: &Resource, object: &Value, path: &field::Path, out: &mu
     }
 }
 
-fn owner_faults(meta: Option<&Value>, path: &field::Path, out: &mut Vec<Cause>) {
+fn owner_errors(meta: Option<&Value>, path: &field::Path, out: &mut Vec<Cause>) {
     let owners = meta.and_then(|m| m.get("ownerReferences")).and_then(Value::as_array);
     let mut controllers = 0;
     for (at, owner) in owners.into_iter().flatten().enumerate() {
@@ -239,7 +239,7 @@ fn owner_faults(meta: Option<&Value>, path: &field::Path, out: &mut Vec<Cause>) 
 }
 
 /// Faults of a change of metadata.
-pub(crate) fn update_faults(new: &Value, old: &Value) -> Vec<Cause> {
+pub(crate) fn update_errors(new: &Value, old: &Value) -> Vec<Cause> {
     if text(old, "deletionTimestamp").is_empty() {
         return Vec::new();
     }

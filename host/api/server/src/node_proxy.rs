@@ -29,7 +29,7 @@ use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
 
 /// Longest error text that is read from a node.
-const MOST_ERROR: usize = 64 * 1024;
+const MAX_ERROR: usize = 64 * 1024;
 
 /// In the `kubeletVersion` of Orlop's own nodes, whose serving certificates the cluster's CA signs.
 const ORLOP_VERSION_MARK: &str = "+orlop";
@@ -331,11 +331,8 @@ fn log_messages(
 /// What a node refused with, as a Status.
 async fn node_error(answer: Response<Incoming>) -> Status {
     let code = answer.status().as_u16();
-    let bytes = Limited::new(answer.into_body(), MOST_ERROR)
-        .collect()
-        .await
-        .map(|b| b.to_bytes())
-        .unwrap_or_default();
+    let bytes =
+        Limited::new(answer.into_body(), MAX_ERROR).collect().await.map(|b| b.to_bytes()).unwrap_or_default();
     if let Ok(status) = serde_json::from_slice::<Status>(&bytes)
         && status.status == "Failure"
     {

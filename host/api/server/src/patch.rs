@@ -64,13 +64,13 @@ impl Core {
             let creates = target.subresource.is_none();
             return self.update(cx, target, part, creates, query, &transform).await;
         }
-        let Decoded { value: patch, faults } = decode::patch(body).await?;
+        let Decoded { value: patch, errors } = decode::patch(body).await?;
         if kind == PatchType::StrategicMerge {
             check_limits(&patch)?;
         }
         let transform = |old: Option<&Value>| {
             let old = old.ok_or_else(|| target.not_found())?;
-            let mut object = patched(cx, target, kind, &patch, &faults, old, query.field_validation)?;
+            let mut object = patched(cx, target, kind, &patch, &errors, old, query.field_validation)?;
             forget_revision(&mut object, old);
             Ok(Wish { object, kind: WriteKind::Update })
         };
@@ -79,15 +79,15 @@ impl Core {
 }
 
 fn check_options(kind: PatchType, query: &WriteQuery) -> Result<(), Status> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if kind == PatchType::Apply {
         if query.field_manager.is_empty() {
-            faults.push(field::required(&field::Path::new("fieldManager"), "is required for apply patch"));
+            errors.push(field::required(&field::Path::new("fieldManager"), "is required for apply patch"));
         }
     } else if query.force.is_some() {
-        faults.push(field::forbidden(&field::Path::new("force"), "may not be specified for non-apply patch"));
+        errors.push(field::forbidden(&field::Path::new("force"), "may not be specified for non-apply patch"));
     }
-    if faults.is_empty() { Ok(()) } else { Err(Status::invalid("meta.k8s.io", "PatchOptions", "", faults)) }
+    if errors.is_empty() { Ok(()) } else { Err(Status::invalid("meta.k8s.io", "PatchOptions", "", errors)) }
 }
 
 /// The object after a JSON, merge or strategic merge patch, checked against the schema. `duplicates` are the fields that
@@ -139,8 +139,8 @@ fn patched(
     })?;
     // Of a JSON patch, these are fields of its operations.
     let prefix = if kind == PatchType::Json { "json patch " } else { "" };
-    let faults: Vec<String> = duplicates.iter().map(|d| format!("{prefix}{d}")).chain(unknown).collect();
-    decode::judge_fields(cx, &gvk, &faults, validation)?;
+    let errors: Vec<String> = duplicates.iter().map(|d| format!("{prefix}{d}")).chain(unknown).collect();
+    decode::judge_fields(cx, &gvk, &errors, validation)?;
     for (key, expected) in [("apiVersion", gvk.api_version()), ("kind", gvk.kind.to_string())] {
         if new.get(key).and_then(Value::as_str) != Some(expected.as_str()) {
             return Err(Status::bad_request(format!("the patch may not change {key}")));

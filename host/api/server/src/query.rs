@@ -138,26 +138,26 @@ impl ListQuery {
     }
 
     fn checked(mut self, matching: &str) -> Result<Self, Status> {
-        let mut faults: Vec<Cause> = Vec::new();
+        let mut errors: Vec<Cause> = Vec::new();
         let at_match = field::Path::new("resourceVersionMatch");
         let at_initial = field::Path::new("sendInitialEvents");
         match matching {
             "" => {}
             "Exact" => self.matching = Some(Match::Exact),
             "NotOlderThan" => self.matching = Some(Match::NotOlderThan),
-            other => faults.push(field::not_supported(&at_match, other, &["Exact", "NotOlderThan", ""])),
+            other => errors.push(field::not_supported(&at_match, other, &["Exact", "NotOlderThan", ""])),
         }
         if self.watch {
             match self.send_initial_events {
-                Some(_) if matching != "NotOlderThan" => faults.push(field::forbidden(
+                Some(_) if matching != "NotOlderThan" => errors.push(field::forbidden(
                     &at_match,
                     "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
                 )),
-                Some(true) if !self.bookmarks => faults.push(field::forbidden(
+                Some(true) if !self.bookmarks => errors.push(field::forbidden(
                     &at_initial,
                     "sendInitialEvents requires setting allowWatchBookmarks to true",
                 )),
-                None if !matching.is_empty() => faults.push(field::forbidden(
+                None if !matching.is_empty() => errors.push(field::forbidden(
                     &at_match,
                     "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided",
                 )),
@@ -165,33 +165,33 @@ impl ListQuery {
             }
         } else {
             if self.send_initial_events.is_some() {
-                faults.push(field::forbidden(&at_initial, "sendInitialEvents is forbidden for list"));
+                errors.push(field::forbidden(&at_initial, "sendInitialEvents is forbidden for list"));
             }
             if !matching.is_empty() {
                 if self.resource_version.is_none() {
-                    faults.push(field::forbidden(
+                    errors.push(field::forbidden(
                         &at_match,
                         "resourceVersionMatch is forbidden unless resourceVersion is provided",
                     ));
                 }
                 if !self.continue_token.is_empty() {
-                    faults.push(field::forbidden(
+                    errors.push(field::forbidden(
                         &at_match,
                         "resourceVersionMatch is forbidden when continue is provided",
                     ));
                 }
                 if self.matching == Some(Match::Exact) && self.resource_version == Some(0) {
-                    faults.push(field::forbidden(
+                    errors.push(field::forbidden(
                         &at_match,
                         "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"",
                     ));
                 }
             }
         }
-        if faults.is_empty() {
+        if errors.is_empty() {
             Ok(self)
         } else {
-            Err(Status::invalid("meta.k8s.io", "ListOptions", "", faults))
+            Err(Status::invalid("meta.k8s.io", "ListOptions", "", errors))
         }
     }
 }
@@ -237,14 +237,14 @@ impl WriteQuery {
     /// # Errors
     /// 422 with upstream's words.
     pub(crate) fn from_query(query: &Query, kind: &str) -> Result<Self, Status> {
-        let mut faults = Vec::new();
-        let dry_run = dry_run(query.all("dryRun"), &mut faults);
+        let mut errors = Vec::new();
+        let dry_run = dry_run(query.all("dryRun"), &mut errors);
         let field_validation = match query.get("fieldValidation") {
             "" | "Warn" => FieldValidation::Warn,
             "Ignore" => FieldValidation::Ignore,
             "Strict" => FieldValidation::Strict,
             other => {
-                faults.push(field::not_supported(
+                errors.push(field::not_supported(
                     &field::Path::new("fieldValidation"),
                     other,
                     &["", "Ignore", "Warn", "Strict"],
@@ -254,9 +254,9 @@ impl WriteQuery {
         };
         let field_manager = query.get("fieldManager").to_owned();
         if field_manager.len() > 128 {
-            faults.push(field::too_long(&field::Path::new("fieldManager"), 128));
+            errors.push(field::too_long(&field::Path::new("fieldManager"), 128));
         }
-        if faults.is_empty() {
+        if errors.is_empty() {
             Ok(Self {
                 dry_run,
                 field_manager,
@@ -265,15 +265,15 @@ impl WriteQuery {
                 patch_bytes: 0,
             })
         } else {
-            Err(Status::invalid("meta.k8s.io", kind, "", faults))
+            Err(Status::invalid("meta.k8s.io", kind, "", errors))
         }
     }
 }
 
 /// `dryRun=All`
-pub(crate) fn dry_run(values: &[String], faults: &mut Vec<Cause>) -> bool {
+pub(crate) fn dry_run(values: &[String], errors: &mut Vec<Cause>) -> bool {
     for value in values.iter().filter(|v| v.as_str() != "All") {
-        faults.push(field::not_supported(&field::Path::new("dryRun"), value.as_str(), &["All"]));
+        errors.push(field::not_supported(&field::Path::new("dryRun"), value.as_str(), &["All"]));
     }
     values.iter().any(|v| v == "All")
 }

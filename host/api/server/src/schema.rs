@@ -64,7 +64,7 @@ pub(crate) fn decode(kind: &Kind, json: &[u8]) -> Result<Decoded, DecodeError> {
         Some(id) => schemas().decode(id, json),
         None => {
             let mut decoded = orlop_apimachinery::schema::decode::parse_json(json)?;
-            decoded.faults.extend(normalize(kind, &mut decoded.value)?);
+            decoded.errors.extend(normalize(kind, &mut decoded.value)?);
             Ok(decoded)
         }
     }
@@ -75,8 +75,8 @@ pub(crate) fn decode_protobuf(gvk: &Gvk, raw: &[u8]) -> Result<Decoded, DecodeEr
     let broken = |message: String| DecodeError::Type { message };
     let id = of_kind(gvk).ok_or_else(|| broken(format!("{gvk} has no protobuf form")))?;
     let mut value = schemas().decode_protobuf(id, raw).map_err(|e| broken(e.to_string()))?;
-    let faults = schemas().normalize(id, &mut value)?;
-    Ok(Decoded { value, faults })
+    let errors = schemas().normalize(id, &mut value)?;
+    Ok(Decoded { value, errors })
 }
 
 const DELETE_OPTIONS: &str = "apimachinery.pkg.apis.meta.v1.DeleteOptions";
@@ -107,16 +107,16 @@ pub(crate) fn normalize(kind: &Kind, value: &mut Value) -> Result<Vec<String>, D
 }
 
 fn normalize_custom(custom: &Custom, value: &mut Value) -> Result<Vec<String>, DecodeError> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if let (Some(id), Some(meta)) =
         (schemas().by_name("apimachinery.pkg.apis.meta.v1.ObjectMeta"), value.get_mut("metadata"))
     {
         let unknown = schemas().normalize(id, meta)?;
-        faults.extend(unknown.iter().map(|f| f.replacen("field \"", "field \"metadata.", 1)));
+        errors.extend(unknown.iter().map(|f| f.replacen("field \"", "field \"metadata.", 1)));
     }
     let unknown = structural::prune(&custom.schema, value);
-    faults.extend(unknown.iter().map(|path| format!("unknown field \"{path}\"")));
-    Ok(faults)
+    errors.extend(unknown.iter().map(|path| format!("unknown field \"{path}\"")));
+    Ok(errors)
 }
 
 /// Applies the schema's static defaults.

@@ -22,7 +22,7 @@ pub fn validate_pod(pod: &mut Value) -> Result<Vec<String>, String> {
     let mut created = pod.clone();
     let cx = Context { now: jiff::Timestamp::now(), user: &UserInfo::default(), random: 0 };
     row.strategy.prepare_for_create(&cx, &mut created);
-    let mut errors = metadata::faults(row, &created);
+    let mut errors = metadata::errors(row, &created);
     errors.extend(row.strategy.validate(&cx, &created));
     if let Some(id) = schema::of_kind(&row.gvk()) {
         constraints::check(id, &created, None, &mut errors);

@@ -137,15 +137,15 @@ impl Core {
         let spec = body.get("spec").cloned().unwrap_or_else(|| json!({}));
         let audiences: Vec<String> = strings(spec.get("audiences"));
         let asked = spec.get("expirationSeconds").and_then(Value::as_i64).unwrap_or(DEFAULT_TOKEN);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = field::Path::new("spec").child("expirationSeconds");
         if asked < MIN_TOKEN {
-            faults.push(field::invalid(&path, asked, "may not specify a duration less than 10 minutes"));
+            errors.push(field::invalid(&path, asked, "may not specify a duration less than 10 minutes"));
         } else if asked > 1 << 32 {
-            faults.push(field::invalid(&path, asked, "may not specify a duration larger than 2^32 seconds"));
+            errors.push(field::invalid(&path, asked, "may not specify a duration larger than 2^32 seconds"));
         }
-        if !faults.is_empty() {
-            return Err(Status::invalid("authentication.k8s.io", "TokenRequest", target.name, faults));
+        if !errors.is_empty() {
+            return Err(Status::invalid("authentication.k8s.io", "TokenRequest", target.name, errors));
         }
         let bound = spec.get("boundObjectRef").filter(|r| r.is_object());
         let mut claim = KubernetesClaim {

@@ -57,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Long enough for a machine that is busy with other things.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Fixture {
     server: ApiServer,
@@ -65,7 +65,7 @@ struct Fixture {
     store: Arc<MemoryStore>,
     address: SocketAddr,
     cancel: CancellationToken,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Drop for Fixture {
@@ -113,7 +113,7 @@ async fn start() -> Fixture {
 }
 
 async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let local = IpAddr::from([127, 0, 0, 1]);
     let listener = TcpListener::bind((local, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -125,7 +125,7 @@ async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
         addresses: vec![local],
         service_ip: config.service_network.first(),
     };
-    let pki = Pki::load_or_create(folder.path(), &names).unwrap();
+    let pki = Pki::load_or_create(directory.path(), &names).unwrap();
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let store = MemoryStore::new(tracker.clone(), cancel.clone());
     let parts = Parts {
@@ -140,7 +140,7 @@ async fn start_with(adjust: impl FnOnce(&mut Config)) -> Fixture {
     };
     let server = ApiServer::start(config, parts).await.unwrap();
     tracker.spawn(server.serve_task(listener, pki.server_config().unwrap()));
-    Fixture { server, pki, store, address, cancel, _folder: folder }
+    Fixture { server, pki, store, address, cancel, _directory: directory }
 }
 
 impl Fixture {
@@ -222,7 +222,7 @@ impl Fixture {
             let bytes = body.collect().await.unwrap().to_bytes();
             (parts, bytes)
         };
-        let (parts, bytes) = tokio::time::timeout(PATIENCE, work).await.unwrap();
+        let (parts, bytes) = tokio::time::timeout(TIMEOUT, work).await.unwrap();
         let text = String::from_utf8_lossy(&bytes).into_owned();
         let body = serde_json::from_slice(&bytes).unwrap_or_default();
         Answer { code: parts.status.as_u16(), headers: parts.headers, text, body }
@@ -274,7 +274,7 @@ impl Events {
                 let line: Vec<u8> = self.buffer.drain(..=end).collect();
                 return Some(serde_json::from_slice(&line).unwrap());
             }
-            let frame = tokio::time::timeout(PATIENCE, self.body.frame()).await.unwrap()?;
+            let frame = tokio::time::timeout(TIMEOUT, self.body.frame()).await.unwrap()?;
             if let Ok(data) = frame.unwrap().into_data() {
                 self.buffer.extend_from_slice(&data);
             }

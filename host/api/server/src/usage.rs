@@ -18,11 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A node that takes longer is left out.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Nodes that are asked at a time.
 const AT_ONCE: usize = 64;
 /// Longest answer of a node. Hundreds of pods take a tenth of it.
-const MOST_ANSWER: usize = 4 << 20;
+const MAX_ANSWER: usize = 4 << 20;
 /// The longest time over which a node's rates go back.
 const WINDOW: &str = "20s";
 
@@ -129,7 +129,7 @@ impl Core {
         node: &str,
         measured: &[(usize, &Object)],
     ) -> Vec<(usize, Arc<Object>)> {
-        let summary = tokio::time::timeout(PATIENCE, self.summary(node)).await;
+        let summary = tokio::time::timeout(TIMEOUT, self.summary(node)).await;
         let summary =
             match summary.unwrap_or_else(|_| Err(Status::internal("the node did not answer in time"))) {
                 Ok(summary) => summary,
@@ -167,7 +167,7 @@ impl Core {
         if answer.status() != StatusCode::OK {
             return Err(Status::internal(format!("the node answered {}", answer.status())));
         }
-        let body = Limited::new(answer.into_body(), MOST_ANSWER).collect().await.map_err(internal)?;
+        let body = Limited::new(answer.into_body(), MAX_ANSWER).collect().await.map_err(internal)?;
         serde_json::from_slice(&body.to_bytes()).map_err(internal)
     }
 }

@@ -23,7 +23,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// Longest message that is taken from a client, which has nothing to say.
-const MOST_RECEIVED: usize = 4096;
+const MAX_RECEIVED: usize = 4096;
 /// How long a client may take to answer the goodbye.
 const GOODBYE: Duration = Duration::from_secs(5);
 /// Begins the subprotocol that carries a browser's token.
@@ -76,8 +76,8 @@ pub(crate) fn serve(
         let _open = record;
         let talk = async {
             let config = WebSocketConfig::default()
-                .max_message_size(Some(MOST_RECEIVED))
-                .max_frame_size(Some(MOST_RECEIVED));
+                .max_message_size(Some(MAX_RECEIVED))
+                .max_frame_size(Some(MAX_RECEIVED));
             let io = TokioIo::new(upgrade.await?);
             let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
             send(socket, messages).await.map_err(Box::<dyn std::error::Error + Send + Sync>::from)

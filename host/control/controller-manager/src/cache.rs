@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// Labels by which the objects of one resource are indexed for the sake of selectors.
-const MOST_LABELS: usize = 8;
+const MAX_LABELS: usize = 8;
 
 /// What an index finds objects by.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -230,7 +230,7 @@ impl Shared {
             return true;
         }
         let has_room =
-            indexes.iter().filter(|(known, _)| matches!(known, IndexKind::Label(_))).count() < MOST_LABELS;
+            indexes.iter().filter(|(known, _)| matches!(known, IndexKind::Label(_))).count() < MAX_LABELS;
         drop(indexes);
         if has_room {
             self.ensure_index(kind);
@@ -520,7 +520,7 @@ mod tests {
         static PODS: Gvr = Gvr::new("", "v1", "pods");
         let api = orlop_testkit::MemoryApi::new();
         let put = |namespace: &str, name: &str, value: &str| {
-            let labels: Value = (0..=MOST_LABELS).map(|at| (format!("l{at}"), value)).collect();
+            let labels: Value = (0..=MAX_LABELS).map(|at| (format!("l{at}"), value)).collect();
             let metadata = serde_json::json!({"namespace": namespace, "name": name, "labels": labels});
             let changed = api.modify(&PODS, namespace, name, |pod| pod["metadata"]["labels"] = labels);
             let pod = changed.or_else(|| api.put(&PODS, serde_json::json!({"metadata": metadata})).ok());
@@ -536,12 +536,12 @@ mod tests {
         put("there", "b", "x");
         for (value, wanted) in [("y", "a"), ("x", "ac"), ("z", "a")] {
             assert!(pods.cache.reached(put("here", "c", value)).await);
-            (0..=MOST_LABELS).for_each(|at| assert_eq!(found(&format!("l{at}=x")), wanted, "l{at}"));
+            (0..=MAX_LABELS).for_each(|at| assert_eq!(found(&format!("l{at}=x")), wanted, "l{at}"));
         }
         assert_eq!(
             [found("l0=x,l1=z"), found("l0 in (x,z)"), found("l0!=x"), found("")],
             ["", "ac", "c", "ac"]
         );
-        assert_eq!(pods.hub.indexes.read().len(), 1 + MOST_LABELS);
+        assert_eq!(pods.hub.indexes.read().len(), 1 + MAX_LABELS);
     }
 }

@@ -31,16 +31,16 @@ const MAX_WAITING: usize = 256;
 /// Bytes of one request, unless a single key needs more.
 const REQUEST: usize = 4 << 20;
 /// Failures in a row after which the plugin is asked more slowly.
-const PATIENCE: u32 = 3;
+const TIMEOUT: u32 = 3;
 /// Longest pause between two calls of a plugin that fails.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// A key with inputs of more bytes than this is not looked at again at once, so that its next look covers several changes:
 /// each look at a workload reads all its pods.
 const LARGE: usize = 32 << 10;
 /// How long it rests for each byte, and at most.
 const REST_PER_BYTE: Duration = Duration::from_micros(4);
-const LONGEST_REST: Duration = Duration::from_millis(500);
+const MAX_REST: Duration = Duration::from_millis(500);
 
 /// How long events are still written once the controller ends.
 const LAST_EVENTS: Duration = Duration::from_secs(2);
@@ -321,9 +321,9 @@ impl Controller {
             s.failures_in_a_row = in_a_row;
             s.last_failure = failure.to_string();
         });
-        if in_a_row > PATIENCE && self.spec.plugin.is_broken() {
-            let doubled = 1u32 << (in_a_row - PATIENCE).min(16);
-            tokio::time::sleep((Duration::from_millis(100) * doubled).min(LONGEST_PAUSE)).await;
+        if in_a_row > TIMEOUT && self.spec.plugin.is_broken() {
+            let doubled = 1u32 << (in_a_row - TIMEOUT).min(16);
+            tokio::time::sleep((Duration::from_millis(100) * doubled).min(MAX_PAUSE)).await;
         }
     }
 
@@ -414,5 +414,5 @@ impl Controller {
 
 /// How long a key rests whose inputs had so many bytes.
 fn rest(bytes: usize) -> Option<Duration> {
-    (bytes > LARGE).then(|| (REST_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(LONGEST_REST))
+    (bytes > LARGE).then(|| (REST_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(MAX_REST))
 }

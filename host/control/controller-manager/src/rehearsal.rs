@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// How long it may take until all watches stand. They wait for nobody outside.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What happens to an object.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ pub fn wakes(
         tokio::runtime::Builder::new_current_thread().enable_time().build().map_err(|e| e.to_string())?;
     runtime.block_on(async {
         let rehearsal = rehearse(declaration.clone(), served, before, changes);
-        tokio::time::timeout(PATIENCE, rehearsal)
+        tokio::time::timeout(TIMEOUT, rehearsal)
             .await
             .map_err(|_| "the watches do not come to stand".to_owned())?
     })

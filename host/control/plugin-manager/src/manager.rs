@@ -85,7 +85,7 @@ const STARTED: Duration = Duration::from_secs(20);
 /// How often it is looked for modules on disk that nobody refers to any more.
 const SWEEP: Duration = Duration::from_secs(10);
 /// How long users' plugins that were there at the start are waited for, where their modules are not on this node.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// See the module.
 pub(crate) struct PluginManager {
@@ -98,7 +98,7 @@ pub(crate) struct PluginManager {
     users_loaded: watch::Sender<bool>,
     complete: watch::Sender<bool>,
     changed: Arc<Notify>,
-    /// See [`PATIENCE`].
+    /// See [`TIMEOUT`].
     patience: Duration,
     /// Counts revisions and stagings of this process.
     serial: AtomicU64,
@@ -163,7 +163,7 @@ impl PluginManager {
             users_loaded: watch::Sender::new(false),
             complete: watch::Sender::new(false),
             changed: Arc::default(),
-            patience: PATIENCE,
+            patience: TIMEOUT,
             serial: AtomicU64::new(0),
             entries: Mutex::default(),
             counts: Counts::default(),

@@ -33,7 +33,7 @@ const TEMPORARY: &str = "tmp-";
 #[derive(Default)]
 pub(crate) struct ModuleStore {
     /// Without one nothing is kept.
-    folder: Option<PathBuf>,
+    directory: Option<PathBuf>,
     most: u64,
     /// There is, or was, something in the folder.
     used: AtomicBool,
@@ -58,9 +58,9 @@ struct Kept {
 }
 
 impl ModuleStore {
-    /// A store in `folder`, which is made when it is needed. Only one process may have it.
-    pub(crate) fn open(folder: PathBuf) -> Self {
-        let names = fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    /// A store in `directory`, which is made when it is needed. Only one process may have it.
+    pub(crate) fn open(directory: PathBuf) -> Self {
+        let names = fs::read_dir(&directory).into_iter().flatten().flatten().map(|entry| entry.path());
         let is_torn =
             |path: &PathBuf| name_of(path).starts_with(TEMPORARY) || name_of(path).ends_with(".new");
         for torn in names.filter(is_torn) {
@@ -68,7 +68,7 @@ impl ModuleStore {
                 tracing::warn!(path = %torn.display(), %error, "a half-written module could not be removed");
             }
         }
-        let store = Self { folder: Some(folder), most: MOST, ..Self::default() };
+        let store = Self { directory: Some(directory), most: MOST, ..Self::default() };
         store.used.store(!store.files().is_empty(), Ordering::Relaxed);
         store
     }
@@ -105,7 +105,7 @@ impl ModuleStore {
     /// Keeps what was fetched and verified. Blocks.
     pub(crate) fn keep(&self, facts: &Arc<Facts>, module: &[u8]) {
         let digest = facts.digest.to_string();
-        let (Some(folder), Some(path)) = (&self.folder, self.path(&digest)) else { return };
+        let (Some(directory), Some(path)) = (&self.directory, self.path(&digest)) else { return };
         if !facts.spec.source.is_fetched() {
             return;
         }
@@ -116,7 +116,7 @@ impl ModuleStore {
             return;
         }
         self.make_room(&state, module.len() as u64);
-        if let Err(error) = write(folder, &path, module) {
+        if let Err(error) = write(directory, &path, module) {
             tracing::warn!(path = %path.display(), %error, "a module could not be kept on disk; after a restart its source is needed");
         }
     }
@@ -179,11 +179,11 @@ impl ModuleStore {
     /// `None` for what is no digest: no other text becomes part of a path.
     fn path(&self, digest: &str) -> Option<PathBuf> {
         let hex = digest.strip_prefix("sha256:").filter(|hex| is_hex(hex))?;
-        Some(self.folder.as_ref()?.join(format!("{hex}{SUFFIX}")))
+        Some(self.directory.as_ref()?.join(format!("{hex}{SUFFIX}")))
     }
 
     fn files(&self) -> Vec<Kept> {
-        let entries = self.folder.iter().flat_map(fs::read_dir).flatten().flatten();
+        let entries = self.directory.iter().flat_map(fs::read_dir).flatten().flatten();
         let kept = entries.filter_map(|entry| {
             let path = entry.path();
             let hex = name_of(&path).strip_suffix(SUFFIX).filter(|hex| is_hex(hex))?;
@@ -228,21 +228,21 @@ fn load(path: &Path, digest: &str) -> io::Result<Vec<u8>> {
     Ok(module)
 }
 
-fn write(folder: &Path, path: &Path, module: &[u8]) -> io::Result<()> {
-    prepare(folder)?;
+fn write(directory: &Path, path: &Path, module: &[u8]) -> io::Result<()> {
+    prepare(directory)?;
     orlop_durable::write(path, module, orlop_durable::PRIVATE)
 }
 
 /// Makes the folder, for nobody else to read.
-fn prepare(folder: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    let meta = fs::symlink_metadata(folder)?;
+fn prepare(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let meta = fs::symlink_metadata(directory)?;
     if !meta.is_dir() || meta.uid() != nix::unistd::geteuid().as_raw() {
         let message = "the folder of modules must be a folder of our own user";
         return Err(io::Error::new(ErrorKind::PermissionDenied, message));
     }
     if meta.mode() & 0o777 != 0o700 {
-        fs::set_permissions(folder, Permissions::from_mode(0o700))?;
+        fs::set_permissions(directory, Permissions::from_mode(0o700))?;
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::body::Body;
 
 /// How long another machine may take to take a call, or to answer a ping.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// How often it is pinged while calls wait. etcd hangs up on those who do it twice as often.
 const PING: Duration = Duration::from_secs(10);
 
@@ -69,7 +69,7 @@ impl Endpoint {
         let Some((host, port)) = &self.remote else {
             return handshake(&builder, socket::connect(&self.name).await?).await;
         };
-        builder.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(PATIENCE);
+        builder.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(TIMEOUT);
         // A stream that nobody reads must not use up the window of the others.
         builder.initial_stream_window_size(4 << 20).initial_connection_window_size(256 << 20);
         let connected = async {
@@ -82,7 +82,7 @@ impl Endpoint {
                 None => handshake(&builder, tcp).await,
             }
         };
-        tokio::time::timeout(PATIENCE, connected).await?
+        tokio::time::timeout(TIMEOUT, connected).await?
     }
 }
 

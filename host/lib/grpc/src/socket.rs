@@ -9,14 +9,14 @@ use tokio::net::{UnixListener, UnixStream};
 
 /// A short name of `path`, good for as long as the folder is held.
 fn short(path: &Path) -> io::Result<(File, PathBuf)> {
-    let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
-    let folder = File::open(folder)?;
-    let path = Path::new(&format!("/proc/self/fd/{}", folder.as_raw_fd())).join(name);
-    Ok((folder, path))
+    let (directory, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
+    let directory = File::open(directory)?;
+    let path = Path::new(&format!("/proc/self/fd/{}", directory.as_raw_fd())).join(name);
+    Ok((directory, path))
 }
 
 pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
-    let (_folder, path) = short(path)?;
+    let (_directory, path) = short(path)?;
     UnixStream::connect(path).await
 }
 
@@ -26,7 +26,7 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
 /// `AddrInUse` where somebody does; else what the system says.
 pub fn listen(path: &Path) -> io::Result<UnixListener> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    let (_folder, path) = short(path)?;
+    let (_directory, path) = short(path)?;
     if std::os::unix::net::UnixStream::connect(&path)
         .is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused)
     {

@@ -30,14 +30,14 @@ fn path() -> Vec<PathBuf> {
 /// Whether this process can run a program by its name.
 #[must_use]
 pub fn is_on_path(name: &str) -> bool {
-    path().iter().any(|folder| folder.join(name).is_file())
+    path().iter().any(|directory| directory.join(name).is_file())
 }
 
 /// Where a program is: on the PATH, or where root would find it.
 #[must_use]
 pub fn which(name: &str) -> Option<PathBuf> {
     let usual = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin"].map(PathBuf::from);
-    path().iter().chain(&usual).map(|folder| folder.join(name)).find(|file| file.is_file())
+    path().iter().chain(&usual).map(|directory| directory.join(name)).find(|file| file.is_file())
 }
 
 /// The command that installs packages here, which are named as in Debian.

@@ -22,9 +22,9 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
 /// Longest control frame in bytes; what Kubernetes' clients send is some hundred.
-const MOST_CONTROL: u32 = 64 * 1024;
+const MAX_CONTROL: u32 = 64 * 1024;
 /// Streams of one connection that the client has not ended.
-const MOST_STREAMS: usize = 1024;
+const MAX_STREAMS: usize = 1024;
 /// Largest piece in which data is handed on, in bytes.
 const PIECE: usize = 32 * 1024;
 
@@ -170,7 +170,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
                 self.rest = Some(Rest { id, left, fin });
                 Ok(true)
             }
-            Head::Control { length, .. } if length > MOST_CONTROL => Err(SpdyError::TooLong(length)),
+            Head::Control { length, .. } if length > MAX_CONTROL => Err(SpdyError::TooLong(length)),
             Head::Control { kind, flags, length } => {
                 let mut payload = vec![0; usize::try_from(length).unwrap_or_default()];
                 self.reader.read_exact(&mut payload).await.map_err(SpdyError::Read)?;
@@ -255,7 +255,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             return Ok(());
         }
         self.last = id;
-        if self.open.len() >= MOST_STREAMS {
+        if self.open.len() >= MAX_STREAMS {
             self.send(reset(id, Reset::RefusedStream)).await;
             return Ok(());
         }

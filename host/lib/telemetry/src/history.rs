@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn a_month_is_kept_across_restarts_in_a_file_that_does_not_grow() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("history");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("history");
         for day in (0..40).filter(|day| *day != 35) {
             let history = History::open(&path).unwrap();
             for half in 0..48 {
@@ -219,8 +219,8 @@ mod tests {
     proptest! {
         #[test]
         fn damage_is_a_gap(at in 0..RECORD as u64, damage in proptest::collection::vec(1..=255_u8, 1..40), now in 0..u64::from(u32::MAX)) {
-            let folder = tempfile::tempdir().unwrap();
-            let history = History::open(&folder.path().join("history")).unwrap();
+            let directory = tempfile::tempdir().unwrap();
+            let history = History::open(&directory.path().join("history")).unwrap();
             history.add(now, &[Some(5.0)]).unwrap();
             let place = History::place(0, STEPS[0], now) + at;
             let mut bytes = vec![0; damage.len()];

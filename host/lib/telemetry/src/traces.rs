@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 /// Spans that wait for the receiver; more are dropped.
 const WAITING: usize = 8_192;
 /// Characters of a value, which a client may have chosen.
-const LONGEST_VALUE: usize = 512;
+const MAX_VALUE: usize = 512;
 
 struct Tracer {
     finished: mpsc::Sender<Box<otlp::Span>>,
@@ -212,7 +212,7 @@ impl Span {
 }
 
 fn bounded(value: impl Display) -> String {
-    value.to_string().chars().take(LONGEST_VALUE).collect()
+    value.to_string().chars().take(MAX_VALUE).collect()
 }
 
 impl Drop for Span {

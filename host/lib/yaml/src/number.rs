@@ -3,11 +3,11 @@
 use serde_json::{Number, Value};
 
 /// Up to here Go writes a float without fraction as an integer into JSON.
-const MOST_PLAIN: f64 = 1e21;
+const MAX_PLAIN: f64 = 1e21;
 
 /// A float as JSON has it after Go wrote it: `3.0` is 3. `None` for infinity and no number.
 pub(crate) fn json(float: f64) -> Option<Value> {
-    if float.fract() == 0.0 && float.abs() < MOST_PLAIN {
+    if float.fract() == 0.0 && float.abs() < MAX_PLAIN {
         // The text of a float without fraction is that of an integer.
         let text = format!("{float:.0}");
         if let Ok(whole) = text.parse::<i64>() {

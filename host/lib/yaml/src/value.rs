@@ -13,7 +13,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 /// Most of them that are reported of one document.
-const MOST_DUPLICATES: usize = 100;
+const MAX_DUPLICATES: usize = 100;
 
 /// A key that stands twice in one map; the last one counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,7 +139,7 @@ impl Document {
                 Entry::Occupied(mut entry) => {
                     let before = entry.insert(member);
                     // Writing over what was merged is what one merges for.
-                    if !is_merged && !before.is_merged && duplicates.len() < MOST_DUPLICATES {
+                    if !is_merged && !before.is_merged && duplicates.len() < MAX_DUPLICATES {
                         duplicates
                             .push(Duplicate { line: self.line_of(value), key: entry.key().to_string() });
                     }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 use std::fmt::Write;
 
 /// Longest key that may stand before its colon; the parsers' number is 1024.
-const LONGEST_KEY: usize = 1000;
+const MAX_KEY: usize = 1000;
 
 /// A value as a document.
 #[must_use]
@@ -32,7 +32,7 @@ fn map(out: &mut String, members: &Map<String, Value>, by: usize, mut begun: boo
         }
         let start = out.len();
         line(out, key);
-        if out.len() - start > LONGEST_KEY {
+        if out.len() - start > MAX_KEY {
             out.insert_str(start, "? ");
             out.push('\n');
             indent(out, by);

@@ -28,9 +28,9 @@ use tokio_util::sync::CancellationToken;
 
 const VERSION: u32 = 1;
 /// Largest record that is written or read.
-const MOST_BYTES: u64 = 8 << 20;
+const MAX_BYTES: u64 = 8 << 20;
 /// Pods that are read at most.
-const MOST_PODS: usize = 4096;
+const MAX_PODS: usize = 4096;
 /// The pod's own record.
 const POD: &str = "pod.json";
 
@@ -88,7 +88,7 @@ impl Checkpoint {
 
     fn put<T: Serialize>(&self, uid: &str, file: String, object: &T) {
         let record = match serde_json::to_vec(&Record { version: VERSION, object }) {
-            Ok(record) if record.len() as u64 <= MOST_BYTES && is_file_name(uid) => record,
+            Ok(record) if record.len() as u64 <= MAX_BYTES && is_file_name(uid) => record,
             _ => return,
         };
         self.pending.lock().entry(uid.into()).or_default().files.insert(file, record);
@@ -143,12 +143,12 @@ impl Checkpoint {
 
     /// The pods that the API had when it was last heard of.
     pub(crate) fn pods(&self) -> Vec<Arc<Object>> {
-        let Ok(folders) = fs::read_dir(&self.dir) else { return Vec::new() };
-        let records = folders.flatten().take(MOST_PODS).filter_map(|folder| {
-            let raw: Box<RawValue> = read(&folder.path().join(POD))?;
+        let Ok(directories) = fs::read_dir(&self.dir) else { return Vec::new() };
+        let records = directories.flatten().take(MAX_PODS).filter_map(|directory| {
+            let raw: Box<RawValue> = read(&directory.path().join(POD))?;
             let bytes = Bytes::from(Box::<str>::from(raw).into_string());
             let pod = Object::from_json(bytes).ok()?;
-            (folder.file_name() == pod.uid()).then(|| Arc::new(pod))
+            (directory.file_name() == pod.uid()).then(|| Arc::new(pod))
         });
         records.collect()
     }
@@ -185,7 +185,7 @@ fn write(dir: &Path, file: &str, record: &[u8]) -> io::Result<()> {
 fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     let file = File::open(path).ok()?;
     let mut text = Vec::new();
-    let parsed = file.take(MOST_BYTES + 1).read_to_end(&mut text).map_err(serde_json::Error::io);
+    let parsed = file.take(MAX_BYTES + 1).read_to_end(&mut text).map_err(serde_json::Error::io);
     match parsed.and_then(|_| serde_json::from_slice::<Record<T>>(&text)) {
         Ok(record) if record.version == VERSION => Some(record.object),
         Ok(Record { version, .. }) => {

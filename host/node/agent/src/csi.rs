@@ -171,8 +171,10 @@ impl Csi {
     /// Removes only what is empty, and nothing that a driver's pod has mounted.
     fn tidy(&self, path: &str) {
         let top = self.config.kubelet_dir.components().count() + 1;
-        for folder in Path::new(path).ancestors().take_while(|folder| folder.components().count() > top) {
-            let _ = fs::remove_dir(folder);
+        for directory in
+            Path::new(path).ancestors().take_while(|directory| directory.components().count() > top)
+        {
+            let _ = fs::remove_dir(directory);
         }
     }
 
@@ -181,7 +183,7 @@ impl Csi {
         let mut told = Vec::new();
         loop {
             tokio::time::sleep(FIRST_READ).await;
-            let left = self.release(|pod| !self.config.pod_dir(pod).exists(), 2 * drivers::PATIENCE).await;
+            let left = self.release(|pod| !self.config.pod_dir(pod).exists(), 2 * drivers::TIMEOUT).await;
             left.iter().filter(|why| !told.contains(*why)).for_each(|why| tracing::warn!("{why}"));
             told = left;
             let _ = self.report().await;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 orlop_grpc::messages! {
     RegisterRequest { version: String = 1, endpoint: String = 2, resource_name: String = 3 }
@@ -121,7 +121,7 @@ impl Devices {
 
     async fn watch(&self, resource: &str, client: &Client) -> Result<(), Status> {
         let options: Options =
-            client.call("/v1beta1.DevicePlugin/GetDevicePluginOptions", &(), PATIENCE).await?;
+            client.call("/v1beta1.DevicePlugin/GetDevicePluginOptions", &(), TIMEOUT).await?;
         let mut lists = client.watch("/v1beta1.DevicePlugin/ListAndWatch", &()).await?;
         while let Some(DeviceList { devices }) = lists.try_next().await? {
             let (all, healthy) = (
@@ -139,11 +139,11 @@ impl Devices {
 
 /// Takes registrations at `device-plugins/kubelet.sock` until `cancel`.
 pub(crate) async fn serve(shared: Arc<Shared>, cancel: tokio_util::sync::CancellationToken) {
-    let (folder, devices) = (shared.config.kubelet_dir.join("device-plugins"), shared.devices.clone());
-    let own = folder.join("kubelet.sock");
+    let (directory, devices) = (shared.config.kubelet_dir.join("device-plugins"), shared.devices.clone());
+    let own = directory.join("kubelet.sock");
     if tokio::net::UnixStream::connect(&own).await.is_err() {
         // Plugins register again when their socket goes.
-        let sockets = std::fs::read_dir(&folder)
+        let sockets = std::fs::read_dir(&directory)
             .into_iter()
             .flatten()
             .flatten()
@@ -158,7 +158,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, cancel: tokio_util::sync::Cancell
             )));
         }
         devices
-            .register(resource_name, Client::new(folder.join(endpoint.trim_start_matches('/'))))
+            .register(resource_name, Client::new(directory.join(endpoint.trim_start_matches('/'))))
             .map_err(Status::invalid_argument)?;
         Ok(Reply::one(&()))
     };
@@ -174,7 +174,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, cancel: tokio_util::sync::Cancell
 
 impl Plugin {
     async fn call<A: Message + Default>(&self, method: &str, request: &impl Message) -> Result<A, String> {
-        let answer = self.client.call(&format!("/v1beta1.DevicePlugin/{method}"), request, PATIENCE).await;
+        let answer = self.client.call(&format!("/v1beta1.DevicePlugin/{method}"), request, TIMEOUT).await;
         answer.map_err(|status| format!("{method} failed due to {}", describe(&status)))
     }
 

@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 pub enum NodeError {
     /// A folder of the agent cannot be made: permissions, or a full disk.
     #[error("cannot create {path}")]
-    Folder {
+    Directory {
         /// Which.
         path: PathBuf,
         /// Cause.
@@ -109,7 +109,7 @@ impl Node {
             let _ = std::fs::create_dir_all(config.kubelet_dir.join(name));
         }
         for path in [config.root_dir.join("pods"), config.log_dir.clone()] {
-            std::fs::create_dir_all(&path).map_err(|source| NodeError::Folder { path, source })?;
+            std::fs::create_dir_all(&path).map_err(|source| NodeError::Directory { path, source })?;
         }
         let of_logs = config.clone();
         // Only a panic ends it with an error, and that is logged.
@@ -235,7 +235,7 @@ impl Node {
             registry: registry.clone(),
             recorder: recorder.clone(),
             node_name: config.node_name.clone(),
-            path: self.runtime.image_folder().await.unwrap_or_else(|| config.root_dir.clone()),
+            path: self.runtime.image_directory().await.unwrap_or_else(|| config.root_dir.clone()),
             limits: config.image_collection,
         };
         let (node, evictor) = (shared.clone(), Evictor { node: shared.clone(), images: collector.clone() });

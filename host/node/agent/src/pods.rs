@@ -59,7 +59,7 @@ static RELIST_METRICS: LazyLock<[Histogram; 2]> = LazyLock::new(|| {
 });
 
 /// How long a starting agent waits for the API before it goes on with the pods that it knows from disk.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often a pod that waits for the end of others looks whether they have ended.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
@@ -278,7 +278,7 @@ impl Pods {
         let mut statics = self.statics.clone();
         let mut node_uid = self.node_uid.clone();
         let cancel = self.cancel.clone();
-        let mut alone = std::pin::pin!(tokio::time::sleep(PATIENCE));
+        let mut alone = std::pin::pin!(tokio::time::sleep(TIMEOUT));
         loop {
             let synced = async {
                 if self.swept || !cache.synced().await {
@@ -562,18 +562,18 @@ impl Pods {
             let update = Update { pod: Arc::new(pod), api: None };
             self.spawn(&uid, false, update, found.seed, None).gone();
         }
-        self.sweep_folders().await;
+        self.sweep_directories().await;
     }
 
     /// Folders that a crash has left behind.
-    async fn sweep_folders(&self) {
+    async fn sweep_directories(&self) {
         let config = &self.shared.config;
-        let folders = [
+        let directories = [
             (config.root_dir.join("pods"), false),
             (config.checkpoint_dir(), false),
             (config.log_dir.clone(), true),
         ];
-        for (dir, of_uid) in folders {
+        for (dir, of_uid) in directories {
             let Ok(mut entries) = tokio::fs::read_dir(&dir).await else { continue };
             while let Ok(Some(entry)) = entries.next_entry().await {
                 let name = entry.file_name().to_string_lossy().into_owned();

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 const EVERY: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 orlop_grpc::messages! {
     PluginInfo { kind: String = 1, name: String = 2, endpoint: String = 3, supported_versions: Vec<String> = 4 }
@@ -20,13 +20,14 @@ orlop_grpc::messages! {
 
 /// Looks after each socket for as long as it is there. Runs until it is dropped.
 pub(crate) async fn follow(shared: Arc<Shared>) {
-    let folder = shared.config.kubelet_dir.join("plugins_registry");
+    let directory = shared.config.kubelet_dir.join("plugins_registry");
     let (mut known, mut plugins) = (BTreeSet::new(), JoinSet::new());
     loop {
         while let Some(Ok(gone)) = plugins.try_join_next() {
             known.remove(&gone);
         }
-        for socket in std::fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        for socket in std::fs::read_dir(&directory).into_iter().flatten().flatten().map(|entry| entry.path())
+        {
             if identity(&socket).is_some() && known.insert(socket.clone()) {
                 plugins.spawn(accompany(shared.clone(), socket));
             }
@@ -72,7 +73,7 @@ async fn register(
     driver: &mut Option<(String, Client)>,
 ) -> Result<(), String> {
     let registrar = Client::new(socket);
-    let info = registrar.call("/pluginregistration.Registration/GetInfo", &(), PATIENCE).await;
+    let info = registrar.call("/pluginregistration.Registration/GetInfo", &(), TIMEOUT).await;
     let PluginInfo { kind, name, endpoint, supported_versions } = info.map_err(|e| describe(&e))?;
     let client = if endpoint.is_empty() { registrar.clone() } else { Client::new(endpoint) };
     let speaks =
@@ -91,6 +92,6 @@ async fn register(
     let status =
         RegistrationStatus { plugin_registered: done.is_ok(), error: done.clone().err().unwrap_or_default() };
     let told =
-        registrar.call("/pluginregistration.Registration/NotifyRegistrationStatus", &status, PATIENCE).await;
+        registrar.call("/pluginregistration.Registration/NotifyRegistrationStatus", &status, TIMEOUT).await;
     done.and(told.map_err(|e| describe(&e)))
 }

@@ -30,7 +30,7 @@ const SOURCE: &str = "kubernetes.io/config.source";
 const SEEN: &str = "kubernetes.io/config.seen";
 
 /// Largest manifest; upstream's number.
-pub(crate) const MOST_BYTES: u64 = 10 << 20;
+pub(crate) const MAX_BYTES: u64 = 10 << 20;
 
 const RECEIVED: &str = "received-manifests";
 
@@ -192,10 +192,10 @@ pub(crate) async fn follow(
     let mut faults: BTreeMap<PathBuf, String> = BTreeMap::new();
     let (mut watch, mut found) = (None, HashMap::new());
     let (mut more_faults, more) = (BTreeMap::new(), received(&config));
-    let more_watch = std::fs::create_dir_all(&more).and_then(|()| Watch::folder(&more)).ok();
+    let more_watch = std::fs::create_dir_all(&more).and_then(|()| Watch::directory(&more)).ok();
     loop {
         if watch.is_none() {
-            watch = Watch::folder(&dir).ok();
+            watch = Watch::directory(&dir).ok();
         }
         match read(&dir, &config, &mut faults) {
             Ok(now) => found = now,
@@ -274,9 +274,9 @@ fn is_manifest(path: &Path) -> bool {
 fn content(path: &Path) -> Result<Vec<u8>, String> {
     let mut text = Vec::new();
     let file = std::fs::File::open(path).map_err(|e| e.to_string())?;
-    file.take(MOST_BYTES + 1).read_to_end(&mut text).map_err(|e| e.to_string())?;
-    if text.len() as u64 > MOST_BYTES {
-        return Err(format!("it is larger than {MOST_BYTES} bytes"));
+    file.take(MAX_BYTES + 1).read_to_end(&mut text).map_err(|e| e.to_string())?;
+    if text.len() as u64 > MAX_BYTES {
+        return Err(format!("it is larger than {MAX_BYTES} bytes"));
     }
     Ok(text)
 }
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_folder_is_followed() {
+    async fn the_directory_is_followed() {
         let dir = tempfile::tempdir().unwrap();
         let mut config = NodeConfig::new("n", "127.0.0.1".parse().unwrap(), dir.path().join("root"));
         config.static_pod_dir = Some(dir.path().to_owned());

@@ -16,7 +16,7 @@ use std::time::Duration;
 pub(crate) static SERVICE_ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
 
 /// How long the API may take for a new token where there is an old one.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whose token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -96,7 +96,7 @@ impl Tokens {
         };
         let asked = self.request(key, now);
         let answer = match last {
-            Some(_) => tokio::time::timeout(PATIENCE, asked).await.unwrap_or(Err(TokenError::Late)),
+            Some(_) => tokio::time::timeout(TIMEOUT, asked).await.unwrap_or(Err(TokenError::Late)),
             None => asked.await,
         };
         match (answer, last) {

@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 /// Between two readings.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// A shorter time says nothing of an average.
-const LEAST_NANOS: i64 = 1_000_000_000;
+const MIN_NANOS: i64 = 1_000_000_000;
 
 /// The counters of one moment, by the id of sandbox or container; the node's has an empty one.
 type Reading = HashMap<String, CpuUsage>;
@@ -60,7 +60,7 @@ impl Usage {
             let then = reading.get(id)?;
             let nanos = u128::try_from(now.timestamp - then.timestamp).ok()?;
             let used = now.usage_core_nano_seconds.checked_sub(then.usage_core_nano_seconds)?;
-            if now.timestamp - then.timestamp < LEAST_NANOS {
+            if now.timestamp - then.timestamp < MIN_NANOS {
                 return None;
             }
             u64::try_from(u128::from(used) * 1_000_000_000 / nanos).ok()

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 /// All answers together. What finds no room is asked again.
-const MOST_BYTES: usize = 2 << 20;
+const MAX_BYTES: usize = 2 << 20;
 /// Seconds for which an answer is kept at most, as the `cache` of kubeadm's CoreDNS has it.
 const LONGEST: u32 = 30;
 
@@ -71,11 +71,11 @@ impl Answers {
         if life == 0 {
             return;
         }
-        if self.bytes + bytes > MOST_BYTES {
+        if self.bytes + bytes > MAX_BYTES {
             self.kept.retain(|_, kept| kept.is_fresh());
             self.bytes = self.kept.values().map(|kept| kept.bytes).sum();
         }
-        if self.bytes + bytes <= MOST_BYTES {
+        if self.bytes + bytes <= MAX_BYTES {
             let new = Kept { answer: answer.clone(), since: Instant::now(), life, bytes };
             let old = self.kept.insert(question.clone(), new);
             self.bytes = self.bytes + bytes - old.map_or(0, |old| old.bytes);
@@ -128,6 +128,6 @@ mod tests {
             answers.keep(&question(n), &large);
         }
         assert!(answers.get(&question(0)).is_some() && answers.get(&question(999)).is_none());
-        assert!(answers.bytes <= MOST_BYTES && answers.bytes == answers.kept.len() * size(&large));
+        assert!(answers.bytes <= MAX_BYTES && answers.bytes == answers.kept.len() * size(&large));
     }
 }

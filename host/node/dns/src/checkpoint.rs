@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const VERSION: u32 = 1;
 /// Largest file. A cluster that has more answers its pods all the same, but not without masters.
-const MOST_BYTES: u64 = 128 << 20;
+const MAX_BYTES: u64 = 128 << 20;
 
 #[derive(Deserialize, Default)]
 struct Record {
@@ -74,7 +74,7 @@ impl Sources {
 
 fn read(path: &Path) -> io::Result<Record> {
     let mut text = Vec::new();
-    File::open(path)?.take(MOST_BYTES).read_to_end(&mut text)?;
+    File::open(path)?.take(MAX_BYTES).read_to_end(&mut text)?;
     let record: Record = serde_json::from_slice(&text)?;
     if record.version == VERSION { Ok(record) } else { Err(io::Error::other("it has another version")) }
 }
@@ -129,8 +129,8 @@ mod tests {
             caches.push(cache);
         }
         let [services, slices, settings] = <[Cache; 3]>::try_from(caches).ok().unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("dns.json");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("dns.json");
         assert!(load(&path).is_none());
         Sources { services, slices, settings }.write(&path).unwrap();
         cancel.cancel();

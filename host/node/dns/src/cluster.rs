@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::watch;
 
 /// Aliases that are followed, one after the other.
-const MOST_ALIASES: usize = 8;
+const MAX_ALIASES: usize = 8;
 
 /// How far the answer to a question is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -175,7 +175,7 @@ impl Cluster {
                 Found::Alias(target) => {
                     let data = target.wire().into();
                     reply.answers.push(Record { name, kind: kind::CNAME, class: IN, ttl: TTL, data });
-                    if reply.answers.len() > MOST_ALIASES {
+                    if reply.answers.len() > MAX_ALIASES {
                         return Step::Done(Reply::failed(Code::ServerFailure));
                     }
                     if query.kind != kind::CNAME && query.kind != kind::ANY {

@@ -19,16 +19,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Longest question. Nobody who needs more has a question for us.
-const MOST_BYTES: usize = 4096;
+const MAX_BYTES: usize = 4096;
 /// What everybody takes by UDP.
-const LEAST_LIMIT: u16 = 512;
+const MIN_LIMIT: u16 = 512;
 /// Connections, of all pods and of one.
-const MOST_CONNECTIONS: (usize, usize) = (256, 32);
+const MAX_CONNECTIONS: (usize, usize) = (256, 32);
 /// How long a connection may be silent.
 const IDLE: Duration = Duration::from_secs(10);
 /// Pause after an error of a socket, and between two tries to listen.
 const PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 /// What comes of a message.
 enum Outcome {
@@ -55,7 +55,7 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn new(cluster: Cluster, forwarder: Forwarder) -> Self {
-        Self { cluster, forwarder, connections: Limits::new(MOST_CONNECTIONS.0, MOST_CONNECTIONS.1) }
+        Self { cluster, forwarder, connections: Limits::new(MAX_CONNECTIONS.0, MAX_CONNECTIONS.1) }
     }
 
     fn begin(&self, message: &[u8], by_udp: bool) -> Outcome {
@@ -65,8 +65,8 @@ impl Server {
         };
         let limit = match query.edns {
             _ if !by_udp => u16::MAX,
-            Some(Edns { size, .. }) => size.clamp(LEAST_LIMIT, UDP_SIZE),
-            None => LEAST_LIMIT,
+            Some(Edns { size, .. }) => size.clamp(MIN_LIMIT, UDP_SIZE),
+            None => MIN_LIMIT,
         };
         match self.cluster.answer(&query) {
             Step::Done(whole) => Outcome::Answer(reply(&query, &whole, limit.into())),
@@ -96,7 +96,7 @@ impl Server {
         cancel: &CancellationToken,
     ) -> Infallible {
         let socket = Arc::new(socket);
-        let mut buffer = vec![0; MOST_BYTES];
+        let mut buffer = vec![0; MAX_BYTES];
         loop {
             let (length, client) = match socket.recv_from(&mut buffer).await {
                 Ok(received) => received,
@@ -153,7 +153,7 @@ impl Server {
         let mut message = Vec::new();
         loop {
             let length = usize::from(timeout(IDLE, stream.read_u16()).await??);
-            if length > MOST_BYTES {
+            if length > MAX_BYTES {
                 return Ok(());
             }
             message.resize(length, 0);
@@ -177,11 +177,11 @@ impl Server {
                 (Err(error), _) | (_, Err(error)) => error,
             };
             // The address comes with the bridge, which a node that has just joined does not have.
-            if error.kind() != io::ErrorKind::AddrNotAvailable && pause < LONGEST_PAUSE {
+            if error.kind() != io::ErrorKind::AddrNotAvailable && pause < MAX_PAUSE {
                 tracing::warn!(address = %at, error = %ErrorChain(&error), "names cannot be answered for pods yet, trying again");
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            pause = (pause * 2).min(MAX_PAUSE);
         }
     }
 

@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 
 const PORT: u16 = 53;
 /// What is read of a `resolv.conf`; no real one comes near.
-const MOST_BYTES: u64 = 64 << 10;
+const MAX_BYTES: u64 = 64 << 10;
 /// Servers of one domain that are asked.
-const MOST_SERVERS: usize = 8;
+const MAX_SERVERS: usize = 8;
 /// How old may be what is known of the file: the host may have got other servers.
 const FRESH: Duration = Duration::from_secs(5);
 
@@ -44,7 +44,7 @@ fn server(text: &str) -> Option<SocketAddr> {
 
 fn servers(texts: &[String]) -> Result<Vec<SocketAddr>, String> {
     let one = |text: &String| server(text).ok_or_else(|| format!("`{text}` is no address of a name server"));
-    texts.iter().take(MOST_SERVERS).map(one).collect()
+    texts.iter().take(MAX_SERVERS).map(one).collect()
 }
 
 impl Settings {
@@ -84,7 +84,7 @@ fn parse(text: &str) -> Vec<SocketAddr> {
         words.next().filter(|word| *word == "nameserver")?;
         server(words.next()?.split(['#', ';']).next()?)
     };
-    let mut found: Vec<SocketAddr> = text.lines().filter_map(address).take(MOST_SERVERS).collect();
+    let mut found: Vec<SocketAddr> = text.lines().filter_map(address).take(MAX_SERVERS).collect();
     if found.is_empty() {
         found.push(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), PORT));
     }
@@ -93,7 +93,7 @@ fn parse(text: &str) -> Vec<SocketAddr> {
 
 fn read(path: &Path) -> std::io::Result<Vec<SocketAddr>> {
     let mut text = Vec::new();
-    std::fs::File::open(path)?.take(MOST_BYTES).read_to_end(&mut text)?;
+    std::fs::File::open(path)?.take(MAX_BYTES).read_to_end(&mut text)?;
     Ok(parse(&String::from_utf8_lossy(&text)))
 }
 

@@ -28,8 +28,8 @@ const LOOK: Duration = Duration::from_secs(2);
 /// How often the objects that a master keeps are looked for.
 const RESYNC: Duration = Duration::from_mins(5);
 /// As many as a Gateway's status takes, and an EndpointSlice.
-const MOST_ADDRESSES: usize = 16;
-const MOST_ENDPOINTS: usize = 1000;
+const MAX_ADDRESSES: usize = 16;
+const MAX_ENDPOINTS: usize = 1000;
 
 /// Whether this master is the one that writes.
 pub type Leads = Box<dyn Fn() -> bool + Send + Sync>;
@@ -255,15 +255,13 @@ impl Controller<'_> {
             .map(|service| service.to_value())
             .unwrap_or_default();
         if front.is_object() {
-            findings.front(&front, &ready.clone().take(MOST_ENDPOINTS).collect::<Vec<_>>());
+            findings.front(&front, &ready.clone().take(MAX_ENDPOINTS).collect::<Vec<_>>());
         }
         let given = items(&front["status"]["loadBalancer"]["ingress"]).filter_map(|one| {
             ["ip", "hostname"].into_iter().find_map(|field| Some(json!({ field: one.get(field)? })))
         });
-        match given.take(MOST_ADDRESSES).collect::<Vec<_>>() {
-            none if none.is_empty() => {
-                ready.take(MOST_ADDRESSES).map(|(_, ip)| json!({ "ip": ip })).collect()
-            }
+        match given.take(MAX_ADDRESSES).collect::<Vec<_>>() {
+            none if none.is_empty() => ready.take(MAX_ADDRESSES).map(|(_, ip)| json!({ "ip": ip })).collect(),
             given => given,
         }
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Bytes of the longest header in text, and of the longest binary one that is read.
-const LONGEST_LINE: usize = 107;
+const MAX_LINE: usize = 107;
 const LONGEST: usize = 4096;
 
 /// Reads the header and not a byte more. Returns the client, which is `peer` for a health check; `None` where there is no header.
@@ -24,7 +24,7 @@ pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin), peer: IpAddr) ->
             _ => peer,
         });
     }
-    while header.starts_with(b"PROXY ") && !header.ends_with(b"\n") && header.len() < LONGEST_LINE {
+    while header.starts_with(b"PROXY ") && !header.ends_with(b"\n") && header.len() < MAX_LINE {
         header.push(stream.read_u8().await.ok()?);
     }
     if !header.is_ascii() || !header.ends_with(b"\r\n") {

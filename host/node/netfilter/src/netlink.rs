@@ -31,7 +31,7 @@ pub(crate) const NESTED: u16 = 0x8000;
 const BUFFER: usize = 64 << 10;
 
 /// The kernel answers at once; this only bounds what cannot be foreseen.
-const PATIENCE_SECONDS: i64 = 5;
+const TIMEOUT_SECONDS: i64 = 5;
 
 const NFNL_SUBSYS_NFTABLES: u16 = 10;
 const NFT_MSG_GETGEN: u16 = 16;
@@ -70,7 +70,7 @@ impl Socket {
             SockProtocol::NetlinkNetFilter,
         )?;
         bind(fd.as_raw_fd(), &NetlinkAddr::new(0, 0))?;
-        setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::new(PATIENCE_SECONDS, 0))?;
+        setsockopt(&fd, sockopt::ReceiveTimeout, &TimeVal::new(TIMEOUT_SECONDS, 0))?;
         Ok(Self { fd, sequence: Cell::new(0) })
     }
 

@@ -20,7 +20,7 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 const CHECK: Duration = Duration::from_secs(5);
 
 /// Longest pause between two tries to write the rules.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// Enforces the NetworkPolicies for the pods of one node.
 pub struct PolicyController {
@@ -95,8 +95,7 @@ async fn work(shared: &Shared, watches: &mut Watches) {
             Err(error) => {
                 tracing::error!(error = %ErrorChain(&error), "the rules of network policies could not be applied, trying again");
                 applied.is_known = false;
-                let pause =
-                    Duration::from_millis(200).saturating_mul(1 << failures.min(8)).min(LONGEST_PAUSE);
+                let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(8)).min(MAX_PAUSE);
                 failures = failures.saturating_add(1);
                 tokio::time::sleep(pause).await;
                 continue;

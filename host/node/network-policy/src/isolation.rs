@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 /// How long a pod waits for its policies. One that the API does not know, such as a static pod, waits for nothing else.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A pod must not start yet. Retryable.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +58,7 @@ impl Isolation {
                 }
             }
         };
-        if tokio::time::timeout(PATIENCE, isolated).await.is_err() {
+        if tokio::time::timeout(TIMEOUT, isolated).await.is_err() {
             let revision = *applied.borrow();
             let holds = self.0.state.lock().holds(&key, revision);
             match holds {

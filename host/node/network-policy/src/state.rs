@@ -16,10 +16,10 @@ use std::net::Ipv4Addr;
 pub(crate) type Key = (Box<str>, Box<str>);
 
 /// Beyond so many namespaces the pods of all are watched at once.
-const MOST_NAMESPACES: usize = 16;
+const MAX_NAMESPACES: usize = 16;
 
 /// Longest comment of a rule.
-const LONGEST_COMMENT: usize = 255;
+const MAX_COMMENT: usize = 255;
 
 /// Which pods of the cluster the rules of this node need.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -252,7 +252,7 @@ impl State {
                 }
             }
         }
-        if all.len() > MOST_NAMESPACES { Needed::All } else { Needed::Of(all) }
+        if all.len() > MAX_NAMESPACES { Needed::All } else { Needed::Of(all) }
     }
 
     /// Brings the rules up to date.
@@ -301,7 +301,7 @@ impl State {
                     continue;
                 };
                 let comment = format!("{}/{}", key.0, key.1);
-                let end = if comment.len() > LONGEST_COMMENT {
+                let end = if comment.len() > MAX_COMMENT {
                     format!("-g {chain}")
                 } else {
                     format!("-m comment --comment \"{comment}\" -g {chain}")

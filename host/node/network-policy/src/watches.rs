@@ -18,7 +18,7 @@ const PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// How long new watches may take before the rules are written without what they would tell: masters that do not answer must
 /// not keep what is known from being enforced.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One thing to watch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,7 +134,7 @@ impl Watches {
                 watch.cache.synced().await;
             }
         };
-        tokio::time::timeout(PATIENCE, all).await.is_ok()
+        tokio::time::timeout(TIMEOUT, all).await.is_ok()
     }
 
     fn watch(&mut self, subject: Subject) {

@@ -72,7 +72,7 @@ pub(crate) struct Lease {
 /// All leases.
 #[derive(Debug)]
 pub(crate) struct Addresses {
-    folder: PathBuf,
+    directory: PathBuf,
     cidr: Cidr,
     leases: BTreeMap<Ipv4Addr, Lease>,
     by_pod: BTreeMap<String, Ipv4Addr>,
@@ -80,14 +80,14 @@ pub(crate) struct Addresses {
 }
 
 impl Addresses {
-    /// Reads the leases in `folder`, which is made where it is missing. New ones are of `cidr`; those
+    /// Reads the leases in `directory`, which is made where it is missing. New ones are of `cidr`; those
     /// of the networks `former` are kept. Other files are removed: nothing else has business in the
     /// folder.
-    pub(crate) fn load(folder: &Path, cidr: Cidr, former: &[Cidr]) -> io::Result<Self> {
-        fs::create_dir_all(folder)?;
+    pub(crate) fn load(directory: &Path, cidr: Cidr, former: &[Cidr]) -> io::Result<Self> {
+        fs::create_dir_all(directory)?;
         let mut leases = BTreeMap::new();
         let mut by_pod = BTreeMap::new();
-        for file in fs::read_dir(folder)? {
+        for file in fs::read_dir(directory)? {
             let file = file?;
             if file.file_name() == remembered::FILE {
                 continue;
@@ -113,7 +113,7 @@ impl Addresses {
         }
         // After the highest address in use: an address should rest before it is used again.
         let next = leases.keys().rev().find_map(|a| cidr.number(*a)).map_or(0, |n| n + 1);
-        Ok(Self { folder: folder.to_owned(), cidr, leases, by_pod, next })
+        Ok(Self { directory: directory.to_owned(), cidr, leases, by_pod, next })
     }
 
     /// The network of new addresses.
@@ -175,7 +175,7 @@ impl Addresses {
     /// Forgets a pod; its lease, where it had one.
     pub(crate) fn release(&mut self, pod: &str) -> io::Result<Option<Lease>> {
         let Some(address) = self.of(pod) else { return Ok(None) };
-        match fs::remove_file(self.folder.join(address.to_string())) {
+        match fs::remove_file(self.directory.join(address.to_string())) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(e) => return Err(e),
@@ -186,7 +186,7 @@ impl Addresses {
 
     fn write(&self, address: Ipv4Addr, lease: &Lease) -> io::Result<()> {
         // Not synced: no pod's interface survives a power cut, and `load` removes a damaged lease.
-        let path = self.folder.join(address.to_string());
+        let path = self.directory.join(address.to_string());
         orlop_durable::write_unsynced(path, serde_json::to_vec(lease)?, orlop_durable::PUBLIC)
     }
 }
@@ -197,9 +197,9 @@ mod tests {
 
     #[test]
     fn addresses_survive_and_come_back() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let cidr: Cidr = "10.9.8.0/29".parse().unwrap();
-        let mut a = Addresses::load(folder.path(), cidr, &[]).unwrap();
+        let mut a = Addresses::load(directory.path(), cidr, &[]).unwrap();
         let first = a.take("ns/a").unwrap().unwrap();
         assert_eq!(first, Ipv4Addr::new(10, 9, 8, 2));
         assert_eq!(a.take("ns/a").unwrap(), Some(first), "the same pod, the same address");
@@ -208,13 +208,13 @@ mod tests {
         a.release("ns/a").unwrap();
         assert_ne!(a.take("ns/c").unwrap(), Some(first), "a released address rests");
         // Another process, after a crash in the middle of a write.
-        fs::write(folder.path().join("10.9.8.6.new"), "{").unwrap();
-        fs::write(folder.path().join("10.9.8.5"), "").unwrap();
+        fs::write(directory.path().join("10.9.8.6.new"), "{").unwrap();
+        fs::write(directory.path().join("10.9.8.5"), "").unwrap();
         let ports =
             vec![HostPort { protocol: Protocol::Tcp, host_ip: None, host_port: 80, container_port: 8080 }];
         assert!(a.set_host_ports("ns/b", ports.clone()).unwrap());
         assert!(!a.set_host_ports("ns/x", vec![]).unwrap());
-        let mut a = Addresses::load(folder.path(), cidr, &[]).unwrap();
+        let mut a = Addresses::load(directory.path(), cidr, &[]).unwrap();
         assert_eq!(a.of("ns/b"), Some(second));
         assert_eq!(a.iter().find(|(_, l)| l.pod == "ns/b").unwrap().1.host_ports, ports);
         let mut taken = vec![a.take("d").unwrap(), a.take("e").unwrap(), a.take("f").unwrap()];
@@ -227,33 +227,34 @@ mod tests {
     }
     #[test]
     fn pods_keep_their_addresses_when_the_network_moves() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let (old, new): (Cidr, Cidr) = ("10.9.9.0/29".parse().unwrap(), "10.9.8.0/29".parse().unwrap());
-        let mut a = Addresses::load(folder.path(), old, &[]).unwrap();
+        let mut a = Addresses::load(directory.path(), old, &[]).unwrap();
         let first = a.take("a").unwrap().unwrap();
-        remembered::remember(folder.path(), old).unwrap();
+        remembered::remember(directory.path(), old).unwrap();
         a.move_to(new);
         assert_eq!(a.take("a").unwrap(), Some(first));
         assert_eq!(a.take("b").unwrap(), Some(new.pod(0)));
         assert_eq!(a.moved().collect::<Vec<_>>(), [(first, "a")]);
-        let a = Addresses::load(folder.path(), new, &[old]).unwrap();
+        let a = Addresses::load(directory.path(), new, &[old]).unwrap();
         assert_eq!((a.of("a"), a.of("b"), a.next), (Some(first), Some(new.pod(0)), 1));
-        assert_eq!(remembered::pod_cidr(folder.path()), Some(old), "which is no lease, and stays");
-        let a = Addresses::load(folder.path(), new, &[]).unwrap();
+        assert_eq!(remembered::pod_cidr(directory.path()), Some(old), "which is no lease, and stays");
+        let a = Addresses::load(directory.path(), new, &[]).unwrap();
         assert_eq!(a.of("a"), None);
     }
 
     #[test]
     fn files_of_format_1_are_read() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let lease =
             r#"{"version":1,"pod":"a","hostPorts":[{"protocol":"TCP","hostPort":80,"containerPort":8080}]}"#;
-        fs::write(folder.path().join("10.9.8.3"), lease).unwrap();
-        fs::write(folder.path().join(remembered::FILE), r#"{"version":1,"podCIDR":"10.9.8.0/29"}"#).unwrap();
-        let cidr = remembered::pod_cidr(folder.path()).unwrap();
-        let addresses = Addresses::load(folder.path(), cidr, &[]).unwrap();
+        fs::write(directory.path().join("10.9.8.3"), lease).unwrap();
+        fs::write(directory.path().join(remembered::FILE), r#"{"version":1,"podCIDR":"10.9.8.0/29"}"#)
+            .unwrap();
+        let cidr = remembered::pod_cidr(directory.path()).unwrap();
+        let addresses = Addresses::load(directory.path(), cidr, &[]).unwrap();
         assert_eq!(addresses.lease("a").unwrap().host_ports[0].container_port, 8080);
-        fs::write(folder.path().join(remembered::FILE), "").unwrap();
-        assert_eq!(remembered::pod_cidr(folder.path()), None);
+        fs::write(directory.path().join(remembered::FILE), "").unwrap();
+        assert_eq!(remembered::pod_cidr(directory.path()), None);
     }
 }

@@ -20,15 +20,15 @@ struct Remembered {
 }
 
 /// The podCIDR that the node had last.
-pub(crate) fn pod_cidr(folder: &Path) -> Option<Cidr> {
-    let text = fs::read(folder.join(FILE)).ok()?;
+pub(crate) fn pod_cidr(directory: &Path) -> Option<Cidr> {
+    let text = fs::read(directory.join(FILE)).ok()?;
     let remembered: Remembered = serde_json::from_slice(&text).ok()?;
     (remembered.version == 1).then(|| remembered.pod_cidr.parse().ok())?
 }
 
 /// Remembers the podCIDR.
-pub(crate) fn remember(folder: &Path, pod_cidr: Cidr) -> io::Result<()> {
-    orlop_durable::create_dir_all(folder, 0o755)?;
+pub(crate) fn remember(directory: &Path, pod_cidr: Cidr) -> io::Result<()> {
+    orlop_durable::create_dir_all(directory, 0o755)?;
     let text = serde_json::to_vec(&Remembered { version: 1, pod_cidr: pod_cidr.to_string() })?;
-    orlop_durable::write(folder.join(FILE), text, orlop_durable::PUBLIC)
+    orlop_durable::write(directory.join(FILE), text, orlop_durable::PUBLIC)
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Longest pause between two tries to write the rules.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// What an Ethernet carries.
 const ETHERNET_MTU: u32 = 1500;
@@ -233,7 +233,7 @@ impl Worker {
     /// again by [`Worker::look_after`].
     async fn write_rules(&mut self) -> Result<(), NetfilterError> {
         let all = !std::mem::replace(&mut self.written, false);
-        let pause = Duration::from_secs(1).saturating_mul(1 << self.failures.min(5)).min(LONGEST_PAUSE);
+        let pause = Duration::from_secs(1).saturating_mul(1 << self.failures.min(5)).min(MAX_PAUSE);
         self.look_at = Instant::now() + pause;
         self.failures = self.failures.saturating_add(1);
         let networks = Networks {

@@ -331,7 +331,7 @@ fn rules_come_back_with_the_legacy_backend() {
     let programs = tempfile::tempdir().unwrap();
     for name in ["iptables", "iptables-save", "iptables-restore"] {
         let legacy = name.replace("iptables", "iptables-legacy");
-        let found = ["/usr/sbin", "/sbin", "/usr/bin"].map(|folder| Path::new(folder).join(&legacy));
+        let found = ["/usr/sbin", "/sbin", "/usr/bin"].map(|directory| Path::new(directory).join(&legacy));
         let found =
             found.iter().find(|file| file.exists()).expect("the package iptables brings both backends");
         symlink(found, programs.path().join(name)).unwrap();

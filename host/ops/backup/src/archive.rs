@@ -11,9 +11,9 @@ use std::path::Path;
 /// The first file of each archive.
 const MANIFEST: &str = "backup.json";
 pub(crate) const FORMAT: u32 = 1;
-pub(crate) const MOST_FILES: usize = 10_000;
+pub(crate) const MAX_FILES: usize = 10_000;
 /// Of all files together.
-pub(crate) const MOST_BYTES: u64 = 64 << 30;
+pub(crate) const MAX_BYTES: u64 = 64 << 30;
 
 /// What a backup says of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,10 +39,10 @@ pub(crate) fn is_plain(name: &str) -> bool {
 }
 
 /// A new file of a backup, for its owner alone. Its name comes from outside.
-pub(crate) fn create(folder: &Path, name: &str) -> Result<File> {
+pub(crate) fn create(directory: &Path, name: &str) -> Result<File> {
     ensure!(is_plain(name), "no file of a backup is called {name:?}");
-    let path = folder.join(name);
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(folder));
+    let path = directory.join(name);
+    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(directory));
     made.and_then(|()| File::options().write(true).create_new(true).mode(0o600).open(&path))
         .with_context(|| format!("cannot write {}", path.display()))
 }
@@ -89,12 +89,12 @@ pub(crate) fn unpack(file: &Path, secret: Option<&Secret>, to: &Path) -> Result<
         (false, Some(_)) => bail!("it is not encrypted; leave out --key if it is yours"),
         (false, None) => Box::new(file),
     };
-    let mut archive = tar::Archive::new(zstd::Decoder::new(plain)?.take(MOST_BYTES));
+    let mut archive = tar::Archive::new(zstd::Decoder::new(plain)?.take(MAX_BYTES));
     let (mut manifest, mut long_name) = (None, None);
     // Raw, so that no header says how much is to be held in memory.
     for (count, entry) in archive.entries()?.raw(true).enumerate() {
         let mut entry = entry?;
-        ensure!(count < 2 * MOST_FILES, "it has more than {MOST_FILES} files");
+        ensure!(count < 2 * MAX_FILES, "it has more than {MAX_FILES} files");
         let name =
             long_name.take().unwrap_or_else(|| String::from_utf8_lossy(&entry.path_bytes()).into_owned());
         match entry.header().entry_type() {
@@ -130,7 +130,7 @@ mod tests {
     use proptest::prelude::*;
     use std::io::Write;
 
-    fn packed(folder: &Path, module: &str) -> (Manifest, Vec<u8>) {
+    fn packed(directory: &Path, module: &str) -> (Manifest, Vec<u8>) {
         let manifest = Manifest {
             format: FORMAT,
             cluster: "c".into(),
@@ -139,10 +139,10 @@ mod tests {
             master: "m".into(),
         };
         for name in ["store.snap", module] {
-            create(&folder.join("files"), name).unwrap().write_all(name.as_bytes()).unwrap();
+            create(&directory.join("files"), name).unwrap().write_all(name.as_bytes()).unwrap();
         }
-        pack(&manifest, &folder.join("files"), &folder.join("archive"), None).unwrap();
-        (manifest, fs::read(folder.join("archive")).unwrap())
+        pack(&manifest, &directory.join("files"), &directory.join("archive"), None).unwrap();
+        (manifest, fs::read(directory.join("archive")).unwrap())
     }
 
     fn unpacked(bytes: &[u8]) -> (tempfile::TempDir, Result<Manifest>) {

@@ -23,7 +23,7 @@ use tokio::sync::Mutex;
 const PART: usize = 1 << 20;
 /// A backup that nobody asks for so long is forgotten: it keeps the store from freeing room.
 const IDLE: Duration = Duration::from_secs(60);
-const MOST_SESSIONS: usize = 4;
+const MAX_SESSIONS: usize = 4;
 
 /// What a master has beside its store.
 pub struct Belongings {
@@ -146,10 +146,10 @@ impl Giver {
         let keys = orlop_pki::shared_files(&own.pki)?;
         files.extend(keys.into_iter().map(|(name, key)| (format!("{PKI}/{name}"), text(key.into_bytes()))));
         files.extend(own.encryption.clone().map(|file| (ENCRYPTION.to_owned(), Content::Path(file))));
-        for (name, folder) in [(POLICIES, own.policies.as_ref()), (MODULES, Some(&own.modules))] {
-            let Some(folder) = folder.filter(|folder| folder.exists()) else { continue };
-            for entry in
-                std::fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))?
+        for (name, directory) in [(POLICIES, own.policies.as_ref()), (MODULES, Some(&own.modules))] {
+            let Some(directory) = directory.filter(|directory| directory.exists()) else { continue };
+            for entry in std::fs::read_dir(directory)
+                .with_context(|| format!("cannot read {}", directory.display()))?
             {
                 let entry = entry?;
                 let name = format!("{name}/{}", entry.file_name().to_string_lossy());
@@ -170,7 +170,7 @@ impl Giver {
 
     async fn keep(&self, files: VecDeque<(String, Content)>) -> Result<String, Status> {
         let (id, mut sessions) = (format!("{:032x}", rand::random::<u128>()), self.sessions.lock().await);
-        if sessions.len() >= MOST_SESSIONS {
+        if sessions.len() >= MAX_SESSIONS {
             return Err(Status::failure(
                 Reason::Conflict,
                 "other backups are being taken; try again in two minutes",

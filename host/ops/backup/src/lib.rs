@@ -54,15 +54,15 @@ pub async fn take(
     secret: Option<&Secret>,
     work: &Path,
 ) -> Result<(Entry, Contents)> {
-    let folder = scratch(work)?;
-    let (files, packed) = (folder.path().join("files"), folder.path().join("archive"));
+    let directory = scratch(work)?;
+    let (files, packed) = (directory.path().join("files"), directory.path().join("archive"));
     let manifest = source::fetch(source, &files).await?;
     let entry = Entry::of(&manifest, secret.is_some());
     let (to, key) = (packed.clone(), secret.cloned());
     tokio::task::spawn_blocking(move || archive::pack(&manifest, &files, &to, key.as_ref())).await??;
     let entry = Entry { bytes: packed.metadata()?.len(), ..entry };
     shelf.put(&entry.name, &packed).await?;
-    drop(folder);
+    drop(directory);
     match async { Unpacked::fetch(shelf, &entry.name, secret, work).await?.verify().await }.await {
         Ok(contents) => Ok((entry, contents)),
         Err(error) => {

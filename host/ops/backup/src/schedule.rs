@@ -16,7 +16,7 @@ pub const STATUS: (&str, &str) = ("kube-system", "orlop-backup");
 /// Longest time between two looks at the clock.
 const LOOK: Duration = Duration::from_secs(5);
 /// The pause after a failure doubles up to this.
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// When backups are taken, and what becomes of them.
 pub struct Plan {
@@ -49,7 +49,7 @@ impl Plan {
                     tracing::error!(error, "no backup was taken; trying again");
                     self.tell(api, None, &error).await;
                     tokio::time::sleep(pause).await;
-                    pause = LONGEST_PAUSE.min(2 * pause);
+                    pause = MAX_PAUSE.min(2 * pause);
                 }
             }
         }
@@ -61,7 +61,7 @@ impl Plan {
         let cluster = crate::source::cluster(source).await?;
         let (all, now) = (self.shelf.list().await?, Timestamp::now());
         // One of a clock that was far ahead must not end all backups.
-        let horizon = now.saturating_add(LONGEST_PAUSE).unwrap_or(now);
+        let horizon = now.saturating_add(MAX_PAUSE).unwrap_or(now);
         let last = all.iter().rfind(|entry| entry.cluster == cluster && entry.time < horizon);
         if let Some(due) = last.map(next).filter(|due| *due > now) {
             return Ok(due);

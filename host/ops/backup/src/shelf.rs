@@ -50,7 +50,7 @@ impl Entry {
 }
 
 enum Place {
-    Folder(PathBuf),
+    Directory(PathBuf),
     Bucket(Box<Bucket>),
 }
 
@@ -79,7 +79,7 @@ impl Shelf {
             Some((scheme, _)) => {
                 bail!("backups lie in a folder or in s3://BUCKET/PREFIX, not in {scheme}://")
             }
-            None => Place::Folder(std::path::absolute(said).context("name a folder for backups")?),
+            None => Place::Directory(std::path::absolute(said).context("name a folder for backups")?),
         };
         Ok(Self { place, said: said.trim_end_matches('/').to_owned() })
     }
@@ -89,9 +89,9 @@ impl Shelf {
     /// # Errors
     /// Where there is none, or the shelf has those of several clusters.
     pub async fn find(said: &str) -> Result<(Self, String)> {
-        let (folder, name) = said.rsplit_once('/').unwrap_or((".", said));
+        let (directory, name) = said.rsplit_once('/').unwrap_or((".", said));
         if Path::new(said).is_file() || [PLAIN, ENCRYPTED].iter().any(|ending| name.ends_with(ending)) {
-            return Ok((Self::open(&format!("{folder}/"))?, name.to_owned()));
+            return Ok((Self::open(&format!("{directory}/"))?, name.to_owned()));
         }
         let shelf = Self::open(said)?;
         let mut all = shelf.list().await?;
@@ -116,8 +116,8 @@ impl Shelf {
     pub async fn list(&self) -> Result<Vec<Entry>> {
         let files = match &self.place {
             Place::Bucket(bucket) => bucket.list().await,
-            Place::Folder(folder) if matches!(folder.try_exists(), Ok(false)) => Ok(Vec::new()),
-            Place::Folder(folder) => fs::read_dir(folder).map_err(Into::into).map(|all| {
+            Place::Directory(directory) if matches!(directory.try_exists(), Ok(false)) => Ok(Vec::new()),
+            Place::Directory(directory) => fs::read_dir(directory).map_err(Into::into).map(|all| {
                 let one =
                     |it: fs::DirEntry| Some((it.file_name().into_string().ok()?, it.metadata().ok()?.len()));
                 all.flatten().filter_map(one).collect()
@@ -134,12 +134,12 @@ impl Shelf {
     pub(crate) async fn put(&self, name: &str, file: &Path) -> Result<()> {
         let put = match &self.place {
             Place::Bucket(bucket) => bucket.put(name, file).await,
-            Place::Folder(folder) => {
-                let (folder, name, file) = (folder.clone(), name.to_owned(), file.to_owned());
+            Place::Directory(directory) => {
+                let (directory, name, file) = (directory.clone(), name.to_owned(), file.to_owned());
                 let copy = move || {
-                    orlop_durable::create_dir_all(&folder, 0o700)?;
+                    orlop_durable::create_dir_all(&directory, 0o700)?;
                     let mut part =
-                        orlop_durable::StagedFile::create(folder.join(name), orlop_durable::PRIVATE)?;
+                        orlop_durable::StagedFile::create(directory.join(name), orlop_durable::PRIVATE)?;
                     std::io::copy(&mut File::open(file)?, &mut part)?;
                     Ok(part.commit()?)
                 };
@@ -153,7 +153,7 @@ impl Shelf {
     pub(crate) async fn get(&self, name: &str, copy: &Path) -> Result<PathBuf> {
         let got = match &self.place {
             Place::Bucket(bucket) => bucket.get(name, copy).await.map(|()| copy.to_owned()),
-            Place::Folder(folder) => folder.join(name).canonicalize().map_err(Into::into),
+            Place::Directory(directory) => directory.join(name).canonicalize().map_err(Into::into),
         };
         got.with_context(|| format!("cannot read {self}/{name}"))
     }
@@ -161,7 +161,7 @@ impl Shelf {
     pub(crate) async fn remove(&self, name: &str) -> Result<()> {
         let removed = match &self.place {
             Place::Bucket(bucket) => bucket.remove(name).await,
-            Place::Folder(folder) => fs::remove_file(folder.join(name)).map_err(Into::into),
+            Place::Directory(directory) => fs::remove_file(directory.join(name)).map_err(Into::into),
         };
         removed.with_context(|| format!("cannot remove {self}/{name}"))
     }

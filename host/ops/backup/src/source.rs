@@ -1,6 +1,6 @@
 //! The files of a backup on their way from a master: a POST to [`PATH`] begins, and each further one gives the next part.
 
-use crate::archive::{MOST_BYTES, MOST_FILES, Manifest, create};
+use crate::archive::{MAX_BYTES, MAX_FILES, Manifest, create};
 use anyhow::{Context, Result, bail, ensure};
 use async_trait::async_trait;
 use base64::Engine;
@@ -67,8 +67,8 @@ pub(crate) async fn cluster(source: &dyn Source) -> Result<String> {
         .context("the master's answer cannot be read")
 }
 
-/// Writes all files into `folder`.
-pub(crate) async fn fetch(source: &dyn Source, folder: &Path) -> Result<Manifest> {
+/// Writes all files into `directory`.
+pub(crate) async fn fetch(source: &dyn Source, directory: &Path) -> Result<Manifest> {
     let unread = "the master's answer cannot be read";
     let Begun { session, manifest } =
         serde_json::from_value(source.ask(&json!(Ask::Begin)).await?).context(unread)?;
@@ -81,13 +81,13 @@ pub(crate) async fn fetch(source: &dyn Source, folder: &Path) -> Result<Manifest
             Some((name, out)) if name == file => out,
             _ => {
                 files += 1;
-                create(folder, &file)?
+                create(directory, &file)?
             }
         };
         bytes += data.len() as u64;
-        ensure!(files <= MOST_FILES && bytes <= MOST_BYTES, "the cluster is larger than a backup can be");
+        ensure!(files <= MAX_FILES && bytes <= MAX_BYTES, "the cluster is larger than a backup can be");
         let written = tokio::task::spawn_blocking(move || out.write_all(&data).map(|()| out)).await?;
-        open = Some((file, written.with_context(|| format!("cannot write in {}", folder.display()))?));
+        open = Some((file, written.with_context(|| format!("cannot write in {}", directory.display()))?));
     }
     Ok(manifest)
 }

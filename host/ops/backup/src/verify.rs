@@ -24,7 +24,7 @@ pub struct Contents {
 pub struct Unpacked {
     /// What it says of itself.
     pub manifest: Manifest,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Unpacked {
@@ -33,20 +33,20 @@ impl Unpacked {
     /// # Errors
     /// Where it is not there, or not whole.
     pub async fn fetch(shelf: &Shelf, name: &str, secret: Option<&Secret>, work: &Path) -> Result<Self> {
-        let folder = scratch(work)?;
-        let copy = folder.path().join("archive");
+        let directory = scratch(work)?;
+        let copy = directory.path().join("archive");
         let (file, files, secret) =
-            (shelf.get(name, &copy).await?, folder.path().join("files"), secret.cloned());
+            (shelf.get(name, &copy).await?, directory.path().join("files"), secret.cloned());
         let manifest =
             tokio::task::spawn_blocking(move || archive::unpack(&file, secret.as_ref(), &files)).await?;
         let _ = std::fs::remove_file(copy);
-        Ok(Self { manifest: manifest.with_context(|| format!("cannot use {name}"))?, folder })
+        Ok(Self { manifest: manifest.with_context(|| format!("cannot use {name}"))?, directory })
     }
 
     /// Where one of its files or folders is, if it has it.
     #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join("files").join(name)
+        self.directory.path().join("files").join(name)
     }
 
     /// Restores the store aside, starts it, and reads every object with the backup's own keys.
@@ -61,16 +61,16 @@ impl Unpacked {
             Ok(text) => Keys::parse(&text).context(ENCRYPTION)?,
             Err(_) => Keys::default(),
         };
-        let aside = scratch(self.folder.path())?;
-        let (snapshot, folder) = (self.path(SNAPSHOT), aside.path().join("store"));
-        let restored = folder.clone();
+        let aside = scratch(self.directory.path())?;
+        let (snapshot, directory) = (self.path(SNAPSHOT), aside.path().join("store"));
+        let restored = directory.clone();
         tokio::task::spawn_blocking(move || orlop_raft::restore(Some(&snapshot), &restored, 0))
             .await?
             .context(SNAPSHOT)?;
         let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
         let ends = cancel.clone().drop_guard();
         let read = async {
-            let store = RaftStore::open(&folder, Options::default(), tracker.clone(), cancel).await?;
+            let store = RaftStore::open(&directory, Options::default(), tracker.clone(), cancel).await?;
             store.ready().await?;
             let store = Encrypted::new(store, keys, tracker.clone());
             let (mut pages, mut objects) = (Pages::of(&store, Span::below("/registry/".into())).await?, 0);

@@ -18,15 +18,15 @@ static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
 /// Nodes in one answer about now.
 const PAGE: usize = 25;
 /// How long another master may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of a node's name.
-const LONGEST_NAME: usize = 253;
+const MAX_NAME: usize = 253;
 
 /// `?namespace&pod` gives `recorded`; with `&now[&node][&offset]` also `now` or `error`. With `&here` no other master is asked.
 pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Value, Status> {
     let (namespace, name, node) = (asking.text("namespace"), asking.text("pod"), asking.text("node"));
     let is_name = |text: &str| {
-        text.len() <= LONGEST_NAME && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b))
+        text.len() <= MAX_NAME && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b))
     };
     if name.is_empty() || ![namespace, name, node].into_iter().all(is_name) {
         return Err(Status::bad_request("namespace, pod and node take letters, digits, `-` and `.`"));
@@ -108,7 +108,7 @@ async fn ask(options: &Options, master: ServerAddress, path: &str) -> Result<Val
         ..own.map_err(|e| unavailable(e.to_string()))?
     });
     let client = client.map_err(|e| unavailable(e.to_string()))?;
-    let answer = tokio::time::timeout(PATIENCE, client.raw(Method::GET, path, Bytes::new())).await;
+    let answer = tokio::time::timeout(TIMEOUT, client.raw(Method::GET, path, Bytes::new())).await;
     let answer = answer.map_err(|e| unavailable(e.to_string()))?.map_err(status)?;
     let fields: serde_json::Map<String, Value> =
         serde_json::from_slice(&answer).map_err(|e| unavailable(e.to_string()))?;

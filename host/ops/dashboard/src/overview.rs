@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// After so long without a look nothing is counted any more.
 const IDLE: Duration = Duration::from_mins(10);
 /// How long an answer waits for the first count; what takes longer is in a later one.
-const PATIENCE: Duration = Duration::from_millis(100);
+const TIMEOUT: Duration = Duration::from_millis(100);
 /// Objects in trouble that are named, of each kind.
 const NAMED: usize = 5;
 
@@ -83,7 +83,7 @@ impl Tallies {
                 shown.push((kind, namespace, self.counter(kind, asking, options)));
             }
         }
-        let (until, mut answer) = (Instant::now() + PATIENCE, Map::new());
+        let (until, mut answer) = (Instant::now() + TIMEOUT, Map::new());
         for (kind, namespace, counter) in shown {
             let is_counted = tokio::time::timeout_at(until, counter.cache.synced()).await == Ok(true);
             let counts = is_counted.then(|| counter.counts.lock().shown(namespace));

@@ -18,9 +18,9 @@ static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
 /// Bytes of a recording, unpacked.
 const MOST: u64 = 64 << 20;
 /// Characters of the report.
-const MOST_SHOWN: usize = 200_000;
+const MAX_SHOWN: usize = 200_000;
 /// Less than a request may take.
-const PATIENCE: Duration = Duration::from_secs(50);
+const TIMEOUT: Duration = Duration::from_secs(50);
 
 /// `?revision=NAME`, with a recording in gzip as the body.
 pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Value, Status> {
@@ -54,19 +54,19 @@ pub(crate) async fn answer(asking: &Asking<'_>, options: &Options) -> Result<Val
         if size.map_err(|e| Status::bad_request(format!("the recording is not in gzip: {e}")))? > MOST {
             return Err(Status::bad_request("the recording is too large; `orlop plugin replay` takes any"));
         }
-        let folder = tempfile::tempdir().map_err(internal)?;
-        std::fs::write(folder.path().join("module"), module).map_err(internal)?;
-        std::fs::write(folder.path().join("recording"), packed).map_err(internal)?;
-        Ok(folder)
+        let directory = tempfile::tempdir().map_err(internal)?;
+        std::fs::write(directory.path().join("module"), module).map_err(internal)?;
+        std::fs::write(directory.path().join("recording"), packed).map_err(internal)?;
+        Ok(directory)
     };
-    let folder = tokio::task::spawn_blocking(prepare).await.map_err(internal)??;
+    let directory = tokio::task::spawn_blocking(prepare).await.map_err(internal)??;
     let mut command = tokio::process::Command::new(&options.program);
-    command.args(["plugin", "replay", "recording", "module"]).current_dir(folder.path());
+    command.args(["plugin", "replay", "recording", "module"]).current_dir(directory.path());
     command.env_clear().stdin(Stdio::null()).kill_on_drop(true);
-    let ended = tokio::time::timeout(PATIENCE, command.output()).await;
+    let ended = tokio::time::timeout(TIMEOUT, command.output()).await;
     let out = ended.map_err(|_| Status::bad_request("the replay takes too long; record fewer calls"))?;
     let out = out.map_err(internal)?;
-    let text = |bytes| String::from_utf8_lossy(bytes).chars().take(MOST_SHOWN).collect::<String>();
+    let text = |bytes| String::from_utf8_lossy(bytes).chars().take(MAX_SHOWN).collect::<String>();
     match out.status.code() {
         Some(code @ (0 | 1)) => Ok(json!({"same": code == 0, "report": text(&out.stdout)})),
         _ => Err(Status::bad_request(format!("the replay failed: {}", text(&out.stderr).trim()))),
@@ -78,7 +78,7 @@ fn internal(error: impl ToString) -> Status {
 }
 
 /// The module of a revision: in it, in the program, or on the disk.
-fn module(spec: &Value, builtins: &[(&str, &[u8])], folder: &std::path::Path) -> Option<Vec<u8>> {
+fn module(spec: &Value, builtins: &[(&str, &[u8])], directory: &std::path::Path) -> Option<Vec<u8>> {
     if let Some(text) = spec["module"].as_str().filter(|text| !text.is_empty()) {
         return STANDARD.decode(text).ok();
     }
@@ -91,5 +91,5 @@ fn module(spec: &Value, builtins: &[(&str, &[u8])], folder: &std::path::Path) ->
     digest
         .bytes()
         .all(|b| b.is_ascii_hexdigit())
-        .then(|| std::fs::read(folder.join(format!("{digest}.wasm"))).ok())?
+        .then(|| std::fs::read(directory.join(format!("{digest}.wasm"))).ok())?
 }

@@ -5,7 +5,7 @@ use orlop_apimachinery::{Object, Status};
 use orlop_client::{ApiResource, ListOptions};
 use serde_json::{Value, json};
 
-const MOST_TEXT: usize = 256;
+const MAX_TEXT: usize = 256;
 const OF_ONE_KIND: usize = 8;
 const MOST: usize = 60;
 /// Objects that are looked at before other requests have their turn.
@@ -36,8 +36,8 @@ fn is_searched(resource: &ApiResource) -> bool {
 pub(crate) async fn answer(asking: &Asking<'_>) -> Result<Value, Status> {
     let text = asking.text("q");
     let words: Vec<&str> = text.split_whitespace().take(8).collect();
-    if words.is_empty() || text.len() > MOST_TEXT {
-        return Err(Status::bad_request(format!("q: a search takes from 1 to {MOST_TEXT} characters")));
+    if words.is_empty() || text.len() > MAX_TEXT {
+        return Err(Status::bad_request(format!("q: a search takes from 1 to {MAX_TEXT} characters")));
     }
     let client = asking.client();
     let (mut found, mut total) = (Vec::new(), 0);

@@ -60,9 +60,9 @@ fn disk(data: &Path, report: &mut Report) {
     }
 }
 
-fn certificates(folder: &Path, now: Timestamp, report: &mut Report) {
+fn certificates(directory: &Path, now: Timestamp, report: &mut Report) {
     let mut files: Vec<_> =
-        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
     files.retain(|path| path.extension().is_some_and(|it| it == "crt") && path.is_file());
     files.sort();
     for path in files {
@@ -141,12 +141,12 @@ mod tests {
 
     #[test]
     fn certificates_are_judged_by_their_time() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut wish = rcgen::CertificateParams::default();
         (wish.not_before, wish.not_after) =
             (rcgen::date_time_ymd(2030, 1, 1), rcgen::date_time_ymd(2031, 1, 1));
         let made = wish.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-        std::fs::write(folder.path().join("apiserver.crt"), made.pem()).unwrap();
+        std::fs::write(directory.path().join("apiserver.crt"), made.pem()).unwrap();
         for (day, code) in [
             ("2029-12-01", "clock-skew"),
             ("2030-10-01", ""),
@@ -154,7 +154,7 @@ mod tests {
             ("2031-01-02", "certificate-expired"),
         ] {
             let mut report = Report::default();
-            certificates(folder.path(), format!("{day}T00:00:00Z").parse().unwrap(), &mut report);
+            certificates(directory.path(), format!("{day}T00:00:00Z").parse().unwrap(), &mut report);
             assert_eq!(report.findings.iter().map(|it| &*it.code).collect::<String>(), code, "{day}");
         }
     }

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
 /// Enough for a first packet to be lost.
-const PATIENCE: Duration = Duration::from_millis(2500);
+const TIMEOUT: Duration = Duration::from_millis(2500);
 /// Long enough for a process on an overloaded host.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an answer that are read.
@@ -28,7 +28,7 @@ pub(crate) enum Knock {
 }
 
 async fn connect(address: &str) -> Result<TcpStream, Knock> {
-    match timeout(PATIENCE, TcpStream::connect(address)).await {
+    match timeout(TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Err(Knock::Refused),
         _ => Err(Knock::Silent),
@@ -71,7 +71,7 @@ async fn get(mut stream: TlsStream<TcpStream>, path: &str) -> Option<Vec<u8>> {
         let _ = stream.take(HEAD).read_to_end(&mut head).await;
         Some(head)
     };
-    timeout(PATIENCE, ask).await.ok().flatten()
+    timeout(TIMEOUT, ask).await.ok().flatten()
 }
 
 /// Knocks at a server of HTTPS, and tells by how many seconds its clock is ahead of ours at least.

@@ -134,7 +134,7 @@ impl File {
         Self::parse(&text, path.parent().unwrap_or(Path::new(""))).with_context(|| path.display().to_string())
     }
 
-    pub(crate) fn parse(text: &[u8], folder: &Path) -> Result<Self> {
+    pub(crate) fn parse(text: &[u8], directory: &Path) -> Result<Self> {
         let text: Text = orlop_yaml::from_slice(text)?;
         ensure!(!text.masters.is_empty(), "`masters` is empty; a cluster needs one, or three to outlive one");
         for (key, all) in
@@ -155,7 +155,7 @@ impl File {
         {
             for (at, entry) in entries.iter().enumerate() {
                 let mut machine =
-                    wanted([&text.all, group, entry], folder).with_context(|| format!("{key}[{at}]"))?;
+                    wanted([&text.all, group, entry], directory).with_context(|| format!("{key}[{at}]"))?;
                 machine.is_master = key == "masters";
                 machine.flags.extend(
                     text.virtual_ip
@@ -174,7 +174,7 @@ impl File {
             }
         }
         let near = |path: Option<PathBuf>| {
-            path.map(|path| if path.starts_with("~") { path } else { folder.join(path) })
+            path.map(|path| if path.starts_with("~") { path } else { directory.join(path) })
         };
         let ssh =
             Ssh { config_file: near(text.ssh.config_file), identity_file: near(text.ssh.identity_file) };
@@ -183,7 +183,7 @@ impl File {
 }
 
 /// What the entries say together; the last is the machine's own.
-fn wanted(entries: [&Entry; 3], folder: &Path) -> Result<Wanted> {
+fn wanted(entries: [&Entry; 3], directory: &Path) -> Result<Wanted> {
     let [.., own] = entries;
     let name = own.name.clone().context("it has no `name`")?;
     if let Some(fault) = dns1123_subdomain(&name).first() {
@@ -207,17 +207,18 @@ fn wanted(entries: [&Entry; 3], folder: &Path) -> Result<Wanted> {
                 leads_down(to) && to != "orlop.env",
                 "files: `{to}` must be a path below /etc/orlop, as policies/plugins.yaml"
             );
-            let text = String::from_utf8(read(&folder.join(from))?).ok().filter(|text| !text.contains('\0'));
+            let text =
+                String::from_utf8(read(&directory.join(from))?).ok().filter(|text| !text.contains('\0'));
             machine.files.insert(to.clone(), text.with_context(|| format!("{} is no text", from.display()))?);
         }
     }
     for word in std::iter::once(&machine.record.host).chain(&machine.record.user) {
         ensure!(is_word(word), "`{word}` is no host or user for ssh");
     }
-    if let Some(folder) = &machine.data_dir {
+    if let Some(directory) = &machine.data_dir {
         ensure!(
-            folder.strip_prefix('/').is_some_and(leads_down),
-            "dataDir: `{folder}` must be a plain, absolute path"
+            directory.strip_prefix('/').is_some_and(leads_down),
+            "dataDir: `{directory}` must be a plain, absolute path"
         );
     }
     for (key, value) in &machine.record.labels {

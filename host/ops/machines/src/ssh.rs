@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 /// Bytes that a machine may say.
 const MOST: u64 = 64 << 20;
 /// For the slowest script: a program that goes over a thin line, or packages that are installed.
-const PATIENCE: Duration = Duration::from_mins(30);
+const TIMEOUT: Duration = Duration::from_mins(30);
 /// For a script that has nothing to do but to answer.
 const SHORT: Duration = Duration::from_mins(1);
 const OPTIONS: [&str; 4] = ["BatchMode=yes", "ConnectTimeout=15", "ServerAliveInterval=10", "LogLevel=ERROR"];
@@ -103,7 +103,7 @@ pub(crate) async fn run(ssh: &Ssh, to: &Record, script: &str, input: Option<&Pat
         tokio::io::copy_buf(&mut BufReader::with_capacity(1 << 20, input.as_mut()?), &mut stdin).await.ok()
     };
     let (out, err) = (all(child.stdout.take()), all(child.stderr.take()));
-    let ended = tokio::time::timeout(PATIENCE, async { tokio::join!(feed, out, err, child.wait()) }).await;
+    let ended = tokio::time::timeout(TIMEOUT, async { tokio::join!(feed, out, err, child.wait()) }).await;
     let (_, out, err, status) = ended.context("the machine has not finished in half an hour")?;
     let said = printable(&err);
     let said = said.trim().trim_start_matches("error: ");

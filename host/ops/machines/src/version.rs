@@ -90,7 +90,7 @@ fn stamp(data: &Path) -> Result<Option<Stamp>> {
 ///
 /// # Errors
 /// With what to do.
-pub fn check_folder(data: &Path, own: Version) -> Result<()> {
+pub fn check_directory(data: &Path, own: Version) -> Result<()> {
     let Some(Stamp { version, data_format }) = stamp(data)? else { return Ok(()) };
     let data = data.display();
     if data_format > DATA_FORMAT {
@@ -111,17 +111,17 @@ pub fn check_folder(data: &Path, own: Version) -> Result<()> {
 /// Checks the data folder for this program, and notes its format before anything of that is written.
 ///
 /// # Errors
-/// As [`check_folder`] and [`mark_folder`].
-pub fn claim_folder(data: &Path) -> Result<()> {
-    check_folder(data, Version::own())?;
-    stamp(data)?.map_or(Ok(()), |last| mark_folder(data, last.version))
+/// As [`check_directory`] and [`mark_directory`].
+pub fn claim_directory(data: &Path) -> Result<()> {
+    check_directory(data, Version::own())?;
+    stamp(data)?.map_or(Ok(()), |last| mark_directory(data, last.version))
 }
 
 /// Notes that `own` runs on the data folder, once its cluster has taken it.
 ///
 /// # Errors
 /// Where the file cannot be written.
-pub fn mark_folder(data: &Path, own: Version) -> Result<()> {
+pub fn mark_directory(data: &Path, own: Version) -> Result<()> {
     let now = Stamp { version: own, data_format: DATA_FORMAT };
     if stamp(data)?.as_ref() == Some(&now) {
         return Ok(());
@@ -159,18 +159,18 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_goes_back_while_its_format_allows_it() {
+    fn a_directory_goes_back_while_its_format_allows_it() {
         let data = tempfile::tempdir().unwrap();
-        let refusal = |own| check_folder(data.path(), v(own)).map_err(|e| e.to_string()).err();
+        let refusal = |own| check_directory(data.path(), v(own)).map_err(|e| e.to_string()).err();
         assert_eq!(refusal("0.7.0"), None);
-        mark_folder(data.path(), v("0.3.0")).unwrap();
+        mark_directory(data.path(), v("0.3.0")).unwrap();
         assert_eq!((refusal("0.2.0"), refusal("0.4.1")), (None, None));
         assert!(refusal("0.1.0").unwrap().contains("one release at a time"));
         std::fs::write(data.path().join(FILE), r#"{"version": "0.3.0", "dataFormat": 99}"#).unwrap();
         assert!(refusal("0.2.0").unwrap().contains("restore a backup"));
         std::fs::write(data.path().join(FILE), "").unwrap();
         assert_eq!(refusal("0.2.0"), None);
-        mark_folder(data.path(), v("0.2.0")).unwrap();
+        mark_directory(data.path(), v("0.2.0")).unwrap();
         assert!(refusal("0.7.0").is_some());
     }
 
@@ -180,10 +180,10 @@ mod tests {
         let written_by_previous = r#"{"version":"0.1.0","dataFormat":1}"#;
         std::fs::write(data.path().join(FILE), written_by_previous).unwrap();
         assert!(Version::own() > previous);
-        claim_folder(data.path()).unwrap();
-        mark_folder(data.path(), Version::own()).unwrap();
+        claim_directory(data.path()).unwrap();
+        mark_directory(data.path(), Version::own()).unwrap();
         assert_eq!(stamp(data.path()).unwrap(), Some(Stamp { version: Version::own(), data_format: 1 }));
-        check_folder(data.path(), previous).unwrap();
+        check_directory(data.path(), previous).unwrap();
     }
 
     proptest::proptest! {

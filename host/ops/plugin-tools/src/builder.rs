@@ -74,7 +74,7 @@ fn target() -> String {
 pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
     let lack = |required: &Requirement| {
         let mut command = Command::new("sh");
-        command.args(["-c", &required.shell]).current_dir(&project.folder).stdin(Stdio::null());
+        command.args(["-c", &required.shell]).current_dir(&project.directory).stdin(Stdio::null());
         match command.output() {
             Ok(out) if out.status.success() => None,
             Ok(out) if !out.stdout.trim_ascii().is_empty() => Some(format!(
@@ -104,21 +104,21 @@ pub fn build(project: &Project) -> Result<(PathBuf, Inspection), BuildError> {
         let Some((program, arguments)) = words.split_first() else { continue };
         let shown = words.join(" ");
         let mut command = Command::new(program);
-        command.args(arguments).current_dir(&project.folder).stdin(Stdio::null()).stdout(io::stderr());
+        command.args(arguments).current_dir(&project.directory).stdin(Stdio::null()).stdout(io::stderr());
         let status =
             command.status().map_err(|source| BuildError::Spawn { command: shown.clone(), source })?;
         if !status.success() {
             return Err(BuildError::Failed { command: shown, status });
         }
     }
-    let artifact = project.folder.join(fill(&project.plan.artifact));
+    let artifact = project.directory.join(fill(&project.plan.artifact));
     let wasm = fs::read(&artifact).map_err(|source| BuildError::Io { path: artifact, source })?;
     let wasm = complete(project, wasm)?;
     let inspection = orlop_plugin::inspect(&wasm)?;
     let module = project.module();
     let failed = |source| BuildError::Io { path: module.clone(), source };
-    if let Some(folder) = module.parent() {
-        fs::create_dir_all(folder).map_err(failed)?;
+    if let Some(directory) = module.parent() {
+        fs::create_dir_all(directory).map_err(failed)?;
     }
     orlop_durable::write_unsynced(&module, &wasm, orlop_durable::PUBLIC).map_err(failed)?;
     Ok((module, inspection))
@@ -126,7 +126,7 @@ pub fn build(project: &Project) -> Result<(PathBuf, Inspection), BuildError> {
 
 /// Puts in what the language's own tools left out: the manifest, the types of the world, and for Go the step to a component.
 fn complete(project: &Project, wasm: Vec<u8>) -> Result<Vec<u8>, BuildError> {
-    let wasm = sections::with_world(wasm, &project.folder.join("wit"), &project.manifest.world)?;
+    let wasm = sections::with_world(wasm, &project.directory.join("wit"), &project.manifest.world)?;
     let wasm = golang::componentize(wasm)?;
     match sections::manifest(&wasm)? {
         None => Ok(sections::with_manifest(wasm, &project.manifest_json)),
@@ -143,31 +143,31 @@ mod tests {
     const MANIFEST: &str = r#"{"manifestVersion": 1, "name": "t", "kind": "controller",
         "world": "orlop:controller/controller@1.0.0", "controller": {"name": "t", "watches": []}}"#;
 
-    fn project(folder: &Path, plan: &str) -> Project {
-        fs::write(folder.join("orlop-plugin.json"), plan).unwrap();
-        fs::write(folder.join("manifest.json"), MANIFEST).unwrap();
-        let wit = folder.join("wit/deps/types");
+    fn project(directory: &Path, plan: &str) -> Project {
+        fs::write(directory.join("orlop-plugin.json"), plan).unwrap();
+        fs::write(directory.join("manifest.json"), MANIFEST).unwrap();
+        let wit = directory.join("wit/deps/types");
         fs::create_dir_all(&wit).unwrap();
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../wit");
-        fs::copy(root.join("controller/controller.wit"), folder.join("wit/controller.wit")).unwrap();
+        fs::copy(root.join("controller/controller.wit"), directory.join("wit/controller.wit")).unwrap();
         fs::copy(root.join("types/types.wit"), wit.join("types.wit")).unwrap();
-        Project::load(folder).unwrap()
+        Project::load(directory).unwrap()
     }
 
     #[test]
     fn a_bare_module_gets_its_world_and_its_manifest() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let plan = r#"{"name": "t", "language": "text", "requires": [{"shell": "true", "install": "no"}],
             "build": [["cp", "source.wasm", "made.wasm"]], "artifact": "made.wasm"}"#;
-        let project = project(folder.path(), plan);
-        fs::write(folder.path().join("source.wasm"), wat::parse_str("(module)").unwrap()).unwrap();
+        let project = project(directory.path(), plan);
+        fs::write(directory.path().join("source.wasm"), wat::parse_str("(module)").unwrap()).unwrap();
         let (module, found) = build(&project).unwrap();
-        assert_eq!(module, folder.path().join("target/orlop/t.wasm"));
+        assert_eq!(module, directory.path().join("target/orlop/t.wasm"));
         assert_eq!(found.manifest, project.manifest);
         let wasm = fs::read(module).unwrap();
         assert_eq!(sections::manifest(&wasm).unwrap().unwrap(), project.manifest_json);
         fs::write(
-            folder.path().join("source.wasm"),
+            directory.path().join("source.wasm"),
             sections::with_manifest(wat::parse_str("(module)").unwrap(), b"{}"),
         )
         .unwrap();
@@ -176,10 +176,10 @@ mod tests {
 
     #[test]
     fn what_is_missing_and_what_fails_is_told() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let plan = r#"{"name": "t", "language": "text", "build": [["false"]], "artifact": "made.wasm",
             "requires": [{"shell": "false", "install": "install the thing by apt-get install thing"}]}"#;
-        let mut project = project(folder.path(), plan);
+        let mut project = project(directory.path(), plan);
         let error = build(&project).unwrap_err().to_string();
         assert!(error.contains("apt-get install thing"), "{error}");
         project.plan.requires.clear();

@@ -84,12 +84,12 @@ pub struct Golden {
 ///
 /// # Errors
 /// Where there are none or one cannot be read.
-pub fn load(folder: &Path) -> Result<Vec<Golden>, GoldenError> {
-    let failed = |source| GoldenError::Io { path: folder.to_owned(), source };
-    let entries = match fs::read_dir(folder) {
+pub fn load(directory: &Path) -> Result<Vec<Golden>, GoldenError> {
+    let failed = |source| GoldenError::Io { path: directory.to_owned(), source };
+    let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return Err(GoldenError::Nothing { path: folder.to_owned() });
+            return Err(GoldenError::Nothing { path: directory.to_owned() });
         }
         Err(e) => return Err(failed(e)),
     };
@@ -105,7 +105,7 @@ pub fn load(folder: &Path) -> Result<Vec<Golden>, GoldenError> {
     }
     paths.sort();
     if paths.is_empty() {
-        return Err(GoldenError::Nothing { path: folder.to_owned() });
+        return Err(GoldenError::Nothing { path: directory.to_owned() });
     }
     paths.into_iter().map(Golden::read).collect()
 }

@@ -102,9 +102,9 @@ mod tests {
 
     /// A golden test of this input.
     fn golden(input: &Value) -> Vec<Golden> {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("input.json"), input.to_string()).unwrap();
-        golden::load(folder.path()).unwrap()
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("input.json"), input.to_string()).unwrap();
+        golden::load(directory.path()).unwrap()
     }
 
     fn manifest(more: Value) -> Manifest {

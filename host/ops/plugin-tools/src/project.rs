@@ -81,7 +81,7 @@ pub struct BuildPlan {
 #[derive(Clone, Debug)]
 pub struct Project {
     /// Where it is.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// How it is built.
     pub plan: BuildPlan,
     /// `manifest.json`, checked.
@@ -95,21 +95,21 @@ impl Project {
     ///
     /// # Errors
     /// [`ProjectError`]
-    pub fn load(folder: &Path) -> Result<Self, ProjectError> {
+    pub fn load(directory: &Path) -> Result<Self, ProjectError> {
         let read = |name: &str| {
-            let path = folder.join(name);
+            let path = directory.join(name);
             fs::read(&path).map_err(|source| ProjectError::Io { path, source })
         };
-        let malformed = |name: &str, source| ProjectError::Malformed { path: folder.join(name), source };
+        let malformed = |name: &str, source| ProjectError::Malformed { path: directory.join(name), source };
         let plan = read("orlop-plugin.json")?;
         let plan: BuildPlan = serde_json::from_slice(&plan).map_err(|e| malformed("orlop-plugin.json", e))?;
         let text = read("manifest.json")?;
         let manifest = Manifest::parse(&text)
-            .map_err(|source| ProjectError::Manifest { path: folder.join("manifest.json"), source })?;
+            .map_err(|source| ProjectError::Manifest { path: directory.join("manifest.json"), source })?;
         // As small as it can be, for it becomes a part of the module.
         let compact: Value = serde_json::from_slice(&text).map_err(|e| malformed("manifest.json", e))?;
         Ok(Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             plan,
             manifest,
             manifest_json: compact.to_string().into_bytes(),
@@ -119,12 +119,12 @@ impl Project {
     /// Where the module lies when it is built.
     #[must_use]
     pub fn module(&self) -> PathBuf {
-        self.folder.join("target/orlop").join(format!("{}.wasm", self.plan.name))
+        self.directory.join("target/orlop").join(format!("{}.wasm", self.plan.name))
     }
 
     /// Where the golden tests lie.
     #[must_use]
     pub fn tests(&self) -> PathBuf {
-        self.folder.join("tests")
+        self.directory.join("tests")
     }
 }

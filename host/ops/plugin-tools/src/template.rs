@@ -113,13 +113,13 @@ impl New {
     pub fn make(&self) -> Result<(PathBuf, Vec<String>), TemplateError> {
         check_name(&self.name)?;
         let files = self.files()?;
-        let folder = self.parent.join(&self.name);
-        if folder.exists() {
-            return Err(TemplateError::Exists { path: folder });
+        let directory = self.parent.join(&self.name);
+        if directory.exists() {
+            return Err(TemplateError::Exists { path: directory });
         }
         let mut written = Vec::new();
         for (path, bytes) in files {
-            write(&folder.join(&path), &bytes)?;
+            write(&directory.join(&path), &bytes)?;
             written.push(path);
         }
         // The clone's lockfile and toolchain save the author from downloading other versions.
@@ -128,20 +128,20 @@ impl New {
         {
             for name in ["Cargo.lock", "rust-toolchain.toml"] {
                 if let Ok(bytes) = fs::read(root.join(name)) {
-                    write(&folder.join(name), &bytes)?;
+                    write(&directory.join(name), &bytes)?;
                     written.push(name.to_owned());
                 }
             }
         }
         if self.language == "rust" && self.sdk.is_none() {
             for (path, bytes) in SDK {
-                write(&folder.join("sdk").join(path), bytes)?;
+                write(&directory.join("sdk").join(path), bytes)?;
             }
-            write(&folder.join("Cargo.lock"), include_bytes!("../../../../Cargo.lock"))?;
+            write(&directory.join("Cargo.lock"), include_bytes!("../../../../Cargo.lock"))?;
             written.extend(["sdk/", "Cargo.lock"].map(str::to_owned));
         }
         written.sort();
-        Ok((folder, written))
+        Ok((directory, written))
     }
 
     /// Path and content of each file.
@@ -174,9 +174,9 @@ impl New {
         // any language.
         let of_kind = format!("{kind}/");
         let parts = [("language.json", "orlop-plugin.json"), ("all/", ""), (of_kind.as_str(), "")];
-        for (folder, (from, to)) in [ANY, language].into_iter().flat_map(|f| parts.map(|part| (f, part))) {
+        for (directory, (from, to)) in [ANY, language].into_iter().flat_map(|f| parts.map(|part| (f, part))) {
             for (path, bytes) in TEMPLATES {
-                let rest = path.strip_prefix(folder).and_then(|p| p.strip_prefix('/'));
+                let rest = path.strip_prefix(directory).and_then(|p| p.strip_prefix('/'));
                 let Some(name) = rest.and_then(|p| p.strip_prefix(from)) else { continue };
                 let filled = match std::str::from_utf8(bytes) {
                     Ok(text) => fill(text).into_bytes(),
@@ -190,12 +190,10 @@ impl New {
             files.retain(|name, _| {
                 name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
             });
-            let folder = format!("{example}/");
-            files.extend(
-                EXAMPLES.iter().filter_map(|(path, bytes)| {
-                    Some((path.strip_prefix(&folder)?.to_owned(), bytes.to_vec()))
-                }),
-            );
+            let directory = format!("{example}/");
+            files.extend(EXAMPLES.iter().filter_map(|(path, bytes)| {
+                Some((path.strip_prefix(&directory)?.to_owned(), bytes.to_vec()))
+            }));
         }
         for (path, bytes) in WIT {
             if let Some(file) = path.strip_prefix(kind).and_then(|p| p.strip_prefix('/')) {
@@ -208,8 +206,8 @@ impl New {
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), TemplateError> {
     let failed = |source| TemplateError::Io { path: path.to_owned(), source };
-    if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).map_err(failed)?;
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory).map_err(failed)?;
     }
     fs::write(path, bytes).map_err(failed)
 }
@@ -258,16 +256,16 @@ mod tests {
         for (language, kinds) in languages() {
             for kind in kinds {
                 let kind: Kind = serde_json::from_value(kind.into()).unwrap();
-                let (folder, files) =
+                let (directory, files) =
                     new(&format!("{language}-{kind}"), language, kind, parent.path()).make().unwrap();
                 for wanted in ["manifest.json", "orlop-plugin.json", "README.md"] {
                     assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
                 }
                 assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
-                assert!(folder.join(format!("wit/{kind}.wit")).is_file());
-                assert!(folder.join("wit/deps/types/types.wit").is_file());
+                assert!(directory.join(format!("wit/{kind}.wit")).is_file());
+                assert!(directory.join("wit/deps/types/types.wit").is_file());
                 for file in files.iter().filter(|f| !f.starts_with("wit/")) {
-                    let text = fs::read_to_string(folder.join(file)).unwrap();
+                    let text = fs::read_to_string(directory.join(file)).unwrap();
                     for word in ["name", "snake", "camel", "kind", "sdk"] {
                         assert!(
                             !text.contains(&format!("{{{{{word}}}}}")),
@@ -275,11 +273,11 @@ mod tests {
                         );
                     }
                 }
-                let manifest = fs::read(folder.join("manifest.json")).unwrap();
+                let manifest = fs::read(directory.join("manifest.json")).unwrap();
                 let manifest = orlop_plugin::Manifest::parse(&manifest).unwrap();
                 assert_eq!(manifest.kind, kind);
-                crate::project::Project::load(&folder).unwrap();
-                let readme = fs::read_to_string(folder.join("README.md")).unwrap();
+                crate::project::Project::load(&directory).unwrap();
+                let readme = fs::read_to_string(directory.join("README.md")).unwrap();
                 match kind {
                     Kind::Scheduler => {
                         assert!(
@@ -300,10 +298,10 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         assert!(!languages().contains_key(ANY));
         for (language, _) in languages().into_iter().filter(|(_, kinds)| kinds.contains("controller")) {
-            let (folder, _) = new(language, language, Kind::Controller, parent.path()).make().unwrap();
-            let manifest = fs::read(folder.join("manifest.json")).unwrap();
+            let (directory, _) = new(language, language, Kind::Controller, parent.path()).make().unwrap();
+            let manifest = fs::read(directory.join("manifest.json")).unwrap();
             let manifest = orlop_plugin::Manifest::parse(&manifest).unwrap();
-            let text = fs::read_to_string(folder.join("rbac.yaml")).unwrap();
+            let text = fs::read_to_string(directory.join("rbac.yaml")).unwrap();
             let documents = orlop_yaml::documents(text.as_bytes());
             let objects: Vec<Value> = documents.map(|d| d.unwrap().parse().unwrap()).collect();
             let [role, binding] = objects.as_slice() else { panic!("{language}: {text}") };

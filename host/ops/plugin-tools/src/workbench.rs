@@ -83,7 +83,7 @@ const FUEL_PER_MILLISECOND: u64 = 4_000_000;
 
 /// How many times its deadline a call may take where time is measured: one that a busy machine held up is slow, not
 /// late, and a figure says so.
-const PATIENCE: u32 = 100;
+const TIMEOUT: u32 = 100;
 
 /// Lines of logs that are kept.
 const LINES: usize = 1000;
@@ -144,7 +144,7 @@ impl Workbench {
     /// # Errors
     /// Where the runtime cannot start.
     pub fn timed(host: Host, cache: Option<PathBuf>) -> Result<Self, RuntimeError> {
-        Self::new(host, cache, None, PATIENCE)
+        Self::new(host, cache, None, TIMEOUT)
     }
 
     fn new(

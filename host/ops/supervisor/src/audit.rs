@@ -6,7 +6,7 @@ mod tail;
 
 pub use tail::answer;
 
-use crate::folder;
+use crate::directory;
 use crate::link::Link;
 use anyhow::{Context, Result};
 use orlop_record::Record;
@@ -18,17 +18,17 @@ use tail::{Position, Tail};
 /// Where a master gives its log.
 pub const PATH: &str = "/orlop/v1/audit";
 /// Answers of one master before it is the next one's turn.
-const MOST_ANSWERS: usize = 64;
+const MAX_ANSWERS: usize = 64;
 
 pub(crate) struct Keeper {
-    folder: PathBuf,
+    directory: PathBuf,
     /// How it is with each master, in words.
     states: Mutex<BTreeMap<String, String>>,
 }
 
 impl Keeper {
     pub(crate) fn new(data: &Path) -> Self {
-        Self { folder: data.join("audit"), states: Mutex::default() }
+        Self { directory: data.join("audit"), states: Mutex::default() }
     }
 
     pub(crate) fn states(&self) -> BTreeMap<String, String> {
@@ -38,10 +38,10 @@ impl Keeper {
     pub(crate) async fn collect(&self, link: &Link, days: u32) {
         let (mut states, before) = (BTreeMap::new(), self.states());
         for master in link.masters() {
-            let folder = self
-                .folder
+            let directory = self
+                .directory
                 .join(master.trim_start_matches("https://").replace(|c: char| "[]/".contains(c), ""));
-            let state = fetch(link, &master, &folder)
+            let state = fetch(link, &master, &directory)
                 .await
                 .map_or_else(|error| format!("{error:#}"), |()| "up to date".to_owned());
             if before.get(&master) != Some(&state) {
@@ -51,7 +51,7 @@ impl Keeper {
         }
         *self.states.lock() = states;
         if days > 0 {
-            forget(&self.folder, &day(jiff::Timestamp::now(), days));
+            forget(&self.directory, &day(jiff::Timestamp::now(), days));
         }
     }
 }
@@ -62,21 +62,21 @@ fn day(time: jiff::Timestamp, back: u32) -> String {
     then.unwrap_or_default().max(jiff::Timestamp::UNIX_EPOCH).strftime("%Y-%m-%d.log").to_string()
 }
 
-fn forget(folder: &Path, oldest: &str) {
-    let below = |folder: &Path| std::fs::read_dir(folder).into_iter().flatten().flatten();
-    for file in below(folder).flat_map(|master| below(&master.path())) {
+fn forget(directory: &Path, oldest: &str) {
+    let below = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten();
+    for file in below(directory).flat_map(|master| below(&master.path())) {
         if file.file_name().to_str().is_some_and(|name| name.ends_with(".log") && name < oldest) {
             let _ = std::fs::remove_file(file.path());
         }
     }
 }
 
-async fn fetch(link: &Link, master: &str, folder: &Path) -> Result<()> {
+async fn fetch(link: &Link, master: &str, directory: &Path) -> Result<()> {
     let (client, _ends) = link.client_of(master)?;
-    let file = folder.join("position.json");
+    let file = directory.join("position.json");
     // Without a position, lines are repeated and none is lost.
     let mut position = Position::read_file_if_intact(&file)?.unwrap_or_default();
-    for _ in 0..MOST_ANSWERS {
+    for _ in 0..MAX_ANSWERS {
         let answer = client.raw(http::Method::POST, PATH, serde_json::to_vec(&position)?.into()).await?;
         let tail: Tail = serde_json::from_slice(&answer).context("the answer cannot be read")?;
         if tail.has_gap {
@@ -87,8 +87,8 @@ async fn fetch(link: &Link, master: &str, folder: &Path) -> Result<()> {
         }
         if tail.position != position {
             // In this order a crash repeats lines, and loses none.
-            folder::append(&folder.join(day(jiff::Timestamp::now(), 0)), tail.lines.as_bytes())?;
-            folder::write(&file, &tail.position)?;
+            directory::append(&directory.join(day(jiff::Timestamp::now(), 0)), tail.lines.as_bytes())?;
+            directory::write(&file, &tail.position)?;
             position = tail.position;
         }
         if !tail.has_more {

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 pub(crate) const LOGIN_PATH: &str = "/api/login";
 /// A browser begins its login at the issuer here.
 pub(crate) const OIDC_PATH: &str = "/login/oidc";
-const LONGEST_ANSWER: usize = 256 << 10;
+const MAX_ANSWER: usize = 256 << 10;
 /// How long somebody may take in the browser.
 const BROWSER: Duration = Duration::from_secs(600);
 
@@ -39,7 +39,7 @@ async fn text(request: RequestBuilder) -> Result<String> {
     let mut bytes = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         bytes.extend_from_slice(&chunk);
-        ensure!(bytes.len() <= LONGEST_ANSWER, "this is no supervisor: its answer is too long");
+        ensure!(bytes.len() <= MAX_ANSWER, "this is no supervisor: its answer is too long");
     }
     let text = String::from_utf8_lossy(&bytes).into_owned();
     let is_plain = response

@@ -1,6 +1,6 @@
 //! Who was let in, and who was not: `logins.log`, one JSON object a line.
 
-use crate::folder;
+use crate::directory;
 use anyhow::{Context, Result};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -73,7 +73,7 @@ impl Entry {
     }
 
     pub(crate) fn write(&self, data: &Path) -> Result<()> {
-        folder::append(&data.join(FILE), (serde_json::to_string(self)? + "\n").as_bytes())
+        directory::append(&data.join(FILE), (serde_json::to_string(self)? + "\n").as_bytes())
     }
 }
 

@@ -6,7 +6,7 @@
 
 pub mod audit;
 pub mod client;
-mod folder;
+mod directory;
 pub mod journal;
 mod link;
 mod oidc;
@@ -39,7 +39,7 @@ const PERIOD: Duration = Duration::from_secs(3);
 /// What the operator says.
 pub struct Config {
     /// For all that it keeps.
-    pub folder: PathBuf,
+    pub directory: PathBuf,
     /// A master and a master's token; needed once.
     pub join: Option<(ServerAddress, JoinToken)>,
     /// Of its page.
@@ -109,13 +109,13 @@ async fn repeat(what: &str, period: Duration, work: impl AsyncFn() -> Result<()>
 /// # Errors
 /// Where it cannot begin.
 pub async fn run(config: Config, tasks: TaskTracker, cancel: CancellationToken) -> Result<()> {
-    let _alone = folder::claim(&config.folder)?;
+    let _alone = directory::claim(&config.directory)?;
     let listener = orlop_serving::bind(config.listen)?;
-    let link = Link::open(&config.folder, config.join.as_ref(), &config.hosts).await?;
+    let link = Link::open(&config.directory, config.join.as_ref(), &config.hosts).await?;
     let host = config.hosts.first().context("the supervisor has no name")?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
     let url = format!("https://{host}:{}", listener.local_addr()?.port());
-    let (audit, logins) = (audit::Keeper::new(&config.folder), web::Logins::default());
+    let (audit, logins) = (audit::Keeper::new(&config.directory), web::Logins::default());
     let own = Arc::new(Supervisor { config, url, link, audit, logins });
     let serving = Serving::new(&own.certificate()?).context("the certificate of the page cannot be used")?;
     tasks.spawn(web::serve(own.clone(), listener, serving.config()?, tasks.clone(), cancel.clone()));
@@ -129,7 +129,7 @@ pub async fn run(config: Config, tasks: TaskTracker, cancel: CancellationToken) 
             repeat("the cluster is not followed", PERIOD, async || own.turn(&serving).await),
             async {
                 if own.config.holds_ca {
-                    let lend = async || root::lend(&own.config.folder, &own.link).await;
+                    let lend = async || root::lend(&own.config.directory, &own.link).await;
                     repeat("the masters have no CA of this root", Duration::from_secs(3600), lend).await;
                 }
             },

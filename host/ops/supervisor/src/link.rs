@@ -1,6 +1,6 @@
 //! The supervisor as a client of the masters: how it joins, and how it keeps its certificates.
 
-use crate::{ADMINS, folder};
+use crate::{ADMINS, directory};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
@@ -76,7 +76,7 @@ impl Link {
     ) -> Result<Self> {
         let file = data.join("cluster.json");
         // A token can replace a damaged file.
-        let kept = if join.is_some() { Kept::read_file_if_intact(&file)? } else { folder::read(&file)? };
+        let kept = if join.is_some() { Kept::read_file_if_intact(&file)? } else { directory::read(&file)? };
         if let Some(mut kept) = kept {
             kept.server = join.map_or(kept.server, |(server, _)| server.to_string());
             let link = Self::of(file.clone(), kept)?;
@@ -232,7 +232,7 @@ impl Link {
             former_masters: kept.former_masters.clone(),
             ..new
         };
-        folder::write(&self.file, &new)?;
+        directory::write(&self.file, &new)?;
         *kept = new;
         Ok(())
     }
@@ -249,7 +249,7 @@ impl Link {
                 kept.former_masters =
                     former_masters(kept.masters.iter().chain(&kept.former_masters), &current);
                 kept.masters = current;
-                if let Err(error) = folder::write(&self.file, &*kept) {
+                if let Err(error) = directory::write(&self.file, &*kept) {
                     tracing::warn!(
                         error = format!("{error:#}"),
                         "the masters cannot be written down for the next start"

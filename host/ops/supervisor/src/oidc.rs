@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(10);
-const LONGEST_ANSWER: usize = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_ANSWER: usize = 1 << 20;
 
 /// An issuer, and whom of its users it vouches for.
 pub struct Issuer {
@@ -70,7 +70,7 @@ async fn json<T: DeserializeOwned>(request: RequestBuilder, what: &str) -> Resul
         let (mut response, mut bytes) = (request.send().await?.error_for_status()?, Vec::new());
         while let Some(chunk) = response.chunk().await? {
             bytes.extend_from_slice(&chunk);
-            ensure!(bytes.len() <= LONGEST_ANSWER, "the answer is too long");
+            ensure!(bytes.len() <= MAX_ANSWER, "the answer is too long");
         }
         serde_json::from_slice(&bytes).map_err(|_| anyhow!("the answer is not one of OpenID Connect"))
     };
@@ -86,7 +86,7 @@ impl Issuer {
         let client = Client::builder()
             .tls_backend_preconfigured(trust.config()?)
             .https_only(true)
-            .timeout(PATIENCE)
+            .timeout(TIMEOUT)
             .redirect(reqwest::redirect::Policy::none())
             .build()?;
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));

@@ -2,7 +2,7 @@
 //!
 //! The second factor is RFC 6238's code as authenticator apps make it: six digits for thirty seconds.
 
-use crate::folder;
+use crate::directory;
 use anyhow::{Context, Result, ensure};
 use data_encoding::BASE32_NOPAD;
 use ring::{hmac, pbkdf2};
@@ -79,7 +79,7 @@ pub fn set(data: &Path, name: &str, password: &str, groups: &[String]) -> Result
     let seed = BASE32_NOPAD.encode(&rand::random::<[u8; 20]>());
     let link = format!("otpauth://totp/Orlop:{name}?issuer=Orlop&secret={seed}");
     let user = User { groups: groups.to_vec(), iterations: ITERATIONS, salt, hash: hex::encode(hash), seed };
-    folder::write(&file(data, name)?, &user).map(|()| link)
+    directory::write(&file(data, name)?, &user).map(|()| link)
 }
 
 /// # Errors
@@ -99,7 +99,7 @@ pub fn list(data: &Path) -> Result<Vec<(String, Vec<String>)>> {
     let mut all = Vec::new();
     for entry in std::fs::read_dir(data.join("users")).into_iter().flatten().flatten() {
         if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".json") {
-            all.extend(folder::read::<User>(&entry.path())?.map(|user| (name.to_owned(), user.groups)));
+            all.extend(directory::read::<User>(&entry.path())?.map(|user| (name.to_owned(), user.groups)));
         }
     }
     all.sort();
@@ -108,7 +108,7 @@ pub fn list(data: &Path) -> Result<Vec<(String, Vec<String>)>> {
 
 /// What tells a user from the one that his name had before, and from nobody.
 pub(crate) fn stamp(data: &Path, name: &str) -> Option<String> {
-    Some(folder::read::<User>(&file(data, name).ok()?).ok()??.salt)
+    Some(directory::read::<User>(&file(data, name).ok()?).ok()??.salt)
 }
 
 fn code(seed: &[u8], step: i64) -> u32 {
@@ -134,7 +134,7 @@ pub(crate) enum Verdict {
 /// Blocks for as long with a name that is nobody's. A code counts once; one call at a time.
 pub(crate) fn judge(data: &Path, name: &str, password: &str, said: &str, now: i64) -> Result<Verdict> {
     let path = file(data, name).ok();
-    let user = path.as_deref().map(folder::read::<User>).transpose()?.flatten();
+    let user = path.as_deref().map(directory::read::<User>).transpose()?.flatten();
     let (count, salt, hash) =
         user.as_ref().map_or((ITERATIONS, "", "00"), |it| (it.iterations, &it.salt, &it.hash));
     let hash = hex::decode(hash).unwrap_or_default();

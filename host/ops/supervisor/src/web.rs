@@ -26,7 +26,7 @@ const BACK_PATH: &str = "/login/oidc/back";
 const SESSION: &str = "__Host-orlop-supervisor";
 /// Ties a login at the issuer to the browser that began it.
 const STATE: &str = "__Host-orlop-state";
-const LONGEST_BODY: usize = 8 << 10;
+const MAX_BODY: usize = 8 << 10;
 const POLICY: &str = "default-src 'none'; style-src 'self'; form-action 'self'; frame-ancestors 'none'";
 
 type Answer = Response<Full<Bytes>>;
@@ -112,8 +112,7 @@ fn with_cookie(answer: Answer, name: &str, value: &str) -> Answer {
 async fn answer(own: Arc<Supervisor>, from: Option<IpAddr>, request: Request<Incoming>) -> Answer {
     let (parts, body) = request.into_parts();
     let (is_post, path) = (parts.method == http::Method::POST, parts.uri.path());
-    let body =
-        tokio::time::timeout(Duration::from_secs(10), Limited::new(body, LONGEST_BODY).collect()).await;
+    let body = tokio::time::timeout(Duration::from_secs(10), Limited::new(body, MAX_BODY).collect()).await;
     let Ok(Ok(body)) = body else {
         return text(413, "text/plain", "the request is too long, or too slow".to_owned());
     };

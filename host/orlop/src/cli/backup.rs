@@ -2,7 +2,7 @@
 
 mod restore;
 
-use super::{ApiAccess, Folders, block_on};
+use super::{ApiAccess, Directories, block_on};
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use orlop_backup::{Plan, Secret, Shelf, Unpacked};
@@ -99,7 +99,7 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         key: KeyArgs,
         #[command(flatten)]
-        folders: Folders,
+        directories: Directories,
     },
 }
 
@@ -152,8 +152,8 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
         BackupCommand::Verify { backup, key } => {
             block_on(async { verified(&backup, &key, &std::env::temp_dir()).await.map(drop) })
         }
-        BackupCommand::Restore { backup, key, folders } => block_on(async {
-            let layout = restore::ready(&folders.data_dir)?;
+        BackupCommand::Restore { backup, key, directories } => block_on(async {
+            let layout = restore::ready(&directories.data_dir)?;
             restore::install(&verified(&backup, &key, layout.data()).await?, &layout)
         }),
     }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// How long a command waits for the machines; they go on without it.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const LOOK: Duration = Duration::from_millis(500);
 const DAY: i64 = 86_400;
 
@@ -167,7 +167,7 @@ async fn settle(client: &HttpsClient, generation: u64, nodes: bool) -> Result<Li
             return Ok(listing);
         }
         ensure!(
-            began.elapsed() < PATIENCE,
+            began.elapsed() < TIMEOUT,
             "{behind} did not follow in time; it goes on by itself once they are back or removed, and `orlop certs` shows how far it is"
         );
         if behind != said && began.elapsed() > 4 * LOOK {

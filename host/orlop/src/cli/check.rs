@@ -1,8 +1,8 @@
 //! `orlop check`: what this machine lacks to be a node. It changes nothing.
 
-use super::Folders;
+use super::Directories;
+use crate::directories::Layout;
 use crate::driver::Driver;
-use crate::folders::Layout;
 use crate::requirements;
 use orlop_container::cgroups::Cgroups;
 use orlop_preflight::{install, which};
@@ -13,7 +13,7 @@ use std::process::ExitCode;
 #[derive(clap::Args, Debug)]
 pub(crate) struct CheckArgs {
     #[command(flatten)]
-    folders: Folders,
+    directories: Directories,
     /// As for `orlop server`
     #[arg(long)]
     runtime: Option<Driver>,
@@ -71,8 +71,8 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
             dropping.join(", ")
         ),
     );
-    let data = &args.folders.data_dir;
-    if let Some(disk) = data.ancestors().find_map(|folder| nix::sys::statfs::statfs(folder).ok()) {
+    let data = &args.directories.data_dir;
+    if let Some(disk) = data.ancestors().find_map(|directory| nix::sys::statfs::statfs(directory).ok()) {
         let is_overlay = disk.filesystem_type() == nix::sys::statfs::OVERLAYFS_SUPER_MAGIC;
         report.needs(
             &format!("a disk for {}", data.display()),
@@ -95,11 +95,11 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
 }
 
 fn has_controller(name: &str) -> bool {
-    let Some(folder) = Cgroups::detect().ok().and_then(|cgroups| cgroups.folder(name, "/")) else {
+    let Some(directory) = Cgroups::detect().ok().and_then(|cgroups| cgroups.directory(name, "/")) else {
         return false;
     };
     // Only version 2 has this list.
-    fs::read_to_string(folder.join("cgroup.controllers"))
+    fs::read_to_string(directory.join("cgroup.controllers"))
         .ok()
         .is_none_or(|all| all.split_whitespace().any(|one| one == name))
 }
@@ -109,9 +109,9 @@ fn has_module(name: &str) -> Option<bool> {
     if Path::new("/sys/module").join(name).exists() {
         return Some(true);
     }
-    let folder =
+    let directory =
         Path::new("/lib/modules").join(fs::read_to_string("/proc/sys/kernel/osrelease").ok()?.trim());
-    let lists = fs::read_to_string(folder.join("modules.dep")).ok()?
-        + &fs::read_to_string(folder.join("modules.builtin")).ok()?;
+    let lists = fs::read_to_string(directory.join("modules.dep")).ok()?
+        + &fs::read_to_string(directory.join("modules.builtin")).ok()?;
     Some(lists.contains(&format!("/{name}.ko")))
 }

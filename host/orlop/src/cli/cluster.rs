@@ -1,10 +1,10 @@
 //! `orlop cluster`: many machines at once.
 
 use super::disk::duration;
-use super::{ApiAccess, Args, Folders};
+use super::{ApiAccess, Args, Directories};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
-use orlop_machines::version::{Version, check_folder};
+use orlop_machines::version::{Version, check_directory};
 use orlop_machines::{File, Options};
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ enum ClusterCommand {
     Ask(ApiAccess),
     /// Print this program's version, unless it must not run on the data folder
     #[command(hide = true)]
-    Fits(Folders),
+    Fits(Directories),
 }
 
 #[derive(clap::Args, Debug)]
@@ -128,7 +128,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Ask(api) => {
             // Root's own kubeconfig may be that of another cluster.
             ensure!(
-                api.folders.data_dir.join("admin.kubeconfig").is_file(),
+                api.directories.data_dir.join("admin.kubeconfig").is_file(),
                 "this master has not served yet"
             );
             let ask =
@@ -138,8 +138,8 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
                 Ok(())
             })
         }
-        ClusterCommand::Fits(folders) => {
-            check_folder(&folders.data_dir, Version::own())?;
+        ClusterCommand::Fits(directories) => {
+            check_directory(&directories.data_dir, Version::own())?;
             println!("{}", Version::own());
             Ok(())
         }

@@ -2,7 +2,7 @@
 
 use super::ApiAccess;
 use super::cluster::{block_on, looking};
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, Run};
 use orlop_doctor::{Patient, Report};
@@ -30,7 +30,7 @@ pub(crate) struct DoctorArgs {
 }
 
 fn patient(api: &ApiAccess) -> Result<Patient> {
-    let data = api.folders.data_dir.clone();
+    let data = api.directories.data_dir.clone();
     let is_node = data.join("pki").is_dir() || data.join(Run::FILE).is_file();
     let runs = Layout::existing(&data).is_ok_and(|layout| layout.ensure_stopped().is_err());
     // On a node, another kubeconfig than its own may be of another cluster.

@@ -1,8 +1,8 @@
 //! `orlop image`.
 
-use super::Folders;
+use super::Directories;
+use crate::directories::Layout;
 use crate::driver::{self, Driver};
-use crate::folders::Layout;
 use crate::image_service::{self, Answer, ListedImage, Request};
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How long a server may take to answer after it took the folders.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum ImageCommand {
@@ -20,20 +20,20 @@ pub(crate) enum ImageCommand {
         /// The archive
         file: PathBuf,
         #[command(flatten)]
-        folders: Folders,
+        directories: Directories,
     },
     /// Pull an image from its registry
     Pull {
         /// Such as `docker.io/library/busybox:latest`
         reference: String,
         #[command(flatten)]
-        folders: Folders,
+        directories: Directories,
     },
     /// List the images
     #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
-        folders: Folders,
+        directories: Directories,
     },
     /// Remove an image and all its tags
     #[command(visible_alias = "rm")]
@@ -41,7 +41,7 @@ pub(crate) enum ImageCommand {
         /// A reference or an id
         reference: String,
         #[command(flatten)]
-        folders: Folders,
+        directories: Directories,
     },
 }
 
@@ -50,17 +50,17 @@ pub(crate) enum ImageCommand {
 /// # Errors
 /// What the server or the image store said.
 pub(crate) fn run(command: ImageCommand) -> Result<()> {
-    let (request, folders) = match command {
-        ImageCommand::Import { file, folders } => {
+    let (request, directories) = match command {
+        ImageCommand::Import { file, directories } => {
             let file =
                 std::fs::canonicalize(&file).with_context(|| format!("cannot read {}", file.display()))?;
-            (Request::Import(file), folders)
+            (Request::Import(file), directories)
         }
-        ImageCommand::Pull { reference, folders } => (Request::Pull(reference), folders),
-        ImageCommand::List { folders } => (Request::List, folders),
-        ImageCommand::Remove { reference, folders } => (Request::Remove(reference), folders),
+        ImageCommand::Pull { reference, directories } => (Request::Pull(reference), directories),
+        ImageCommand::List { directories } => (Request::List, directories),
+        ImageCommand::Remove { reference, directories } => (Request::Remove(reference), directories),
     };
-    let layout = Layout::new(&folders.data_dir)?;
+    let layout = Layout::new(&directories.data_dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let answer = runtime.block_on(answer(&layout, request))?;
     match answer {
@@ -74,7 +74,7 @@ pub(crate) fn run(command: ImageCommand) -> Result<()> {
 /// Asks the server; where none runs, does it here. A server that is starting or ending holds the
 /// folders but does not answer: that is waited for.
 async fn answer(layout: &Layout, request: Request) -> Result<Answer> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(answer) = image_service::ask(&layout.image_socket(), &request).await? {
             return Ok(answer);

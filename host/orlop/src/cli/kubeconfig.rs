@@ -1,6 +1,6 @@
 //! `orlop kubeconfig`: puts the administrator's context among those that a user has.
 
-use super::Folders;
+use super::Directories;
 use anyhow::{Context, Result, ensure};
 use nix::unistd::{self, User};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ const START: Duration = Duration::from_secs(5);
 #[derive(clap::Args, Debug)]
 pub(crate) struct KubeconfigArgs {
     #[command(flatten)]
-    folders: Folders,
+    directories: Directories,
     #[command(flatten)]
     to: Destination,
 }
@@ -33,7 +33,7 @@ pub(super) struct Destination {
 }
 
 pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
-    let (from, begun) = (args.folders.data_dir.join("admin.kubeconfig"), Instant::now());
+    let (from, begun) = (args.directories.data_dir.join("admin.kubeconfig"), Instant::now());
     while matches!(from.try_exists(), Ok(false)) && begun.elapsed() < START {
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -110,8 +110,8 @@ fn merged(old: &[u8], admin: &Value, name: &str) -> Result<String> {
 
 /// In one step, and for its owner alone to read.
 fn replace(file: &Path, text: &str) -> Result<()> {
-    let folder = file.parent().context("it is no file")?;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+    let directory = file.parent().context("it is no file")?;
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
     let mut fresh = orlop_durable::StagedFile::create(file, orlop_durable::PRIVATE)?;
     fresh.write_all(text.as_bytes())?;
     if let Ok(old) = nix::sys::stat::stat(file) {

@@ -125,7 +125,7 @@ pub(crate) struct NewArgs {
 pub(crate) struct BuildArgs {
     /// Folder of the plugin
     #[arg(default_value = ".")]
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// Which module, and where compiled code is kept.
@@ -140,7 +140,7 @@ pub(crate) struct ModuleArgs {
 pub(crate) struct TestArgs {
     /// Folder of the plugin
     #[arg(default_value = ".")]
-    folder: PathBuf,
+    directory: PathBuf,
     #[command(flatten)]
     module: ModuleArgs,
     /// Make what comes out the expectation; look at the difference before you commit it
@@ -155,7 +155,7 @@ pub(crate) struct TestArgs {
 pub(crate) struct BenchArgs {
     /// Folder of the plugin, whose golden tests are the inputs
     #[arg(default_value = ".")]
-    folder: PathBuf,
+    directory: PathBuf,
     #[command(flatten)]
     module: ModuleArgs,
     /// Synthetic nodes, made of those of the golden tests

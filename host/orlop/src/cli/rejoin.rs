@@ -1,8 +1,8 @@
 //! `orlop rejoin`: gives a stopped node a new identity in a cluster, and keeps its users' data.
 
 use super::store::snapshot::set_aside;
-use super::{Folders, block_on, reset};
-use crate::folders::{Layout, remove_file};
+use super::{Directories, block_on, reset};
+use crate::directories::{Layout, remove_file};
 use crate::rejoin::Rejoin;
 use crate::roles::joining::check_version;
 use anyhow::Result;
@@ -26,7 +26,7 @@ pub(crate) struct RejoinArgs {
     #[arg(long, env = "ORLOP_TOKEN", hide_env_values = true)]
     token: String,
     #[command(flatten)]
-    folders: Folders,
+    directories: Directories,
 }
 
 /// May be run again after an interruption, or with another token.
@@ -34,7 +34,7 @@ pub(crate) struct RejoinArgs {
 /// # Errors
 /// If the node is running, or the cluster does not accept the token; nothing has been changed then.
 pub(crate) fn run(args: &RejoinArgs) -> Result<()> {
-    let layout = Layout::existing(&args.folders.data_dir)?;
+    let layout = Layout::existing(&args.directories.data_dir)?;
     layout.ensure_stopped()?;
     let token: JoinToken = args.token.parse()?;
     // Reading the CA takes a quorum, so the store here is not the last copy.

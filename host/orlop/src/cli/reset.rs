@@ -1,8 +1,8 @@
 //! `orlop reset`: what a server left in the kernel, and its containers and images.
 
-use super::Folders;
+use super::Directories;
+use crate::directories::Layout;
 use crate::driver::{self, Driver};
-use crate::folders::Layout;
 use anyhow::{Context, Result};
 use orlop_container::RemoteRuntime;
 use orlop_container::cgroups::Cgroups;
@@ -12,7 +12,7 @@ use orlop_network_policy::PolicyController;
 #[derive(clap::Args, Debug)]
 pub(crate) struct ResetArgs {
     #[command(flatten)]
-    folders: Folders,
+    directories: Directories,
     /// Leave the images
     #[arg(long)]
     keep_images: bool,
@@ -24,10 +24,10 @@ pub(crate) struct ResetArgs {
 /// # Errors
 /// Where a server still runs, or something could not be removed.
 pub(crate) fn run(args: &ResetArgs) -> Result<()> {
-    if !args.folders.data_dir.exists() {
+    if !args.directories.data_dir.exists() {
         return Ok(());
     }
-    let layout = Layout::existing(&args.folders.data_dir)?;
+    let layout = Layout::existing(&args.directories.data_dir)?;
     layout.ensure_stopped()?;
     clean(&layout, args.keep_images)
 }
@@ -60,7 +60,7 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
     // The node's directory stays if this fails: nothing else records which files are its own.
     let volumes = orlop_node::remove_pod_files(&layout.node())
         .context("cannot remove the logs and volumes of pods")
-        .and_then(|()| crate::folders::remove_mounts_below(&layout.node()));
+        .and_then(|()| crate::directories::remove_mounts_below(&layout.node()));
     containers.and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }
 

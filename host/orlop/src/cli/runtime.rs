@@ -1,7 +1,7 @@
 //! Flags about the container runtime and registries.
 
+use crate::directories::Layout;
 use crate::driver::Driver;
-use crate::folders::Layout;
 use orlop_container::Registries;
 use orlop_container::cni::CniConfig;
 use orlop_container::image::registries::Mirror;

@@ -5,7 +5,7 @@ mod etcd;
 mod migrate;
 pub(crate) mod snapshot;
 
-use super::{ApiAccess, Folders, block_on};
+use super::{ApiAccess, Directories, block_on};
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use clap::Subcommand;
@@ -47,7 +47,7 @@ pub(crate) enum StoreCommand {
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
     /// After the loss of a majority: make this stopped master the only one, with all that it has
-    Recover(Folders),
+    Recover(Directories),
     /// Print the variables with which etcdctl is this master's administrator: eval "$(orlop store env)"
     Env(access::Place),
     /// Make a certificate for a client of etcd's API that may use some keys only
@@ -74,7 +74,7 @@ pub(crate) enum EncryptionCommand {
 pub(crate) fn run(command: StoreCommand) -> Result<()> {
     match command {
         StoreCommand::Snapshot(command) => snapshot::run(command),
-        StoreCommand::Recover(folders) => snapshot::recover(&folders),
+        StoreCommand::Recover(directories) => snapshot::recover(&directories),
         StoreCommand::Env(place) => access::env(&place),
         StoreCommand::Credentials(args) => access::credentials(&args),
         StoreCommand::Encryption(EncryptionCommand::Status(api)) => encryption(&api, &Method::GET),

@@ -217,6 +217,6 @@ fn serve(args: SupervisorArgs) -> Result<()> {
         issuer: args.issuer.read()?,
         audit_days: args.audit_log_maxage,
         backups: args.backups.plan(&args.data_dir)?,
-        folder: args.data_dir,
+        directory: args.data_dir,
     })
 }

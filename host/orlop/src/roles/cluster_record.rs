@@ -6,7 +6,7 @@
 use super::settings::ClusterSettings;
 use super::{Tasks, encryption};
 use crate::cli::ServerArgs;
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use orlop_doctor::Code;

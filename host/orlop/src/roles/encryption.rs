@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long one request writes objects again; the command asks until all are done.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The file of the flag, as it was at the start.
 pub(super) struct File {
@@ -46,7 +46,7 @@ pub(super) fn wrap(below: Arc<dyn Store>, file: Option<File>, tasks: &Tasks) -> 
 pub(super) async fn answer(store: &Encrypted, method: &Method) -> Result<Value, Status> {
     let usage = async {
         if method == Method::POST {
-            store.rewrite(PATIENCE).await?;
+            store.rewrite(TIMEOUT).await?;
         }
         store.usage().await
     };

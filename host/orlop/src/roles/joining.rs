@@ -2,7 +2,7 @@
 
 use super::settings::{ClusterSettings, NodeSettings};
 use crate::cli::store::snapshot::set_aside;
-use crate::folders::remove_file;
+use crate::directories::remove_file;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
@@ -178,8 +178,8 @@ impl Candidate {
             }
             _ => {}
         };
-        for folder in [layout.store(), layout.pki()] {
-            gone(std::fs::remove_dir_all(&folder), &folder);
+        for directory in [layout.store(), layout.pki()] {
+            gone(std::fs::remove_dir_all(&directory), &directory);
         }
         // `joining.json` goes last: until then no start takes this for a master that has lost its store.
         for file in [layout.cluster(), layout.external_store(), layout.joining()] {

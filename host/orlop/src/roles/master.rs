@@ -10,8 +10,8 @@ use super::store_health::{Reporter, RevisionMark};
 use super::{Tasks, block_on, certificates, log, until_signalled};
 use super::{cloud, cluster_record, dashboard, encryption, joining, telemetry};
 use crate::cli::{Part, ServerArgs};
+use crate::directories::Layout;
 use crate::embedded;
-use crate::folders::Layout;
 use crate::rejoin::Rejoin;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apimachinery::{ErrorChain, UserInfo};
@@ -81,7 +81,7 @@ impl Settings {
         {
             bail!("--policies {}: there is no such folder", policies.display());
         }
-        let layout = Layout::new(&args.node.folders.data_dir)?;
+        let layout = Layout::new(&args.node.directories.data_dir)?;
         if let Some((server, token)) = Rejoin::pending(&layout)? {
             (args.join, args.token) = (Some(server), Some(token));
         }

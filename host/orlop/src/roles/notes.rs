@@ -3,7 +3,7 @@
 use super::AddressChanged;
 use super::master::Master;
 use crate::cli::{AgentArgs, NodeArgs, ServerArgs};
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result};
 use orlop_doctor::notes::{Member, Members, Note, Run};
 use orlop_machines::version;
@@ -45,7 +45,7 @@ fn restart_if_moved(ended: Result<()>) -> Result<()> {
 fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Result<()> {
     // The notes are those of whoever has the folder; the role tells a second process what is wrong.
     let is_root = nix::unistd::geteuid().is_root();
-    let layout = is_root.then(|| Layout::new(&node.folders.data_dir).ok()).flatten();
+    let layout = is_root.then(|| Layout::new(&node.directories.data_dir).ok()).flatten();
     let Some(layout) = layout.filter(|layout| layout.ensure_stopped().is_ok()) else { return role() };
     run.ports.push(("--kubelet-port".to_owned(), node.kubelet_port));
     let programs = crate::requirements::programs(node.runtime.runtime.as_ref());
@@ -53,7 +53,7 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
         programs.into_iter().map(|(program, package)| (program.to_owned(), package.to_owned())).collect();
     run.address = Some(node.node_ip.unwrap_or_else(|| super::settings::detect(&layout).ip));
     run.write(layout.data());
-    let ended = version::claim_folder(layout.data()).and_then(|()| role());
+    let ended = version::claim_directory(layout.data()).and_then(|()| role());
     if let Err(error) = &ended {
         (run.error, run.code) = (Some(format!("{error:#}")), Some(crate::codes::of(error)));
         run.write(layout.data());

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use tokio::net::UnixStream;
 
 /// How long a command about images is waited for, or a runtime that starts with the machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Chosen {
     /// `None` for the embedded one.
@@ -64,7 +64,7 @@ impl Chosen {
         };
         // One that never answered is more likely misspelt than slow.
         let was_there = Driver::remembered(layout).as_ref() == Some(&driver);
-        let until = Instant::now() + if was_there { PATIENCE } else { PATIENCE / 10 };
+        let until = Instant::now() + if was_there { TIMEOUT } else { TIMEOUT / 10 };
         let remote = loop {
             match RemoteRuntime::open(config.clone()).await {
                 Err(_) if Instant::now() < until => tokio::time::sleep(Duration::from_millis(100)).await,
@@ -125,7 +125,7 @@ impl Chosen {
 
 /// Opens the containers' folder. A command about images may have it for a moment; another server is not waited for.
 async fn containers(config: RuncConfig, image_socket: &Path) -> Result<RuncRuntime> {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         match RuncRuntime::open(config.clone()).await {
             Err(RuntimeError::FailedPrecondition(_))

@@ -3,7 +3,7 @@
 use super::AddressChanged;
 use crate::address::{self, Addresses, Detected};
 use crate::cli::NodeArgs;
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apiserver::ServiceNetwork;
 use orlop_client::https::{ServerAddress, former_masters};
@@ -190,7 +190,7 @@ impl NodeSettings {
         if let Some(fault) = faults.first() {
             bail!("`{name}` cannot be a node's name: {fault}; name it by --node-name");
         }
-        let layout = Layout::new(&args.folders.data_dir)?;
+        let layout = Layout::new(&args.directories.data_dir)?;
         let best = detect(&layout);
         let (ip, detected) = args.node_ip.map_or((best.ip, Some(best)), |ip| (ip, None));
         Ok(Self {
@@ -248,7 +248,7 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
     config.manifest_url = url.transpose().map_err(|why| anyhow!("--manifest-url: {why}"))?;
     match &args.kubelet_dir {
         Some(dir) => config.kubelet_dir = std::path::absolute(dir)?,
-        None if args.folders.data_dir == Path::new("/var/lib/orlop") => {
+        None if args.directories.data_dir == Path::new("/var/lib/orlop") => {
             config.kubelet_dir = "/var/lib/kubelet".into()
         }
         None => {}

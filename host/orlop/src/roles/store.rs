@@ -4,7 +4,7 @@ use super::Tasks;
 use super::joining::Candidate;
 use super::settings::NodeSettings;
 use crate::cli::{Part, ServerArgs};
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
 use orlop_doctor::Code;
 use orlop_etcd::{Cluster, EtcdStore, Server};

@@ -9,7 +9,7 @@ use orlop_apimachinery::UserInfo;
 use orlop_client::https::HttpsClient;
 use orlop_doctor::Code;
 use orlop_machines::api::nodes;
-use orlop_machines::version::{Version, mark_folder};
+use orlop_machines::version::{Version, mark_directory};
 use std::time::Duration;
 
 /// Pause before masters that gave no answer are asked again.
@@ -17,7 +17,7 @@ const AGAIN: Duration = Duration::from_secs(5);
 
 /// On a full disk a node must start all the same.
 fn mark(data: &std::path::Path) {
-    if let Err(error) = mark_folder(data, Version::own()) {
+    if let Err(error) = mark_directory(data, Version::own()) {
         tracing::warn!(error = format!("{error:#}"), "the version of the data folder is not noted");
     }
 }

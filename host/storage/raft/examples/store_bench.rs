@@ -106,12 +106,12 @@ where
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut args = std::env::args().skip(1);
-    let folder = PathBuf::from(args.next().unwrap_or_else(|| "target/store-bench".to_owned()));
+    let directory = PathBuf::from(args.next().unwrap_or_else(|| "target/store-bench".to_owned()));
     let clients = args.next().map_or(Ok(256), |n| n.parse())?;
     let seconds = args.next().map_or(Ok(5), |n| n.parse())?;
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let started = Instant::now();
-    let store = RaftStore::open(&folder, Options::default(), tracker.clone(), cancel.clone()).await?;
+    let store = RaftStore::open(&directory, Options::default(), tracker.clone(), cancel.clone()).await?;
     println!(
         "open at revision {} in {:.1?}, resident {} MiB",
         store.revision(),

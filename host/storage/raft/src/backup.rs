@@ -4,7 +4,7 @@
 //! what `etcdctl snapshot save` insists on.
 
 use crate::blocking::Blocking;
-use crate::folder::{Folder, corrupt};
+use crate::directory::{Directory, corrupt};
 use crate::log::Engine as _;
 use crate::record::Progress;
 use crate::snapshot::{SnapshotError, Writer, read};
@@ -77,15 +77,15 @@ impl Backup {
     }
 }
 
-/// Writes a snapshot of the store in `folder`, which must not run. It has all that the log has, also writes that
+/// Writes a snapshot of the store in `directory`, which must not run. It has all that the log has, also writes that
 /// no majority is known to have. Blocks.
 ///
 /// Returns what the log is known to have lost, in words.
 ///
 /// # Errors
 /// [`SnapshotError`]
-pub fn save_folder(folder: &Path, out: &mut dyn Write) -> Result<Option<String>, SnapshotError> {
-    with_tables(folder, |tables, loss| {
+pub fn save_directory(directory: &Path, out: &mut dyn Write) -> Result<Option<String>, SnapshotError> {
+    with_tables(directory, |tables, loss| {
         let mut file = File::new();
         while let Some(part) = file.next_part(tables)? {
             out.write_all(&part)?;
@@ -94,26 +94,26 @@ pub fn save_folder(folder: &Path, out: &mut dyn Write) -> Result<Option<String>,
     })
 }
 
-/// The value of one key of the store in `folder`, which must not be running. Blocks.
+/// The value of one key of the store in `directory`, which must not be running. Blocks.
 ///
 /// # Errors
 /// [`SnapshotError`]
-pub fn read_offline(folder: &Path, key: Bytes) -> Result<Option<Bytes>, SnapshotError> {
-    with_tables(folder, |tables, _| {
+pub fn read_offline(directory: &Path, key: Bytes) -> Result<Option<Bytes>, SnapshotError> {
+    with_tables(directory, |tables, _| {
         let found = range(tables, Counters::load(tables)?, &Span::single(key).into());
-        Ok(found.map_err(|e| corrupt(folder, e))?.kvs.pop().map(|kv| kv.value))
+        Ok(found.map_err(|e| corrupt(directory, e))?.kvs.pop().map(|kv| kv.value))
     })
 }
 
 /// Calls `read` with the state after the whole log, and with a description of what the log is known to have lost.
 fn with_tables<T>(
-    folder: &Path,
+    directory: &Path,
     read: impl FnOnce(&dyn Tables, Option<String>) -> Result<T, SnapshotError>,
 ) -> Result<T, SnapshotError> {
-    std::fs::metadata(folder.join("format"))?;
-    let (space, folder) = (Arc::new(Space::new(folder, 0, 0)), Folder::claim(folder)?);
-    let (log, bounds) = log::disk::Disk::open(&folder, &space)?;
-    let (state, progress) = state::disk::Disk::open(&folder, CACHE_BYTES, &space)?;
+    std::fs::metadata(directory.join("format"))?;
+    let (space, directory) = (Arc::new(Space::new(directory, 0, 0)), Directory::claim(directory)?);
+    let (log, bounds) = log::disk::Disk::open(&directory, &space)?;
+    let (state, progress) = state::disk::Disk::open(&directory, CACHE_BYTES, &space)?;
     let mut loss = log.loss(&bounds);
     let mut requests = Vec::new();
     if bounds.purged > progress.applied {
@@ -123,7 +123,7 @@ fn with_tables<T>(
     } else {
         for entry in log.read(progress.applied.map_or(0, |id| id.index + 1), u64::MAX, usize::MAX)? {
             if let EntryPayload::Normal(command) = entry.payload {
-                requests.extend(decode_batch(&command.0).map_err(|e| corrupt(&folder.path, e))?);
+                requests.extend(decode_batch(&command.0).map_err(|e| corrupt(&directory.path, e))?);
             }
         }
     }
@@ -164,18 +164,18 @@ pub fn inspect(file: &Path) -> Result<Summary, SnapshotError> {
     Ok(Summary { revision: Counters::load(&meta)?.revision, keys, leases: Lease::all(&meta)?.len() })
 }
 
-/// Makes `folder`, which must not exist, the store of the only member of a new cluster. Blocks.
+/// Makes `directory`, which must not exist, the store of the only member of a new cluster. Blocks.
 ///
 /// It has the keys of `file`, if there is one, without their past. All revisions are raised by `bump`: where that covers
 /// the writes since the snapshot, each key is newer than what any client remembers, and each watch must read anew.
 ///
 /// # Errors
 /// [`SnapshotError`]; the caller removes what there is of the folder.
-pub fn restore(file: Option<&Path>, folder: &Path, bump: u64) -> Result<(), SnapshotError> {
-    std::fs::create_dir(folder)?;
-    let (space, folder) = (Arc::new(Space::new(folder, 0, 0)), Folder::claim(folder)?);
-    identity::claim(&folder, None)?;
-    let (mut state, _) = state::disk::Disk::open(&folder, CACHE_BYTES, &space)?;
+pub fn restore(file: Option<&Path>, directory: &Path, bump: u64) -> Result<(), SnapshotError> {
+    std::fs::create_dir(directory)?;
+    let (space, directory) = (Arc::new(Space::new(directory, 0, 0)), Directory::claim(directory)?);
+    identity::claim(&directory, None)?;
+    let (mut state, _) = state::disk::Disk::open(&directory, CACHE_BYTES, &space)?;
     let keep = |table, record| match table {
         Table::Current => raised(record, bump).map(Some),
         Table::Meta => Ok(Some(record)),

@@ -64,7 +64,7 @@ pub(crate) async fn purge(replica: Arc<Replica>, log: LogStore, built: Arc<Notif
 }
 
 /// Looks after the place of this member among the others until it is removed.
-pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, folder: PathBuf) {
+pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, directory: PathBuf) {
     let mut told = replica.peers.watch_removed();
     let mut members = replica.published.watch_membership();
     let mut member = false;
@@ -80,7 +80,7 @@ pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, folde
             () = tokio::time::sleep(ROUND) => {}
         }
     }
-    if let Err(error) = retire(&folder, replica.me) {
+    if let Err(error) = retire(&directory, replica.me) {
         tracing::warn!(%error, "the folder could not be marked as that of a removed member");
     }
     replica.removed.cancel();

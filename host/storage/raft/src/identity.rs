@@ -4,7 +4,7 @@
 //! longer is one. A folder without the file is new, or was written when a store had one member: it
 //! then holds the founder of a cluster that has no id yet.
 
-use crate::folder::{Folder, OpenError, io, write_whole};
+use crate::directory::{Directory, OpenError, io, write_whole};
 use crate::types::{FOUNDER, MemberId};
 use std::fmt;
 use std::io::ErrorKind;
@@ -68,8 +68,8 @@ pub struct Invitation {
 pub(crate) type Identity = Invitation;
 
 /// Reads whom the folder holds; writes it where the folder is new.
-pub(crate) fn claim(folder: &Folder, join: Option<Invitation>) -> Result<Identity, OpenError> {
-    let (path, file) = (&folder.path, folder.path.join(FILE));
+pub(crate) fn claim(directory: &Directory, join: Option<Invitation>) -> Result<Identity, OpenError> {
+    let (path, file) = (&directory.path, directory.path.join(FILE));
     let text = match std::fs::read_to_string(&file) {
         Ok(text) => Some(text),
         Err(e) if e.kind() == ErrorKind::NotFound => None,
@@ -102,9 +102,9 @@ pub(crate) fn claim(folder: &Folder, join: Option<Invitation>) -> Result<Identit
 }
 
 /// Notes that the folder's member was removed, so that it is not opened again.
-pub(crate) fn retire(folder: &Path, identity: Identity) -> std::io::Result<()> {
+pub(crate) fn retire(directory: &Path, identity: Identity) -> std::io::Result<()> {
     let text = format!("member {} of cluster {}{REMOVED}\n", identity.member, identity.cluster);
-    write_whole(folder, FILE, &text)
+    write_whole(directory, FILE, &text)
 }
 
 fn parse(text: &str) -> Option<(Identity, bool)> {

@@ -8,7 +8,7 @@
 //! XXH3 of the items (8), `FJL\x03`. An item is `4` and 8 bytes; or `2`, 10 bytes, the length of the key (2),
 //! 4 bytes, the length of the value (4), key and value.
 
-use crate::folder::{OpenError, corrupt, io};
+use crate::directory::{OpenError, corrupt, io};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -16,20 +16,20 @@ use xxhash_rust::xxh3::Xxh3;
 
 const TRAILER: [u8; 4] = *b"FJL\x03";
 
-/// Checks the journals of the database `name` in `folder`. Returns the sequence number of their last batch.
-pub(crate) fn check(folder: &Path, name: &str) -> Result<Option<u64>, OpenError> {
-    let files = fs::read_dir(folder.join(name)).into_iter().flatten().flatten();
+/// Checks the journals of the database `name` in `directory`. Returns the sequence number of their last batch.
+pub(crate) fn check(directory: &Path, name: &str) -> Result<Option<u64>, OpenError> {
+    let files = fs::read_dir(directory.join(name)).into_iter().flatten().flatten();
     let number = |file: fs::DirEntry| file.file_name().to_str()?.strip_suffix(".jnl")?.parse().ok();
     let mut numbers: Vec<u64> = files.filter_map(number).collect();
     numbers.sort_unstable();
     let mut last = None;
     for number in &numbers {
-        let path = folder.join(name).join(format!("{number}.jnl"));
+        let path = directory.join(name).join(format!("{number}.jnl"));
         let mut journal = BufReader::with_capacity(256 << 10, File::open(&path).map_err(io(&path))?);
         let mut end = 0;
         while let Some((sequence, length)) = batch(&mut journal).map_err(io(&path))? {
             if last.replace(sequence).is_some_and(|before| sequence <= before) {
-                return Err(corrupt(folder, format!("{name}/{number}.jnl is out of order at byte {end}")));
+                return Err(corrupt(directory, format!("{name}/{number}.jnl is out of order at byte {end}")));
             }
             end += length;
         }
@@ -37,9 +37,9 @@ pub(crate) fn check(folder: &Path, name: &str) -> Result<Option<u64>, OpenError>
             continue;
         }
         if Some(number) != numbers.last() {
-            return Err(corrupt(folder, format!("{name}/{number}.jnl is damaged after byte {end}")));
+            return Err(corrupt(directory, format!("{name}/{number}.jnl is damaged after byte {end}")));
         }
-        let kept = folder.join("damaged").join(format!("{name}-{number}.jnl-{end}"));
+        let kept = directory.join("damaged").join(format!("{name}-{number}.jnl-{end}"));
         tracing::warn!(kept = %kept.display(), "the last writes of a journal are torn or damaged, and are set aside");
         set_aside(&path, end, &kept).map_err(io(&kept))?;
     }

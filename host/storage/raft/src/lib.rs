@@ -44,8 +44,8 @@
 
 mod backup;
 mod blocking;
+mod directory;
 mod elections;
-mod folder;
 mod health;
 mod housekeeping;
 mod identity;
@@ -75,8 +75,8 @@ mod types;
 mod versions;
 mod wire;
 
-pub use backup::{Backup, Summary, inspect, read_offline, restore, save_folder};
-pub use folder::{OpenError, has_data};
+pub use backup::{Backup, Summary, inspect, read_offline, restore, save_directory};
+pub use directory::{OpenError, has_data};
 pub use identity::{ClusterId, InvalidClusterId, Invitation};
 pub use members::{Health, Member, MembershipError};
 pub use snapshot::SnapshotError;

@@ -5,7 +5,7 @@
 
 use crate::members::{Member, MembershipError};
 use crate::proposer::PIPELINE;
-use crate::replica::{Leader, PATIENCE, Replica};
+use crate::replica::{Leader, Replica, TIMEOUT};
 use crate::transport::CallError;
 use crate::types::{Command, MemberId, Membership, Node};
 use crate::wire::{Answer, Ask};
@@ -51,7 +51,7 @@ impl Replica {
     /// Has the leader do something about the members, whoever it is.
     pub(crate) async fn ask_leader(self: &Arc<Self>, ask: Ask) -> Result<Answer, MembershipError> {
         let begun = Instant::now();
-        while begun.elapsed() < PATIENCE && !self.cancel.is_cancelled() && self.published.poison().is_none() {
+        while begun.elapsed() < TIMEOUT && !self.cancel.is_cancelled() && self.published.poison().is_none() {
             let answer = match self.leader() {
                 Leader::Me => Ok(self.manage(ask.clone()).await),
                 Leader::Other(peer) => peer.request(&ask).await,

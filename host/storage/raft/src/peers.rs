@@ -24,7 +24,7 @@ use tokio_util::task::TaskTracker;
 
 /// How long openraft leaves a member alone that did not answer, at first and at last.
 const BACKOFF: Duration = Duration::from_millis(50);
-const LONGEST_BACKOFF: Duration = Duration::from_millis(800);
+const MAX_BACKOFF: Duration = Duration::from_millis(800);
 /// Pause before a snapshot is sent again.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(2);
 
@@ -245,7 +245,7 @@ impl RaftNetwork<TypeConfig> for Client {
     }
 
     fn backoff(&self) -> Backoff {
-        let doubled = |last: &Duration| Some((*last * 2).min(LONGEST_BACKOFF));
+        let doubled = |last: &Duration| Some((*last * 2).min(MAX_BACKOFF));
         Backoff::new(std::iter::successors(Some(BACKOFF), doubled))
     }
 }

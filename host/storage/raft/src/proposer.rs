@@ -4,7 +4,7 @@
 use crate::housekeeping::snapshot_where_due;
 use crate::log::LogStore;
 use crate::published::Published;
-use crate::replica::{Metrics, PATIENCE, leading};
+use crate::replica::{Metrics, TIMEOUT, leading};
 use crate::space::Room;
 use crate::state::chain;
 use crate::types::{Command, TypeConfig};
@@ -133,7 +133,7 @@ impl Proposer {
         let result = if self.published.is_alone() {
             write.await
         } else {
-            match tokio::time::timeout(PATIENCE, write).await {
+            match tokio::time::timeout(TIMEOUT, write).await {
                 Ok(result) => result,
                 // It may still happen when the others come back.
                 Err(_) => return self.refuse(replies),

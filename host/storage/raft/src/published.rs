@@ -1,7 +1,7 @@
 //! What the thread of the state machine shows to everybody else: the newest state, how far the log is
 //! applied, who the members are, and why the store has stopped.
 
-use crate::folder::REMEDY;
+use crate::directory::REMEDY;
 use crate::record::Progress;
 use crate::space::Space;
 use crate::state::View;

@@ -1,6 +1,6 @@
 //! Threads that read the tables, since the engine blocks.
 
-use crate::folder::OpenError;
+use crate::directory::OpenError;
 use crate::published::Published;
 use crate::state::{View, chain};
 use async_trait::async_trait;

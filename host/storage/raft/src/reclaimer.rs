@@ -13,10 +13,10 @@ use tokio::sync::{mpsc, oneshot};
 
 /// How often to see whether room should be made.
 const LOOK: Duration = Duration::from_secs(2);
-/// Superseded bytes that are worth a merge of everything at once, and after [`PATIENCE`].
+/// Superseded bytes that are worth a merge of everything at once, and after [`TIMEOUT`].
 const WORTH: u64 = 4 << 20;
 const WORTH_LATER: u64 = 64 << 10;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The same where there is room enough; they must be a third of all, too.
 const WORTH_WITH_ROOM: u64 = 16 << 20;
 /// Pause before a merge that found too little room is tried again: the others may have made some.
@@ -80,7 +80,7 @@ impl Reclaimer {
                 (space.garbage.load(Ordering::Relaxed), space.compacted.load(Ordering::Relaxed));
             pace.see(garbage, space.size());
             let is_worth = if space.is_short() {
-                garbage >= if last.elapsed() < PATIENCE { WORTH } else { WORTH_LATER }
+                garbage >= if last.elapsed() < TIMEOUT { WORTH } else { WORTH_LATER }
             } else {
                 compacted >= WORTH_WITH_ROOM.max(space.size() / 3) && pace.bears(space.size())
             };

@@ -2,7 +2,7 @@
 //! what this member answers to others.
 //!
 //! A write is tried again only where nobody can have proposed it; a read always may. Both end after
-//! [`PATIENCE`], and soon while there is no majority.
+//! [`TIMEOUT`], and soon while there is no majority.
 
 use crate::identity::Identity;
 use crate::peers::{Peer, Peers};
@@ -26,9 +26,9 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// How long a request waits for a leader and a majority.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(4);
 /// The same while the request before waited in vain.
-const PATIENCE_WITHOUT_HOPE: Duration = Duration::from_millis(300);
+const TIMEOUT_WITHOUT_HOPE: Duration = Duration::from_millis(300);
 /// How long a write waits until this member has what the leader has acknowledged.
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// How long a former leader may take to answer.
@@ -119,7 +119,7 @@ impl Replica {
         work: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         let hopeless = self.hopeless.load(Ordering::Relaxed);
-        let patience = if hopeless { PATIENCE_WITHOUT_HOPE } else { PATIENCE };
+        let patience = if hopeless { TIMEOUT_WITHOUT_HOPE } else { TIMEOUT };
         let result = tokio::time::timeout(patience, work).await;
         if hopeless != result.is_err() {
             self.hopeless.store(result.is_err(), Ordering::Relaxed);

@@ -46,7 +46,7 @@ pub enum SnapshotError {
     Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The store's folder.
     #[error(transparent)]
-    Folder(#[from] crate::OpenError),
+    Directory(#[from] crate::OpenError),
     /// Something else.
     #[error("this is no snapshot of Orlop's store; one of etcd itself is restored by etcd")]
     Foreign,
@@ -191,7 +191,7 @@ impl SnapshotData {
     pub(crate) fn check(self) -> Result<(Self, u64), SnapshotError> {
         let Inner::Incoming { file, spool, .. } = self.0 else { return Err(SnapshotError::Mismatch) };
         file.sync_all()?;
-        spool.path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())?;
+        spool.path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
         read(&spool.path, |_, _, _| Ok(()))?;
         Ok((Self(Inner::Whole { spool }), file.metadata()?.len()))
     }
@@ -306,7 +306,7 @@ pub(crate) fn clear_spool(spool: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::folder::Folder;
+    use crate::directory::Directory;
     use crate::published::Published;
     use crate::state::{self, Job, StateMachine};
     use crate::types::{Command, LogId};
@@ -328,9 +328,10 @@ mod tests {
     }
 
     fn open(path: &Path) -> Opened {
-        let (space, folder) = (Arc::new(crate::space::Space::new(path, 0, 0)), Folder::claim(path).unwrap());
-        let (disk, progress) = state::disk::Disk::open(&folder, 1 << 20, &space).unwrap();
-        let (machine, worker) = state::new(Box::new(disk), progress, 1, space, folder.spool()).unwrap();
+        let (space, directory) =
+            (Arc::new(crate::space::Space::new(path, 0, 0)), Directory::claim(path).unwrap());
+        let (disk, progress) = state::disk::Disk::open(&directory, 1 << 20, &space).unwrap();
+        let (machine, worker) = state::new(Box::new(disk), progress, 1, space, directory.spool()).unwrap();
         Opened { machine, published: worker.published.clone(), thread: std::thread::spawn(|| worker.run()) }
     }
 

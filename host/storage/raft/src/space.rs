@@ -25,7 +25,7 @@ pub(crate) enum Room {
 
 /// The room of one store.
 pub(crate) struct Space {
-    folder: PathBuf,
+    directory: PathBuf,
     /// What ordinary writes leave free beside the room for merges; 0 for no limit at all.
     reserve: u64,
     /// Bytes that the next merge may need.
@@ -43,9 +43,9 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    pub(crate) fn new(folder: &Path, reserve: u64, quota: u64) -> Self {
+    pub(crate) fn new(directory: &Path, reserve: u64, quota: u64) -> Self {
         let (merge, garbage, compacted, size, others_lack) = Default::default();
-        Self { folder: folder.to_owned(), reserve, merge, garbage, compacted, quota, size, others_lack }
+        Self { directory: directory.to_owned(), reserve, merge, garbage, compacted, quota, size, others_lack }
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -63,7 +63,7 @@ impl Space {
 
     /// Space that the file system has left for us, in bytes; `None` where it does not say.
     fn free(&self) -> Option<u64> {
-        let stat = nix::sys::statvfs::statvfs(&self.folder).ok()?;
+        let stat = nix::sys::statvfs::statvfs(&self.directory).ok()?;
         Some(stat.blocks_available() * stat.fragment_size())
     }
 

@@ -1,7 +1,7 @@
 //! How a member begins, and how it ends.
 
 use crate::blocking::Blocking;
-use crate::folder::{Folder, OpenError, corrupt, io};
+use crate::directory::{Directory, OpenError, corrupt, io};
 use crate::identity::{self, Identity, Invitation};
 use crate::log::LogStore;
 use crate::peers::{Network, Peers};
@@ -109,14 +109,14 @@ pub(crate) struct Parts {
 type Work = Box<dyn FnOnce() + Send>;
 
 /// Opens a folder, checks that it has lost nothing, and starts its threads, which `tracker` waits for. Blocks.
-fn open_folder(path: &Path, options: &Options, tracker: &TaskTracker) -> Result<Parts, OpenError> {
-    let folder = Folder::claim(path)?;
-    let me = identity::claim(&folder, options.join)?;
+fn open_directory(path: &Path, options: &Options, tracker: &TaskTracker) -> Result<Parts, OpenError> {
+    let directory = Directory::claim(path)?;
+    let me = identity::claim(&directory, options.join)?;
     let space = Arc::new(Space::new(path, options.min_free_bytes, options.quota_bytes));
     // The two replay their journals side by side.
     let (log, state) = std::thread::scope(|scope| {
-        let log = scope.spawn(|| log::disk::Disk::open(&folder, &space));
-        let state = state::disk::Disk::open(&folder, options.cache_bytes, &space);
+        let log = scope.spawn(|| log::disk::Disk::open(&directory, &space));
+        let state = state::disk::Disk::open(&directory, options.cache_bytes, &space);
         (log.join(), state)
     });
     let (log_disk, bounds) =
@@ -130,12 +130,12 @@ fn open_folder(path: &Path, options: &Options, tracker: &TaskTracker) -> Result<
     }
     let keyspaces = state_disk.all();
     let (machine, worker) =
-        state::new(Box::new(state_disk), progress, me.member, space.clone(), folder.spool())
+        state::new(Box::new(state_disk), progress, me.member, space.clone(), directory.spool())
             .map_err(|e| corrupt(path, e))?;
     let published = worker.published.clone();
     let (log, log_jobs) = LogStore::new(bounds, published.clone());
     let (reclaimer, orders) = std::sync::mpsc::channel();
-    let (state, lock) = (machine.jobs.clone(), folder.hold()?);
+    let (state, lock) = (machine.jobs.clone(), directory.hold()?);
     let threads: [(&str, Work); 3] = [
         ("raft-log", Box::new(|| log_disk.run(log_jobs))),
         ("raft-state", Box::new(|| worker.run())),
@@ -163,7 +163,7 @@ fn open_folder(path: &Path, options: &Options, tracker: &TaskTracker) -> Result<
 }
 
 impl RaftStore {
-    /// Opens the store in `folder`, which is created where it does not exist. Tasks run on `tracker`
+    /// Opens the store in `directory`, which is created where it does not exist. Tasks run on `tracker`
     /// until `cancel`, upon which a leader first hands over.
     ///
     /// A lone member returns when every write that was ever acknowledged can be read. One of several
@@ -172,15 +172,15 @@ impl RaftStore {
     /// # Errors
     /// [`OpenError`]
     pub async fn open(
-        folder: &Path,
+        directory: &Path,
         options: Options,
         tracker: TaskTracker,
         cancel: CancellationToken,
     ) -> Result<Arc<Self>, OpenError> {
-        let (path, wanted, threads) = (folder.to_owned(), options.clone(), tracker.clone());
-        let opening = tracker.spawn_blocking(move || open_folder(&path, &wanted, &threads));
+        let (path, wanted, threads) = (directory.to_owned(), options.clone(), tracker.clone());
+        let opening = tracker.spawn_blocking(move || open_directory(&path, &wanted, &threads));
         // The engine panics on some kinds of damage.
-        let parts = opening.await.map_err(|e| corrupt(folder, e))??;
+        let parts = opening.await.map_err(|e| corrupt(directory, e))??;
         Self::start(parts, options, tracker, cancel).await
     }
 

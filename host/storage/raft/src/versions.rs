@@ -2,17 +2,17 @@
 //!
 //! Each keyspace has a file `current`: the number of its list (8 bytes), XXH3-128 of that list (16), and a zero.
 
-use crate::folder::{OpenError, corrupt};
+use crate::directory::{OpenError, corrupt};
 use std::fs;
 use std::path::Path;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Of the database `name` in `folder`.
-pub(crate) fn check(folder: &Path, name: &str) -> Result<(), OpenError> {
-    let keyspaces = fs::read_dir(folder.join(name).join("keyspaces")).into_iter().flatten().flatten();
+/// Of the database `name` in `directory`.
+pub(crate) fn check(directory: &Path, name: &str) -> Result<(), OpenError> {
+    let keyspaces = fs::read_dir(directory.join(name).join("keyspaces")).into_iter().flatten().flatten();
     match keyspaces.map(|keyspace| keyspace.path()).find(|keyspace| !is_sound(keyspace)) {
         Some(keyspace) => {
-            Err(corrupt(folder, format!("the list of tables in {} is damaged", keyspace.display())))
+            Err(corrupt(directory, format!("the list of tables in {} is damaged", keyspace.display())))
         }
         None => Ok(()),
     }

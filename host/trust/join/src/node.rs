@@ -24,7 +24,7 @@ pub mod metrics;
 const BOTH: [NodeCertificate; 2] = [NodeCertificate::Serving, NodeCertificate::Client];
 
 /// How long a request waits for its certificate. Controllers take milliseconds once they run; a human takes longer.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 /// After so long a request says what it waits for.
 const SILENCE: Duration = Duration::from_secs(10);
 /// How long a cluster may take to begin: the first time it compiles its plugins.
@@ -181,7 +181,7 @@ pub async fn obtain(
             Err(ApiError::Transport { .. }) => {}
         }
         let waiting = || CertificateError::Waiting { request: created.name().to_owned() };
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > TIMEOUT {
             return Err(waiting());
         }
         if began.elapsed() > SILENCE && !said {

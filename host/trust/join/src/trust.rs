@@ -18,7 +18,7 @@ pub const NAMESPACE: &str = "kube-public";
 /// Its ConfigMap.
 pub const NAME: &str = "cluster-info";
 /// How long a server that does not answer is tried.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a server is not trusted. Whoever typed address and token must act.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +85,7 @@ pub fn ca_of(info: &Value) -> Option<String> {
 /// [`TrustError`]
 pub async fn authority(server: &ServerAddress, token: &JoinToken, agent: &str) -> Result<String, TrustError> {
     let mut config = HttpsConfig::new(vec![server.clone()], trust_anyone()?, agent);
-    config.patience = PATIENCE;
+    config.patience = TIMEOUT;
     let cancel = config.cancel.clone();
     let maps = Gvr::new("", "v1", "configmaps");
     let answer = HttpsClient::new(config)?.get(ResourceRef::new(&maps, NAMESPACE, NAME)).await;
@@ -113,7 +113,7 @@ pub fn client(
     agent: &str,
 ) -> Result<HttpsClient, TrustError> {
     let mut config = HttpsConfig::new(vec![server.clone()], trusting(ca)?, agent);
-    config.patience = PATIENCE;
+    config.patience = TIMEOUT;
     config.token = Some(TokenSource::fixed(&token.bearer()));
     Ok(HttpsClient::new(config)?)
 }

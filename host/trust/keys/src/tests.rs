@@ -19,24 +19,24 @@ impl Members for Two {
     }
 }
 
-fn pki(folder: &Path, name: &str) -> Pki {
+fn pki(directory: &Path, name: &str) -> Pki {
     let local = IpAddr::from([127, 0, 0, 1]);
     let (node_name, cluster_domain) = (name.into(), "cluster.local".into());
     let names = Names { node_name, cluster_domain, addresses: vec![local], service_ip: local };
-    Pki::load_or_create(&folder.join(name), &names).unwrap()
+    Pki::load_or_create(&directory.join(name), &names).unwrap()
 }
 
 fn empty() -> Arc<MemoryStore> {
     MemoryStore::new(Default::default(), Default::default())
 }
 
-fn masters(folder: &Path, store: &Arc<MemoryStore>) -> [Arc<Keys>; 2] {
-    pki(folder, "a");
-    take_over(&folder.join("b"), &shared_files(&folder.join("a")).unwrap()).unwrap();
+fn masters(directory: &Path, store: &Arc<MemoryStore>) -> [Arc<Keys>; 2] {
+    pki(directory, "a");
+    take_over(&directory.join("b"), &shared_files(&directory.join("a")).unwrap()).unwrap();
     ["a", "b"].map(|name| {
-        let kubeconfig = (folder.join(format!("{name}.kubeconfig")), "https://127.0.0.1:6443".to_owned());
+        let kubeconfig = (directory.join(format!("{name}.kubeconfig")), "https://127.0.0.1:6443".to_owned());
         Keys::new(
-            pki(folder, name),
+            pki(directory, name),
             store.clone(),
             Arc::new(MemoryApi::new()),
             Box::new(Two),

@@ -5,10 +5,10 @@ use orlop_record::Record;
 use std::path::{Path, PathBuf};
 
 /// Makes a folder for keys, for nobody else to read.
-pub(super) fn create_folder(folder: &Path) -> Result<(), PkiError> {
-    orlop_durable::create_dir_all(folder, 0o700).map_err(|source| PkiError::Io {
+pub(super) fn create_directory(directory: &Path) -> Result<(), PkiError> {
+    orlop_durable::create_dir_all(directory, 0o700).map_err(|source| PkiError::Io {
         action: "create",
-        path: folder.to_owned(),
+        path: directory.to_owned(),
         source,
     })
 }
@@ -36,9 +36,9 @@ pub(super) fn write_changed(path: &Path, text: &str) -> Result<(), PkiError> {
 }
 
 /// `None` where there is none; a certificate without its key is refused, since guessing would lock somebody out.
-pub(super) fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
+pub(super) fn read_pair(directory: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
     let (certificate_path, key_path) =
-        (folder.join(format!("{name}.crt")), folder.join(format!("{name}.key")));
+        (directory.join(format!("{name}.crt")), directory.join(format!("{name}.key")));
     match (read(&certificate_path)?, read(&key_path)?) {
         (Some(certificate), Some(key)) => Ok(Some(Pair { certificate, key })),
         (None, None) => Ok(None),
@@ -49,14 +49,14 @@ pub(super) fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiEr
 }
 
 /// A crash in between leaves a key beside the certificate of another, which whoever reads the pair must see.
-pub(super) fn write_pair(folder: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
-    write(&folder.join(format!("{name}.key")), &pair.key)?;
-    write(&folder.join(format!("{name}.crt")), &pair.certificate)
+pub(super) fn write_pair(directory: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
+    write(&directory.join(format!("{name}.key")), &pair.key)?;
+    write(&directory.join(format!("{name}.crt")), &pair.certificate)
 }
 
 /// [`read_pair`] for a certificate that can be issued again: `None` also if its key is missing.
-pub(super) fn read_replaceable_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
-    match read_pair(folder, name) {
+pub(super) fn read_replaceable_pair(directory: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
+    match read_pair(directory, name) {
         Err(PkiError::Half { .. }) => Ok(None),
         other => other,
     }
@@ -66,32 +66,34 @@ impl Record for Pair {
     const FORMAT: u32 = 1;
 }
 
-fn pending(folder: &Path, name: &str) -> PathBuf {
-    folder.join(format!("{name}.pending.json"))
+fn pending(directory: &Path, name: &str) -> PathBuf {
+    directory.join(format!("{name}.pending.json"))
 }
 
 /// [`write_pair`] for a pair that this host cannot issue itself. After a crash, [`finish_replacement`] completes it.
-pub(super) fn replace_pair(folder: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
-    pair.write_file(&pending(folder, name))?;
-    finish_replacement(folder, name)
+pub(super) fn replace_pair(directory: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
+    pair.write_file(&pending(directory, name))?;
+    finish_replacement(directory, name)
 }
 
-pub(super) fn finish_replacement(folder: &Path, name: &str) -> Result<(), PkiError> {
-    let path = pending(folder, name);
+pub(super) fn finish_replacement(directory: &Path, name: &str) -> Result<(), PkiError> {
+    let path = pending(directory, name);
     let Some(pair) = Pair::read_file_if_intact(&path)? else { return Ok(()) };
-    write_pair(folder, name, &pair)?;
+    write_pair(directory, name, &pair)?;
     let removed = std::fs::remove_file(&path).and_then(|()| orlop_durable::sync_parent(&path));
     removed.map_err(|source| PkiError::Io { action: "remove", path, source })
 }
 
 /// How often the cluster had told all to renew when the certificates called `name` were made.
-pub(super) fn renewals(folder: &Path, name: &str) -> Result<u64, PkiError> {
-    Ok(read(&folder.join(format!("{name}.renewals")))?.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
+pub(super) fn renewals(directory: &Path, name: &str) -> Result<u64, PkiError> {
+    Ok(read(&directory.join(format!("{name}.renewals")))?
+        .and_then(|text| text.trim().parse().ok())
+        .unwrap_or(0))
 }
 
-pub(super) fn note_renewals(folder: &Path, name: &str, count: u64) -> Result<(), PkiError> {
-    if renewals(folder, name)? == count {
+pub(super) fn note_renewals(directory: &Path, name: &str, count: u64) -> Result<(), PkiError> {
+    if renewals(directory, name)? == count {
         return Ok(());
     }
-    write(&folder.join(format!("{name}.renewals")), &count.to_string())
+    write(&directory.join(format!("{name}.renewals")), &count.to_string())
 }

@@ -21,7 +21,7 @@ pub(super) const CA_LIFE: Duration = DAY.saturating_mul(3650);
 pub(super) const LIFE: Duration = DAY.saturating_mul(365);
 /// Left life below which a certificate is made anew. Half of it, so that a kubeconfig works for at
 /// least that long from wherever it is copied to.
-const LEAST_LEFT: Duration = DAY.saturating_mul(182);
+const MIN_LEFT: Duration = DAY.saturating_mul(182);
 /// How long before it was made a certificate is valid: clocks differ, and are set back. With [`LIFE`] it is
 /// less than the 398 days that some clients bear with.
 const HEAD_START: Duration = DAY.saturating_mul(30);
@@ -56,20 +56,20 @@ pub(super) fn validity_of(params: &mut CertificateParams, now: SystemTime, life:
 
 /// The CA in `file`, made where there is none.
 pub(super) fn authority(
-    folder: &Path,
+    directory: &Path,
     file: &str,
     common_name: &str,
     now: SystemTime,
 ) -> Result<Pair, PkiError> {
-    if let Some(pair) = read_pair(folder, file)? {
-        issuer(folder, file, &pair)?;
+    if let Some(pair) = read_pair(directory, file)? {
+        issuer(directory, file, &pair)?;
         return Ok(pair);
     }
     let key = new_key()?;
     let certificate =
         authority_params(common_name, now, CA_LIFE).self_signed(&key).map_err(PkiError::Make)?;
     let pair = Pair { certificate: certificate.pem(), key: key.serialize_pem() };
-    write_pair(folder, file, &pair)?;
+    write_pair(directory, file, &pair)?;
     Ok(pair)
 }
 
@@ -90,9 +90,13 @@ pub(super) fn new_key() -> Result<KeyPair, PkiError> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(PkiError::Make)
 }
 
-pub(super) fn issuer(folder: &Path, file: &str, pair: &Pair) -> Result<Issuer<'static, KeyPair>, PkiError> {
+pub(super) fn issuer(
+    directory: &Path,
+    file: &str,
+    pair: &Pair,
+) -> Result<Issuer<'static, KeyPair>, PkiError> {
     let damaged = |kind: &str, why: rcgen::Error| PkiError::Damaged {
-        path: folder.join(format!("{file}.{kind}")),
+        path: directory.join(format!("{file}.{kind}")),
         why: why.to_string(),
     };
     let key = KeyPair::from_pem(&pair.key).map_err(|e| damaged("key", e))?;
@@ -102,7 +106,7 @@ pub(super) fn issuer(folder: &Path, file: &str, pair: &Pair) -> Result<Issuer<'s
 /// What decides whether the certificates in a folder stay.
 #[derive(Clone, Copy)]
 pub(super) struct Round<'a> {
-    pub(super) folder: &'a Path,
+    pub(super) directory: &'a Path,
     pub(super) now: SystemTime,
     pub(super) revoked: &'a BTreeSet<String>,
     /// None stays.
@@ -111,15 +115,15 @@ pub(super) struct Round<'a> {
 
 /// The certificate in the folder, made anew where it does not serve, or not for long.
 pub(super) fn leaf(round: Round<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair, PkiError> {
-    let Round { folder, now, revoked, anew } = round;
-    if let Some(pair) = read_replaceable_pair(folder, wanted.file)?
+    let Round { directory, now, revoked, anew } = round;
+    if let Some(pair) = read_replaceable_pair(directory, wanted.file)?
         && !anew
         && still_good(&pair, &ca.pair(), wanted, now)
         && describe(&pair.certificate).is_some_and(|own| !revoked.contains(&own.id))
     {
         return Ok(pair);
     }
-    let issuer = issuer(folder, wanted.authority, &ca.pair())?;
+    let issuer = issuer(directory, wanted.authority, &ca.pair())?;
     let key = new_key()?;
     let mut params = CertificateParams::new(wanted.names.clone()).map_err(PkiError::Make)?;
     params.subject_alt_names.extend(wanted.addresses.iter().map(|ip| SanType::IpAddress(*ip)));
@@ -135,7 +139,7 @@ pub(super) fn leaf(round: Round<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair
     validity(&mut params, now - HEAD_START, now, LIFE);
     let certificate = params.signed_by(&key, &issuer).map_err(PkiError::Make)?;
     let pair = Pair { certificate: certificate.pem() + &ca.chain(), key: key.serialize_pem() };
-    write_pair(folder, wanted.file, &pair)?;
+    write_pair(directory, wanted.file, &pair)?;
     Ok(pair)
 }
 
@@ -179,8 +183,7 @@ fn still_good(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> boo
         .map_or(UNIX_EPOCH, |s| UNIX_EPOCH + Duration::from_secs(s));
     let until = u64::try_from(valid.not_after.timestamp())
         .map_or(UNIX_EPOCH, |s| UNIX_EPOCH + Duration::from_secs(s));
-    if now < from || until < now + LEAST_LEFT || certificate.verify_signature(Some(ca.public_key())).is_err()
-    {
+    if now < from || until < now + MIN_LEFT || certificate.verify_signature(Some(ca.public_key())).is_err() {
         return false;
     }
     let common_name = certificate.subject().iter_common_name().next().and_then(|n| n.as_str().ok());
@@ -219,14 +222,14 @@ pub(super) fn covers(certificate: &str, wanted_names: &[String], wanted_addresse
 }
 
 /// The key that signs service accounts' tokens, made where there is none.
-pub(super) fn signing_key(folder: &Path) -> Result<String, PkiError> {
-    let path = folder.join("sa.key");
+pub(super) fn signing_key(directory: &Path) -> Result<String, PkiError> {
+    let path = directory.join("sa.key");
     if let Some(pem) = read(&path)? {
         return Ok(pem);
     }
     let key = new_key()?;
     let pem = key.serialize_pem();
-    write(&folder.join("sa.pub"), &key.public_key_pem())?;
+    write(&directory.join("sa.pub"), &key.public_key_pem())?;
     write(&path, &pem)?;
     Ok(pem)
 }

@@ -4,11 +4,11 @@
 //! former one any more, that is retired. Every step is a new *generation* of the keyring. How it gets to all masters is not
 //! known here.
 
-mod folder;
+mod directory;
 mod key;
 
-pub use folder::authorities_ever;
-pub(super) use folder::{FILE, write_authorities};
+pub use directory::authorities_ever;
+pub(super) use directory::{FILE, write_authorities};
 pub use key::{Key, Root};
 
 use super::PkiError;
@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 /// Most keys that are revoked at a time: every node holds the list.
-const MOST_REVOKED: usize = 4096;
+const MAX_REVOKED: usize = 4096;
 /// A key is replaced when this much of its life is left, or a fifth where that is less.
-const LEAST_LEFT: Duration = DAY.saturating_mul(730);
+const MIN_LEFT: Duration = DAY.saturating_mul(730);
 
 /// What a shared key is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -149,7 +149,7 @@ pub enum ChangeError {
     #[error("this is a CA of the cluster; replace it by `orlop certs rotate` and `orlop certs retire`")]
     Authority,
     /// The list is full.
-    #[error("{MOST_REVOKED} keys are revoked already; rotate the CA and retire the former one instead")]
+    #[error("{MAX_REVOKED} keys are revoked already; rotate the CA and retire the former one instead")]
     Full,
     /// A key that was given.
     #[error("this CA cannot be used: {0}")]
@@ -278,7 +278,7 @@ impl Keyring {
             return Err(ChangeError::Authority);
         }
         drop(ids);
-        let is_full = self.revoked.len() >= MOST_REVOKED;
+        let is_full = self.revoked.len() >= MAX_REVOKED;
         match self.revoked.iter_mut().find(|known| known.id == revoked.id) {
             Some(known) if known.until >= revoked.until => return Ok(()),
             Some(known) => known.until = revoked.until,

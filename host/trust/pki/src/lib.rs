@@ -145,7 +145,7 @@ pub struct Leaves {
 /// All certificates and keys of a cluster, and the TLS settings that use them.
 #[derive(Debug)]
 pub struct Pki {
-    folder: PathBuf,
+    directory: PathBuf,
     names: Names,
     /// The CA that signs all others.
     pub ca: Pair,
@@ -169,17 +169,17 @@ impl Pki {
     ///
     /// # Errors
     /// [`PkiError`]
-    pub fn load_or_create(folder: &Path, names: &Names) -> Result<Self, PkiError> {
-        Self::at(folder, names, SystemTime::now())
+    pub fn load_or_create(directory: &Path, names: &Names) -> Result<Self, PkiError> {
+        Self::at(directory, names, SystemTime::now())
     }
 
-    fn at(folder: &Path, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
-        let keyring = Keyring::load_or_create(folder, now)?;
-        let leaves = Leaves::at(folder, &keyring, names, now)?;
+    fn at(directory: &Path, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
+        let keyring = Keyring::load_or_create(directory, now)?;
+        let leaves = Leaves::at(directory, &keyring, names, now)?;
         let knows = |kind| Clients::new(&keyring.slot(kind).bundle());
         let signing = keyring.slot(Kind::Ca).signing.clone();
         let pki = Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             names: names.clone(),
             front_proxy: FrontProxy {
                 ca: Arc::new(knows(Kind::FrontProxyCa)?),
@@ -225,9 +225,9 @@ impl Pki {
     /// [`PkiError`]; it may be called again.
     pub fn adopt(&mut self, keyring: Keyring, now: SystemTime) -> Result<(), PkiError> {
         let tokens = TokenKeys::of(&keyring)?;
-        keyring.save(&self.folder)?;
+        keyring.save(&self.directory)?;
         // Before their predecessors count no more.
-        self.show(Leaves::at(&self.folder, &keyring, &self.names, now)?)?;
+        self.show(Leaves::at(&self.directory, &keyring, &self.names, now)?)?;
         self.tokens.store(Arc::new(tokens));
         self.ca = keyring.slot(Kind::Ca).signing.pair();
         self.signing.store(Arc::new(keyring.slot(Kind::Ca).signing.clone()));
@@ -241,7 +241,7 @@ impl Pki {
     /// # Errors
     /// [`PkiError`]; the old certificates stay in use.
     pub fn renew(&mut self, now: SystemTime) -> Result<bool, PkiError> {
-        let leaves = Leaves::at(&self.folder, &self.keyring, &self.names, now)?;
+        let leaves = Leaves::at(&self.directory, &self.keyring, &self.names, now)?;
         let is_new = leaves.certificates() != self.leaves.certificates();
         self.show(leaves)?;
         Ok(is_new)
@@ -326,9 +326,9 @@ impl Pki {
 }
 
 impl Leaves {
-    fn at(folder: &Path, keyring: &Keyring, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
-        let anew = files::renewals(folder, "master")? != keyring.renewals;
-        let round = Round { folder, now, revoked: &keyring.revoked_ids(), anew };
+    fn at(directory: &Path, keyring: &Keyring, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
+        let anew = files::renewals(directory, "master")? != keyring.renewals;
+        let round = Round { directory, now, revoked: &keyring.revoked_ids(), anew };
         let node = names.node_name.as_str();
         let node_user = format!("system:node:{node}");
         let serving: Vec<String> = [
@@ -386,7 +386,7 @@ impl Leaves {
                 addresses,
             })?,
         };
-        files::note_renewals(folder, "master", keyring.renewals)?;
+        files::note_renewals(directory, "master", keyring.renewals)?;
         Ok(leaves)
     }
 

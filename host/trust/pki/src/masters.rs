@@ -69,7 +69,7 @@ impl Pki {
         server.session_storage = Arc::new(NoServerSessionStorage {});
         let client = tls::client(Some(&self.masters), Some(self.master.clone()))?;
         let server_name = ServerName::try_from(NAME)
-            .map_err(|e| PkiError::Damaged { path: self.folder.join("master.crt"), why: e.to_string() })?;
+            .map_err(|e| PkiError::Damaged { path: self.directory.join("master.crt"), why: e.to_string() })?;
         Ok(MastersTls { server: Arc::new(server), client, server_name })
     }
 }
@@ -78,10 +78,10 @@ impl Pki {
 ///
 /// # Errors
 /// [`PkiError`]
-pub fn shared_files(folder: &Path) -> Result<BTreeMap<String, String>, PkiError> {
+pub fn shared_files(directory: &Path) -> Result<BTreeMap<String, String>, PkiError> {
     let mut files = BTreeMap::new();
     for name in SHARED {
-        if let Some(text) = read(&folder.join(name))? {
+        if let Some(text) = read(&directory.join(name))? {
             files.insert(name.to_owned(), text);
         }
     }
@@ -99,11 +99,11 @@ impl Keyring {
 ///
 /// # Errors
 /// [`PkiError::Io`]
-pub fn take_over(folder: &Path, files: &BTreeMap<String, String>) -> Result<(), PkiError> {
-    super::files::create_folder(folder)?;
+pub fn take_over(directory: &Path, files: &BTreeMap<String, String>) -> Result<(), PkiError> {
+    super::files::create_directory(directory)?;
     for name in SHARED {
         if let Some(text) = files.get(name) {
-            write(&folder.join(name), text)?;
+            write(&directory.join(name), text)?;
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 //! The node keeps its keys to itself and asks for certificates; who asks for them and how is not known here.
 
 use super::describe::is_signed_by;
-use super::files::{create_folder, finish_replacement, read, read_replaceable_pair, replace_pair, write};
+use super::files::{create_directory, finish_replacement, read, read_replaceable_pair, replace_pair, write};
 use super::issue::{covers, is_matching, key_and_request, self_signed};
 use super::keyring::write_authorities;
 use super::tls::{Current, certificates, client, server};
@@ -26,8 +26,8 @@ impl Record for Trust {
 }
 
 /// `None` if it is missing or damaged: the node then requests another one.
-fn read_pair(folder: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
-    Ok(read_replaceable_pair(folder, name)?.filter(is_matching))
+fn read_pair(directory: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
+    Ok(read_replaceable_pair(directory, name)?.filter(is_matching))
 }
 
 /// Which of a node's certificates.
@@ -59,7 +59,7 @@ pub struct NodeRequest {
 /// The keys and certificates of one node, and the TLS settings that use them.
 #[derive(Debug)]
 pub struct NodeKeys {
-    folder: PathBuf,
+    directory: PathBuf,
     trust: ArcSwap<Trust>,
     clients: Arc<Clients>,
     client: Arc<Current>,
@@ -67,31 +67,31 @@ pub struct NodeKeys {
 }
 
 impl NodeKeys {
-    /// Keeps the keys in `folder`, and trusts the CA (PEM) from now on.
+    /// Keeps the keys in `directory`, and trusts the CA (PEM) from now on.
     ///
     /// # Errors
     /// [`PkiError`]
-    pub fn create(folder: &Path, ca: &str) -> Result<Self, PkiError> {
-        create_folder(folder)?;
-        write(&folder.join("ca.crt"), ca)?;
-        Self::with(folder, ca)
+    pub fn create(directory: &Path, ca: &str) -> Result<Self, PkiError> {
+        create_directory(directory)?;
+        write(&directory.join("ca.crt"), ca)?;
+        Self::with(directory, ca)
     }
 
     /// The keys that are there; `None` where no CA is known yet.
     ///
     /// # Errors
     /// [`PkiError`]
-    pub fn open(folder: &Path) -> Result<Option<Self>, PkiError> {
-        match read(&folder.join("ca.crt"))? {
-            Some(ca) => Self::with(folder, &ca).map(Some),
+    pub fn open(directory: &Path) -> Result<Option<Self>, PkiError> {
+        match read(&directory.join("ca.crt"))? {
+            Some(ca) => Self::with(directory, &ca).map(Some),
             None => Ok(None),
         }
     }
 
-    fn with(folder: &Path, ca: &str) -> Result<Self, PkiError> {
+    fn with(directory: &Path, ca: &str) -> Result<Self, PkiError> {
         let current = |which: NodeCertificate| {
-            finish_replacement(folder, which.file())?;
-            let pair = match read_pair(folder, which.file())? {
+            finish_replacement(directory, which.file())?;
+            let pair = match read_pair(directory, which.file())? {
                 Some(pair) => pair,
                 // Until the cluster has signed: nobody trusts it, but connections fail as they should.
                 None => self_signed()?,
@@ -99,16 +99,16 @@ impl NodeKeys {
             Current::new(&pair)
         };
         // The masters tell it again where it is damaged.
-        let mut trust = Trust::read_file_if_intact(&folder.join(TRUST))?.unwrap_or_default();
+        let mut trust = Trust::read_file_if_intact(&directory.join(TRUST))?.unwrap_or_default();
         if describe(ca).is_none() && describe(&trust.authorities).is_some() {
-            write(&folder.join("ca.crt"), &trust.authorities)?;
+            write(&directory.join("ca.crt"), &trust.authorities)?;
         } else {
             ca.clone_into(&mut trust.authorities);
         }
         let clients = Arc::new(Clients::new(&trust.authorities)?);
         clients.set(trust.generation, &trust.authorities, &trust.revoked)?;
         Ok(Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             trust: ArcSwap::from_pointee(trust),
             clients,
             client: current(NodeCertificate::Client)?,
@@ -128,8 +128,8 @@ impl NodeKeys {
     /// [`PkiError`]; all stays as it was.
     pub fn follow(&self, trust: Trust) -> Result<(), PkiError> {
         Clients::new(&trust.authorities)?;
-        write_authorities(&self.folder, &trust.authorities)?;
-        trust.write_file(&self.folder.join(TRUST))?;
+        write_authorities(&self.directory, &trust.authorities)?;
+        trust.write_file(&self.directory.join(TRUST))?;
         let trust = Arc::new(trust);
         self.trust.store(trust.clone());
         self.clients.set(trust.generation, &trust.authorities, &trust.revoked)
@@ -139,7 +139,7 @@ impl NodeKeys {
     #[must_use]
     pub fn listing(&self) -> Vec<(&'static str, Description)> {
         let one = |which: NodeCertificate| {
-            Some((which.file(), describe(&read_pair(&self.folder, which.file()).ok()??.certificate)?))
+            Some((which.file(), describe(&read_pair(&self.directory, which.file()).ok()??.certificate)?))
         };
         [NodeCertificate::Client, NodeCertificate::Serving].into_iter().filter_map(one).collect()
     }
@@ -149,18 +149,18 @@ impl NodeKeys {
     /// # Errors
     /// [`PkiError`]
     pub fn is_outdated(&self, which: NodeCertificate) -> Result<bool, PkiError> {
-        let (trust, Some(own)) = (self.trust.load(), read_pair(&self.folder, which.file())?) else {
+        let (trust, Some(own)) = (self.trust.load(), read_pair(&self.directory, which.file())?) else {
             return Ok(false);
         };
         Ok(!trust.signing.is_empty() && !is_signed_by(&own.certificate, &trust.signing)
             || describe(&own.certificate).is_some_and(|own| trust.revoked.contains(&own.id))
-            || super::files::renewals(&self.folder, which.file())? != trust.renewals)
+            || super::files::renewals(&self.directory, which.file())? != trust.renewals)
     }
 
     /// Whether the serving certificate is valid for this name and these addresses.
     #[must_use]
     pub fn serves(&self, node: &str, addresses: &[IpAddr]) -> bool {
-        read_pair(&self.folder, NodeCertificate::Serving.file()).is_ok_and(|pair| {
+        read_pair(&self.directory, NodeCertificate::Serving.file()).is_ok_and(|pair| {
             pair.is_some_and(|pair| covers(&pair.certificate, &[node.to_owned()], addresses))
         })
     }
@@ -199,8 +199,8 @@ impl NodeKeys {
             NodeCertificate::Client => self.client.set(&pair)?,
             NodeCertificate::Serving => self.serving.set(&pair)?,
         }
-        replace_pair(&self.folder, request.which.file(), &pair)?;
-        super::files::note_renewals(&self.folder, request.which.file(), self.trust.load().renewals)
+        replace_pair(&self.directory, request.which.file(), &pair)?;
+        super::files::note_renewals(&self.directory, request.which.file(), self.trust.load().renewals)
     }
 
     /// Whether the certificate has ended, or there is none.
@@ -228,9 +228,9 @@ impl NodeKeys {
     /// # Errors
     /// [`PkiError`]
     pub fn validity(&self, which: NodeCertificate) -> Result<Option<(SystemTime, SystemTime)>, PkiError> {
-        let Some(pair) = read_pair(&self.folder, which.file())? else { return Ok(None) };
+        let Some(pair) = read_pair(&self.directory, which.file())? else { return Ok(None) };
         let damaged = |why: &str| PkiError::Damaged {
-            path: self.folder.join(format!("{}.crt", which.file())),
+            path: self.directory.join(format!("{}.crt", which.file())),
             why: why.to_owned(),
         };
         let all = certificates(&pair.certificate)?;

@@ -21,9 +21,9 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
 /// Longest request, in bytes of PEM.
-const LONGEST_REQUEST: usize = 64 << 10;
+const MAX_REQUEST: usize = 64 << 10;
 /// `expirationSeconds` of less are taken for this much.
-const SHORTEST_LIFE: Duration = Duration::from_secs(600);
+const MIN_LIFE: Duration = Duration::from_secs(600);
 /// Where the subject stands in a certificate of version 3.
 const SUBJECT: usize = 5;
 const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
@@ -138,7 +138,7 @@ fn unusable(why: impl ToString) -> SignError {
 /// Signs with the cluster's CA.
 #[derive(Clone, Debug)]
 pub struct Authority {
-    folder: PathBuf,
+    directory: PathBuf,
     ca: Arc<ArcSwap<Key>>,
 }
 
@@ -146,7 +146,7 @@ impl Pki {
     /// What signs with the cluster's CA.
     #[must_use]
     pub fn signing(&self) -> Authority {
-        Authority { folder: self.folder.clone(), ca: self.signing.clone() }
+        Authority { directory: self.directory.clone(), ca: self.signing.clone() }
     }
 }
 
@@ -164,8 +164,8 @@ impl Authority {
         life: Option<Duration>,
         now: SystemTime,
     ) -> Result<String, SignError> {
-        if request.len() > LONGEST_REQUEST {
-            return Err(unusable(format!("it is longer than {LONGEST_REQUEST} bytes")));
+        if request.len() > MAX_REQUEST {
+            return Err(unusable(format!("it is longer than {MAX_REQUEST} bytes")));
         }
         let request = CertificateSigningRequestDer::from_pem_slice(request.as_bytes()).map_err(unusable)?;
         let (_, parsed) = X509CertificationRequest::from_der(&request).map_err(unusable)?;
@@ -195,9 +195,9 @@ impl Authority {
             }
         }
         params.use_authority_key_identifier_extension = true;
-        validity_of(params, now, life.map_or(LIFE, |life| life.clamp(SHORTEST_LIFE, LIFE)));
+        validity_of(params, now, life.map_or(LIFE, |life| life.clamp(MIN_LIFE, LIFE)));
         let ca = self.ca.load();
-        let issuer = issuer(&self.folder, "ca", &ca.pair())?;
+        let issuer = issuer(&self.directory, "ca", &ca.pair())?;
         let certificate = asked.signed_by(&issuer).map_err(unusable)?;
         Ok(pem(&with_subject(certificate.der(), &subject, issuer.key())?) + &ca.chain())
     }
@@ -222,7 +222,7 @@ impl Authority {
             _ => ExtendedKeyUsagePurpose::ServerAuth,
         }];
         params.use_authority_key_identifier_extension = true;
-        validity_of(&mut params, now, life.clamp(SHORTEST_LIFE, LIFE));
+        validity_of(&mut params, now, life.clamp(MIN_LIFE, LIFE));
         let parts = groups.iter().map(|group| (ORGANIZATION, group.as_str())).chain([(COMMON_NAME, name)]);
         let subject = yasna::construct_der(|writer| {
             writer.write_sequence(|writer| {
@@ -237,7 +237,7 @@ impl Authority {
             });
         });
         let (ca, key) = (self.ca.load(), new_key()?);
-        let issuer = issuer(&self.folder, "ca", &ca.pair())?;
+        let issuer = issuer(&self.directory, "ca", &ca.pair())?;
         let certificate = params.signed_by(&key, &issuer).map_err(unusable)?;
         let certificate = pem(&with_subject(certificate.der(), &subject, issuer.key())?) + &ca.chain();
         Ok(Pair { certificate, key: key.serialize_pem() })

@@ -38,16 +38,16 @@ fn user(shown: &Shown) -> Option<(String, Vec<String>)> {
 #[test]
 fn certificates_are_used_again_until_they_no_longer_fit() {
     let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path().join("pki");
-    let first = Pki::load_or_create(&folder, &names([192, 0, 2, 1])).unwrap();
-    let second = Pki::load_or_create(&folder, &names([192, 0, 2, 1])).unwrap();
+    let directory = dir.path().join("pki");
+    let first = Pki::load_or_create(&directory, &names([192, 0, 2, 1])).unwrap();
+    let second = Pki::load_or_create(&directory, &names([192, 0, 2, 1])).unwrap();
     assert_eq!(first.leaves.certificates(), second.leaves.certificates());
     assert_eq!(first.keyring, second.keyring);
-    let moved = Pki::load_or_create(&folder, &names([192, 0, 2, 2])).unwrap();
+    let moved = Pki::load_or_create(&directory, &names([192, 0, 2, 2])).unwrap();
     assert_ne!(first.leaves.apiserver.certificate, moved.leaves.apiserver.certificate);
     assert_eq!(first.ca.certificate, moved.ca.certificate);
     assert_eq!(first.leaves.admin.certificate, moved.leaves.admin.certificate);
-    for file in std::fs::read_dir(&folder).unwrap() {
+    for file in std::fs::read_dir(&directory).unwrap() {
         let mode = file.unwrap().metadata().unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
     }

@@ -88,8 +88,8 @@ impl Machine {
     }
 }
 
-/// Makes the bridge, unless it is there. What must be put back is noted in `folder`.
-pub(super) fn connect(folder: &Path) -> Result<()> {
+/// Makes the bridge, unless it is there. What must be put back is noted in `directory`.
+pub(super) fn connect(directory: &Path) -> Result<()> {
     if Path::new("/sys/class/net").join(BRIDGE).exists() {
         return Ok(());
     }
@@ -97,20 +97,20 @@ pub(super) fn connect(folder: &Path) -> Result<()> {
     ip(&["address", "add", &format!("{GATEWAY}/24"), "dev", BRIDGE])?;
     ip(&["link", "set", BRIDGE, "up"])?;
     let forwarding = fs::read_to_string(FORWARDING)?;
-    fs::write(folder.join("ip_forward"), &forwarding)?;
+    fs::write(directory.join("ip_forward"), &forwarding)?;
     fs::write(FORWARDING, "1\n").with_context(|| format!("cannot write {FORWARDING}"))?;
     run(&mut masquerade("-A"))
 }
 
 /// Takes back what [`connect`] did.
-pub(super) fn disconnect(folder: &Path) -> Result<()> {
+pub(super) fn disconnect(directory: &Path) -> Result<()> {
     if !Path::new("/sys/class/net").join(BRIDGE).exists() {
         return Ok(());
     }
     if output(&mut masquerade("-C")).is_ok() {
         run(&mut masquerade("-D"))?;
     }
-    if let Ok(forwarding) = fs::read_to_string(folder.join("ip_forward")) {
+    if let Ok(forwarding) = fs::read_to_string(directory.join("ip_forward")) {
         fs::write(FORWARDING, forwarding)?;
     }
     ip(&["link", "delete", BRIDGE])

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Where a process has its things, whether it runs or not.
 pub(super) struct Process {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// A process that an earlier `up` started.
@@ -22,20 +22,20 @@ pub(super) struct Running {
 }
 
 impl Process {
-    pub(super) fn new(folder: PathBuf) -> Self {
-        Self { folder }
+    pub(super) fn new(directory: PathBuf) -> Self {
+        Self { directory }
     }
 
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     pub(super) fn data(&self) -> PathBuf {
-        self.folder.join("data")
+        self.directory.join("data")
     }
 
     pub(super) fn log(&self) -> PathBuf {
-        self.folder.join("orlop.log")
+        self.directory.join("orlop.log")
     }
 
     pub(super) fn kubeconfig(&self) -> PathBuf {
@@ -43,7 +43,7 @@ impl Process {
     }
 
     fn pid_file(&self) -> PathBuf {
-        self.folder.join("orlop.pid")
+        self.directory.join("orlop.pid")
     }
 
     pub(super) fn running(&self) -> Option<Running> {

@@ -38,23 +38,23 @@ impl Size {
 
 const FIRST: Machine = Machine { role: Role::Master, number: 1 };
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     target().join("up/machines")
 }
 
 /// Whether `up` made machines here that `down` has not removed.
 pub(super) fn exists() -> bool {
-    folder().exists()
+    directory().exists()
 }
 
 fn process(machine: Machine) -> Process {
-    Process::new(folder().join(machine.name()))
+    Process::new(directory().join(machine.name()))
 }
 
 /// The machines that have a folder, the first master first.
 fn present() -> Result<Vec<Machine>> {
     let mut machines = Vec::new();
-    for entry in fs::read_dir(folder())? {
+    for entry in fs::read_dir(directory())? {
         machines.extend(Machine::named(&entry?.file_name().to_string_lossy()));
     }
     machines.sort_by_key(|machine: &Machine| machine.address());
@@ -64,8 +64,8 @@ fn present() -> Result<Vec<Machine>> {
 /// Starts what does not run, and shows it. Machines beyond `size` that an earlier call made stay.
 pub(super) fn up(size: Size) -> Result<()> {
     let begin = Instant::now();
-    fs::create_dir_all(folder())?;
-    machine::connect(&folder())?;
+    fs::create_dir_all(directory())?;
+    machine::connect(&directory())?;
     step(&format!("starting {}", FIRST.name()));
     start(FIRST, None)?;
     let others: Vec<Machine> = size.machines().filter(|machine| *machine != FIRST).collect();
@@ -96,7 +96,7 @@ pub(super) fn up(size: Size) -> Result<()> {
 
 /// Whether this machine was Ready before, so that it knows its cluster.
 fn has_joined(machine: Machine) -> bool {
-    process(machine).folder().join("joined").exists()
+    process(machine).directory().join("joined").exists()
 }
 
 fn create_token(role: Role) -> Result<String> {
@@ -111,7 +111,7 @@ fn create_token(role: Role) -> Result<String> {
 /// Starts a machine, or starts it again where the binary has changed, and waits until its node is Ready.
 fn start(machine: Machine, token: Option<&str>) -> Result<()> {
     let process = process(machine);
-    fs::create_dir_all(process.folder())?;
+    fs::create_dir_all(process.directory())?;
     machine.make()?;
     match process.running() {
         Some(running) if running.current => return Ok(()),
@@ -131,7 +131,7 @@ fn start(machine: Machine, token: Option<&str>) -> Result<()> {
     ]);
     if machine.role == Role::Master {
         command.arg("--policies").arg(root().join("policies"));
-        command.arg("--plugin-cache").arg(artifacts::folder().join("plugin-cache"));
+        command.arg("--plugin-cache").arg(artifacts::directory().join("plugin-cache"));
     }
     if let Some(token) = token.filter(|_| !has_joined(machine)) {
         command.arg(if machine.role == Role::Master { "--join" } else { "--server" });
@@ -145,7 +145,7 @@ fn start(machine: Machine, token: Option<&str>) -> Result<()> {
         }
         wait_for_node(machine, started)
     })?;
-    fs::write(process.folder().join("joined"), "").context("cannot note that the machine has joined")
+    fs::write(process.directory().join("joined"), "").context("cannot note that the machine has joined")
 }
 
 fn wait_for_node(machine: Machine, started: &mut Started<'_>) -> Result<()> {
@@ -231,7 +231,7 @@ pub(super) fn down() -> Result<()> {
     )?;
     step("removing containers, mounts, networks and cgroups");
     at_once(machines.iter().map(|machine| move || remove(*machine)).collect())?;
-    machine::disconnect(&folder())
+    machine::disconnect(&directory())
 }
 
 fn remove(machine: Machine) -> Result<()> {

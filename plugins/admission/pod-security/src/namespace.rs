@@ -11,10 +11,10 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// As many pods come with a request; `most` of the manifest.
-const MOST_PODS: usize = 3000;
+const MAX_PODS: usize = 3000;
 
 /// Warnings of one answer.
-const MOST_WARNINGS: usize = 16;
+const MAX_WARNINGS: usize = 16;
 
 fn labels(namespace: &Value) -> &Value {
     namespace.pointer("/metadata/labels").unwrap_or(&Value::Null)
@@ -69,9 +69,9 @@ fn violations(config: &Config, namespace: &str, enforce: Standard, pods: &[Value
         }
     }
     let mut warnings = Vec::new();
-    if pods.len() >= MOST_PODS {
+    if pods.len() >= MAX_PODS {
         warnings.push(format!(
-            "new PodSecurity enforce level only checked against the first {MOST_PODS} existing pods"
+            "new PodSecurity enforce level only checked against the first {MAX_PODS} existing pods"
         ));
     }
     if !by_reason.is_empty() {
@@ -92,7 +92,7 @@ fn violations(config: &Config, namespace: &str, enforce: Standard, pods: &[Value
         .collect();
     found.sort();
     warnings.extend(found);
-    warnings.truncate(MOST_WARNINGS);
+    warnings.truncate(MAX_WARNINGS);
     warnings
 }
 

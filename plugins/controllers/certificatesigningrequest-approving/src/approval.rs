@@ -22,7 +22,7 @@ const BOOTSTRAPPERS: &str = "system:bootstrappers";
 /// Bounds of the pause before a request is looked at again whose node has not yet reported its addresses.
 const PAUSE: (i64, i64) = (100, 30_000);
 /// How long a request waits before somebody is told why.
-const PATIENCE: i64 = 10_000;
+const TIMEOUT: i64 = 10_000;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -140,7 +140,7 @@ fn wait(item: &Item<'_>, csr: &SigningRequest, why: &str, now: i64) -> Plan {
     let waited = now - item.memo["since"].as_i64().unwrap_or(now);
     let mut memo = item.memo.clone();
     let mut plan = Plan::default();
-    if waited >= PATIENCE && memo["told"].is_null() {
+    if waited >= TIMEOUT && memo["told"].is_null() {
         let message = format!(
             "not approved: {why}; if it shall have this certificate: kubectl certificate approve {}",
             csr.metadata.name

@@ -10,11 +10,11 @@ const DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 /// Milliseconds after which a node that is not ready is replaced.
 const UNREADY: i64 = 20 * 60_000;
 /// Nodes with pods of which one scan works out where these would go.
-const MOST_TRIED: usize = 30;
+const MAX_TRIED: usize = 30;
 /// Nodes that are watched at once; a memo is small.
-const MOST_UNNEEDED: usize = 400;
+const MAX_UNNEEDED: usize = 400;
 /// Empty nodes that one scan removes.
-const MOST_REMOVED: usize = 10;
+const MAX_REMOVED: usize = 10;
 
 /// Whether the pods of a node can go to others, of which `idle` are no help: they would only be kept instead.
 fn can_be_emptied(cluster: &Cluster<'_>, node: &Node<'_>, idle: &BTreeSet<&str>) -> bool {
@@ -72,7 +72,7 @@ pub(crate) fn shrink(
         }
         if !is_empty(node) {
             let is_busy = node.utilization() >= group.setting("scaleDownUtilizationPercent", 50).into();
-            if is_busy && !is_surplus || tried >= MOST_TRIED || !node.tenants().all(|pod| pod.is_movable) {
+            if is_busy && !is_surplus || tried >= MAX_TRIED || !node.tenants().all(|pod| pod.is_movable) {
                 continue;
             }
             tried += 1;
@@ -83,13 +83,13 @@ pub(crate) fn shrink(
         let since = before.get(&name).copied().unwrap_or(now);
         let is_due =
             is_broken || is_surplus || (now - since) / 1000 >= group.setting("scaleDownUnneededSeconds", 600);
-        if is_due && if is_empty(node) { removed < MOST_REMOVED } else { removed == 0 && is_calm } {
+        if is_due && if is_empty(node) { removed < MAX_REMOVED } else { removed == 0 && is_calm } {
             let why = if is_broken { "has not been ready for long" } else { "is not needed" };
             let event =
                 Event::normal("ScaleDown", format!("Removing the node {}, which {why}", node.meta.name));
             plan.writes.extend(group.remove(&name, event));
             removed += 1;
-        } else if memo.unneeded.len() < MOST_UNNEEDED {
+        } else if memo.unneeded.len() < MAX_UNNEEDED {
             memo.unneeded.insert(name, since);
         }
     }

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 /// Milliseconds after its joining in which the scheduler may not have come to fill a node.
 const FRESH: i64 = 60_000;
 /// Pods of one scan; the others have the next.
-const MOST_PODS: usize = 5000;
-const MOST_TOLD: usize = 200;
+const MAX_PODS: usize = 5000;
+const MAX_TOLD: usize = 200;
 
 fn size(resources: &ResourceList) -> [i128; 2] {
     ["cpu", "memory"].map(|resource| resources.get(resource).map_or(0, |amount| amount.nanos()))
@@ -48,7 +48,7 @@ pub(crate) fn grow(
         }
     }
     let mut waiting: Vec<&Pod> =
-        pods.iter().filter(|pod| pod.fits_nowhere && !pod.is_daemon).take(MOST_PODS).collect();
+        pods.iter().filter(|pod| pod.fits_nowhere && !pod.is_daemon).take(MAX_PODS).collect();
     waiting.sort_by_key(|pod| std::cmp::Reverse(size(&pod.requests)));
     let (mut needed, mut events, told_before) = (BTreeSet::new(), Vec::new(), std::mem::take(&mut memo.told));
     for pod in waiting {
@@ -77,7 +77,7 @@ pub(crate) fn grow(
             continue;
         }
         suited.iter_mut().for_each(|(group, _)| group.is_short = !group.has_room());
-        if memo.told.len() < MOST_TOLD
+        if memo.told.len() < MAX_TOLD
             && memo.told.insert(pod.meta.uid.clone())
             && !told_before.contains(&pod.meta.uid)
         {

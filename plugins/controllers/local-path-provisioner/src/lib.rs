@@ -112,7 +112,7 @@ fn node_for<'c>(claim: &'c Claim, class: &Class) -> Result<Option<&'c str>, &'st
 }
 
 fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Write {
-    let Some(folder) = node.and_then(|node| node.annotation(FOLDER)) else {
+    let Some(directory) = node.and_then(|node| node.annotation(FOLDER)) else {
         // The scheduler then chooses again.
         let again = json!({"metadata": {"annotations": {SELECTED_NODE: null}}});
         let why = format!(
@@ -131,7 +131,7 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
         },
         "spec": {
             "accessModes": claim.spec.access_modes, "capacity": {"storage": claim.spec.resources.requests.storage},
-            "claimRef": claim.reference(), "local": {"path": format!("{folder}/{name}")},
+            "claimRef": claim.reference(), "local": {"path": format!("{directory}/{name}")},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
             "persistentVolumeReclaimPolicy": class.reclaim_policy, "storageClassName": class.metadata.name,
         },

@@ -3,7 +3,7 @@
 use crate::cidr::Cidr;
 
 /// A cluster has at most 2^16 ranges, as upstream.
-const MOST_BITS: u8 = 16;
+const MAX_BITS: u8 = 16;
 
 /// A cluster's range, cut into equal parts.
 #[derive(Clone, Copy, Debug)]
@@ -20,8 +20,8 @@ impl Pool {
         if prefix < cluster.prefix() || prefix > cluster.width() {
             return Err(format!("/{prefix} is no part of {cluster}"));
         }
-        if prefix - cluster.prefix() > MOST_BITS {
-            let most = cluster.prefix() + MOST_BITS;
+        if prefix - cluster.prefix() > MAX_BITS {
+            let most = cluster.prefix() + MAX_BITS;
             return Err(format!("/{prefix} cuts {cluster} into more than 65536 ranges; /{most} is the most"));
         }
         Ok(Self { cluster, prefix })

@@ -19,7 +19,7 @@ const TYPE: &str = "kubernetes.io/service-account-token";
 const ACCOUNT: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 /// So many milliseconds an account has to be missing: it may have been made together with its Secret, and be seen later.
-const PATIENCE: i64 = 5_000;
+const TIMEOUT: i64 = 5_000;
 
 /// The plugin.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl ServiceAccountToken {
             return Ok(plan);
         }
         let since = item.memo["missingSince"].as_i64().unwrap_or(now);
-        let left = since + PATIENCE - now;
+        let left = since + TIMEOUT - now;
         if left > 0 {
             plan.memo = json!({"missingSince": since});
             plan.look_again(left);

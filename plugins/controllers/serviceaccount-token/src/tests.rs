@@ -54,7 +54,7 @@ fn secrets_go_with_their_account() {
     // The account is another one of the same name.
     for (key, accounts) in [("t", &[][..]), ("bot", &[]), ("bot", &[("bot", "new")])] {
         let first = ask(key, std::slice::from_ref(&token), accounts, &Value::Null);
-        assert_eq!(first, json!({"afterMilliseconds": PATIENCE, "memo": {"missingSince": 100_000}}));
+        assert_eq!(first, json!({"afterMilliseconds": TIMEOUT, "memo": {"missingSince": 100_000}}));
         let later = ask(key, std::slice::from_ref(&token), accounts, &json!({"missingSince": 95_000}));
         assert_eq!((&later["writes"][0]["op"], &later["writes"][0]["uid"]), (&json!("delete"), &json!("s")));
     }

@@ -7,7 +7,7 @@ use orlop_sdk::scheduler::Objects;
 use orlop_sdk::serde_json::Value;
 
 /// So many pods may share a claim.
-const MOST_CONSUMERS: usize = 256;
+const MAX_CONSUMERS: usize = 256;
 
 fn text<'a>(of: &'a Value, pointer: &str) -> &'a str {
     of.pointer(pointer).and_then(Value::as_str).unwrap_or("")
@@ -111,7 +111,7 @@ impl Requested {
     pub(crate) fn nodes(&self, claim: &Value) -> Result<Option<NodeSelector>, String> {
         if is_allocated(claim) {
             let own = self.pod.as_ref().is_some_and(|(_, uid)| is_reserved_for(claim, uid));
-            if consumers(claim).len() >= MOST_CONSUMERS && !own {
+            if consumers(claim).len() >= MAX_CONSUMERS && !own {
                 return Err("resourceclaim in use".to_owned());
             }
             let selector = claim.pointer("/status/allocation/nodeSelector").filter(|s| !s.is_null());

@@ -22,7 +22,7 @@ pub struct CgroupStats {
 impl Cgroups {
     /// Usage; zeros where the kernel gives no number. `None` when the cgroup does not exist.
     pub fn stats(&self, path: &str, now: i64) -> Option<CgroupStats> {
-        let memory = self.folder("memory", path)?;
+        let memory = self.directory("memory", path)?;
         if !memory.is_dir() {
             return None;
         }
@@ -40,7 +40,7 @@ impl Cgroups {
         let prefix = if v1 { "total_" } else { "" };
         let working_set = usage.saturating_sub(field(&format!("{prefix}inactive_file")));
         let text = |controller, file| {
-            self.folder(controller, path)
+            self.directory(controller, path)
                 .and_then(|f| fs::read_to_string(f.join(file)).ok())
                 .unwrap_or_default()
         };
@@ -50,7 +50,7 @@ impl Cgroups {
             ["io.stat", "blkio.throttle.io_service_bytes", "blkio.throttle.io_serviced"]
                 .map(|file| text("blkio", file));
         let cpu = if v1 {
-            self.folder("cpuacct", path).and_then(|f| read_number(&f.join("cpuacct.usage"))).unwrap_or(0)
+            self.directory("cpuacct", path).and_then(|f| read_number(&f.join("cpuacct.usage"))).unwrap_or(0)
         } else {
             of_cpu("usage_usec") * 1000
         };
@@ -61,7 +61,8 @@ impl Cgroups {
             false => optional_field(&modes, &format!("{mode}_usec")).map(|micros| micros * 1000),
         };
         let events = text("memory", if v1 { "memory.oom_control" } else { "memory.events" });
-        let pids = self.folder("pids", path).and_then(|f| read_number(&f.join("pids.current"))).unwrap_or(0);
+        let pids =
+            self.directory("pids", path).and_then(|f| read_number(&f.join("pids.current"))).unwrap_or(0);
         Some(CgroupStats {
             cpu: CpuUsage {
                 timestamp: now,

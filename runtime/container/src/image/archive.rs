@@ -27,12 +27,12 @@ const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
 /// `InvalidImage`, `Io`. Images imported before the failing one stay.
 pub fn import(store: &ImageStore, archive: &Path) -> Result<Vec<String>, RuntimeError> {
     let file = File::open(archive).map_err(|e| RuntimeError::io(format!("open {}", archive.display()), e))?;
-    let folder = store.temporary();
-    let result = fs::create_dir(&folder)
-        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))
-        .and_then(|()| Extracted::read(file, &folder))
+    let directory = store.temporary();
+    let result = fs::create_dir(&directory)
+        .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))
+        .and_then(|()| Extracted::read(file, &directory))
         .and_then(|extracted| extracted.import(store, archive));
-    let _ = fs::remove_dir_all(&folder);
+    let _ = fs::remove_dir_all(&directory);
     result
 }
 
@@ -64,7 +64,7 @@ fn resolve(from: &str, link: &str) -> String {
 }
 
 impl Extracted {
-    fn read(file: File, folder: &Path) -> Result<Self, RuntimeError> {
+    fn read(file: File, directory: &Path) -> Result<Self, RuntimeError> {
         let mut files = HashMap::new();
         let mut links = Vec::new();
         let mut reader = TarReader::new(decompress(file)?);
@@ -73,7 +73,7 @@ impl Extracted {
             let (name, kind) = (clean(&entry.path), entry.kind);
             if kind.is_file() {
                 count += 1;
-                let path = folder.join(count.to_string());
+                let path = directory.join(count.to_string());
                 let mut out =
                     File::create(&path).map_err(|e| RuntimeError::io("store the archive's content", e))?;
                 io::copy(&mut reader, &mut out).map_err(|e| match e.raw_os_error() {

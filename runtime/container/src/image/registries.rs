@@ -83,7 +83,7 @@ impl Registries {
             .or(std::env::home_dir().map(|home| home.join(".docker")));
         Self {
             certificates: vec!["/etc/docker/certs.d".into(), "/etc/containers/certs.d".into()],
-            credentials: docker.iter().map(|folder| folder.join("config.json")).collect(),
+            credentials: docker.iter().map(|directory| directory.join("config.json")).collect(),
             ..Self::default()
         }
     }

@@ -159,9 +159,9 @@ impl ImageStore {
         };
         let tmp = root.join("tmp");
         tree::remove(&tmp).map_err(fail(&tmp))?;
-        for folder in ["tmp", "blobs/sha256", "layers/empty"] {
-            let folder = root.join(folder);
-            orlop_durable::create_dir_all(&folder, 0o755).map_err(fail(&folder))?;
+        for directory in ["tmp", "blobs/sha256", "layers/empty"] {
+            let directory = root.join(directory);
+            orlop_durable::create_dir_all(&directory, 0o755).map_err(fail(&directory))?;
         }
         let index: Option<IndexFile> = record::load(&root.join("index.json"), INDEX_VERSION)?;
         let store = Self {
@@ -348,8 +348,8 @@ impl ImageStore {
     /// Syncs a complete layer and gives it its final name.
     fn install_layer(&self, diff_id: &str, partial: &Path) -> Result<(), RuntimeError> {
         let fail = |e: std::io::Error| RuntimeError::io(format!("store layer {diff_id}"), e);
-        let folder = File::open(partial).map_err(fail)?;
-        nix::unistd::syncfs(&folder).map_err(|e| fail(e.into()))?;
+        let directory = File::open(partial).map_err(fail)?;
+        nix::unistd::syncfs(&directory).map_err(|e| fail(e.into()))?;
         match orlop_durable::rename(partial, self.root.join("layers").join(short(diff_id))) {
             // Another import was faster with the same layer.
             Err(e) if matches!(e.raw_os_error(), Some(libc::ENOTEMPTY | libc::EEXIST)) => {

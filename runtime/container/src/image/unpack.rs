@@ -156,7 +156,7 @@ impl Unpacker {
     }
 
     /// Opens the folder that an entry goes into, making what is missing.
-    fn folder(&mut self, parts: &[&OsStr], shown: &Path) -> Result<&OwnedFd, RuntimeError> {
+    fn directory(&mut self, parts: &[&OsStr], shown: &Path) -> Result<&OwnedFd, RuntimeError> {
         let path = join(parts);
         if self.parent.as_ref().is_none_or(|(last, _)| *last != path) {
             let flags = OFlag::O_DIRECTORY | OFlag::O_RDONLY;
@@ -164,7 +164,7 @@ impl Unpacker {
                 Err(nix::Error::ENOENT) => self.create_parents(parts),
                 other => other,
             };
-            let opened = opened.map_err(|e| not_a_folder(shown, e))?;
+            let opened = opened.map_err(|e| not_a_directory(shown, e))?;
             self.parent = Some((path, opened));
         }
         match &self.parent {
@@ -229,11 +229,12 @@ impl Unpacker {
             EntryType::Link => {
                 let parts = components(&entry.link)
                     .ok_or_else(|| refused(&shown, "its link leads out of the layer"))?;
-                let (last, folders) =
+                let (last, directories) =
                     parts.split_last().ok_or_else(|| refused(&shown, "it links to the root"))?;
-                let folder = self.beneath(&join(folders), OFlag::O_PATH | OFlag::O_DIRECTORY);
-                let folder = folder.map_err(|_| refused(&shown, "the folder of its link does not exist"))?;
-                Some((folder, (*last).to_owned()))
+                let directory = self.beneath(&join(directories), OFlag::O_PATH | OFlag::O_DIRECTORY);
+                let directory =
+                    directory.map_err(|_| refused(&shown, "the folder of its link does not exist"))?;
+                Some((directory, (*last).to_owned()))
             }
             _ => None,
         };
@@ -241,14 +242,14 @@ impl Unpacker {
             // A folder may be replaced by a link: what is cached may not be what the path names.
             self.parent = None;
         }
-        let folder = self.folder(parents, &shown)?;
-        let was = make_room(folder, name, kind == EntryType::Directory, &shown)?;
+        let directory = self.directory(parents, &shown)?;
+        let was = make_room(directory, name, kind == EntryType::Directory, &shown)?;
         let fail = |e: nix::Error| io_at(&shown, e);
         match kind {
             EntryType::Regular => {
                 let flags =
                     OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-                let fd = openat(folder, *name, flags, Mode::from_bits_truncate(0o600)).map_err(fail)?;
+                let fd = openat(directory, *name, flags, Mode::from_bits_truncate(0o600)).map_err(fail)?;
                 let mut file = File::from(fd);
                 io::copy(contents, &mut file).map_err(|e| match e.raw_os_error() {
                     Some(_) => RuntimeError::io(format!("write {}", shown.display()), e),
@@ -257,18 +258,18 @@ impl Unpacker {
                 fchown(&file, Some(uid), Some(gid)).map_err(fail)?;
                 fchmod(&file, mode).map_err(fail)?;
                 set_xattrs(&file, entry).map_err(fail)?;
-                set_time(folder, name, mtime);
+                set_time(directory, name, mtime);
             }
             EntryType::Directory => {
-                if was != Was::Folder {
-                    mkdirat(folder, *name, Mode::from_bits_truncate(0o700)).map_err(fail)?;
+                if was != Was::Directory {
+                    mkdirat(directory, *name, Mode::from_bits_truncate(0o700)).map_err(fail)?;
                 }
                 let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-                let made = File::from(openat(folder, *name, flags, Mode::empty()).map_err(fail)?);
+                let made = File::from(openat(directory, *name, flags, Mode::empty()).map_err(fail)?);
                 fchown(&made, Some(uid), Some(gid)).map_err(fail)?;
                 fchmod(&made, mode).map_err(fail)?;
                 set_xattrs(&made, entry).map_err(fail)?;
-                if was == Was::Folder {
+                if was == Was::Directory {
                     // Fails if an earlier entry listed it too.
                     let _ = made.remove_xattr(UNLISTED);
                 }
@@ -287,13 +288,14 @@ impl Unpacker {
                 if entry.link.is_empty() {
                     return Err(refused(&shown, "it links to nothing"));
                 }
-                symlinkat(OsStr::from_bytes(&entry.link), folder, *name).map_err(fail)?;
-                fchownat(folder, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW).map_err(fail)?;
-                set_time(folder, name, mtime);
+                symlinkat(OsStr::from_bytes(&entry.link), directory, *name).map_err(fail)?;
+                fchownat(directory, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
+                    .map_err(fail)?;
+                set_time(directory, name, mtime);
             }
             EntryType::Link => {
                 if let Some((from, last)) = target {
-                    linkat(&from, last.as_os_str(), folder, *name, AtFlags::empty()).map_err(
+                    linkat(&from, last.as_os_str(), directory, *name, AtFlags::empty()).map_err(
                         |e| match e {
                             nix::Error::ENOENT => refused(&shown, "what it links to does not exist"),
                             nix::Error::EPERM => refused(&shown, "it links to a folder"),
@@ -308,10 +310,11 @@ impl Unpacker {
                     EntryType::Char => (SFlag::S_IFCHR, makedev(major, minor)),
                     _ => (SFlag::S_IFBLK, makedev(major, minor)),
                 };
-                mknodat(folder, *name, sort, mode, device).map_err(fail)?;
-                fchownat(folder, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW).map_err(fail)?;
-                fchmodat(folder, *name, mode, FchmodatFlags::FollowSymlink).map_err(fail)?;
-                set_time(folder, name, mtime);
+                mknodat(directory, *name, sort, mode, device).map_err(fail)?;
+                fchownat(directory, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
+                    .map_err(fail)?;
+                fchmodat(directory, *name, mode, FchmodatFlags::FollowSymlink).map_err(fail)?;
+                set_time(directory, name, mtime);
             }
             _ => return Err(refused(&shown, "entries of its type are not supported")),
         }
@@ -319,10 +322,12 @@ impl Unpacker {
     }
 
     fn whiteout(&mut self, parents: &[&OsStr], hidden: &OsStr, shown: &Path) -> Result<(), RuntimeError> {
-        let folder = self.folder(parents, shown)?;
+        let directory = self.directory(parents, shown)?;
         if hidden.as_bytes() == b".wh..opq" {
-            let made =
-                folder.try_clone().map(File::from).map_err(|e| RuntimeError::io("copy a descriptor", e))?;
+            let made = directory
+                .try_clone()
+                .map(File::from)
+                .map_err(|e| RuntimeError::io("copy a descriptor", e))?;
             return made
                 .set_xattr(OPAQUE, b"y")
                 .map_err(|e| RuntimeError::io(format!("mark {} opaque", shown.display()), e));
@@ -335,10 +340,10 @@ impl Unpacker {
             return Err(refused(shown, "it hides nothing that can exist"));
         }
         // What this layer itself has brought stays: a whiteout hides lower layers only.
-        if fstatat(folder, hidden, AtFlags::AT_SYMLINK_NOFOLLOW).is_ok() {
+        if fstatat(directory, hidden, AtFlags::AT_SYMLINK_NOFOLLOW).is_ok() {
             return Ok(());
         }
-        mknodat(folder, hidden, SFlag::S_IFCHR, Mode::empty(), 0).map_err(|e| io_at(shown, e))
+        mknodat(directory, hidden, SFlag::S_IFCHR, Mode::empty(), 0).map_err(|e| io_at(shown, e))
     }
 
     fn finish(&mut self) {
@@ -355,24 +360,29 @@ impl Unpacker {
 #[derive(PartialEq, Eq)]
 enum Was {
     Nothing,
-    Folder,
+    Directory,
     Whiteout,
 }
 
 /// Removes what is in the way of a new entry. A folder stays when a folder comes.
-fn make_room(folder: &OwnedFd, name: &OsStr, is_folder: bool, shown: &Path) -> Result<Was, RuntimeError> {
-    let stat = match fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
+fn make_room(
+    directory: &OwnedFd,
+    name: &OsStr,
+    is_directory: bool,
+    shown: &Path,
+) -> Result<Was, RuntimeError> {
+    let stat = match fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
         Err(nix::Error::ENOENT) => return Ok(Was::Nothing),
         other => other.map_err(|e| io_at(shown, e))?,
     };
     if is_kind(&stat, SFlag::S_IFDIR) {
-        if is_folder {
-            return Ok(Was::Folder);
+        if is_directory {
+            return Ok(Was::Directory);
         }
-        crate::tree::remove_at(folder.as_fd(), name).map_err(|e| io_at(shown, e))?;
+        crate::tree::remove_at(directory.as_fd(), name).map_err(|e| io_at(shown, e))?;
         return Ok(Was::Nothing);
     }
-    unlinkat(folder, name, UnlinkatFlags::NoRemoveDir).map_err(|e| io_at(shown, e))?;
+    unlinkat(directory, name, UnlinkatFlags::NoRemoveDir).map_err(|e| io_at(shown, e))?;
     let whiteout = is_kind(&stat, SFlag::S_IFCHR) && stat.st_rdev == 0;
     Ok(if whiteout { Was::Whiteout } else { Was::Nothing })
 }
@@ -394,15 +404,15 @@ fn set_xattr(file: &File, name: &[u8], value: &[u8]) -> nix::Result<()> {
     }
 }
 
-fn set_time(folder: &OwnedFd, name: &OsStr, mtime: TimeSpec) {
-    let _ = utimensat(folder, name, &mtime, &mtime, UtimensatFlags::NoFollowSymlink);
+fn set_time(directory: &OwnedFd, name: &OsStr, mtime: TimeSpec) {
+    let _ = utimensat(directory, name, &mtime, &mtime, UtimensatFlags::NoFollowSymlink);
 }
 
 fn io_at(path: &Path, error: nix::Error) -> RuntimeError {
     RuntimeError::io(format!("unpack {}", path.display()), error)
 }
 
-fn not_a_folder(path: &Path, error: nix::Error) -> RuntimeError {
+fn not_a_directory(path: &Path, error: nix::Error) -> RuntimeError {
     match error {
         nix::Error::ENOTDIR => refused(path, "its path goes through something that is not a folder"),
         nix::Error::ELOOP => refused(path, "its path goes through too many links"),

@@ -18,13 +18,13 @@ const NETWORK: &str = "99-orlop.conflist";
 const MOST: u64 = 4 << 20;
 
 /// Where the runtime looks.
-pub(super) struct Folders<'a> {
+pub(super) struct Directories<'a> {
     pub(super) programs: &'a Path,
     pub(super) networks: &'a Path,
     pub(super) owner: &'a str,
 }
 
-impl Folders<'_> {
+impl Directories<'_> {
     fn plugin(&self) -> String {
         format!("orlop-{}", self.owner)
     }

@@ -111,12 +111,12 @@ impl ImageService for RemoteRuntime {
         })
     }
 
-    async fn image_folder(&self) -> Option<PathBuf> {
+    async fn image_directory(&self) -> Option<PathBuf> {
         self.image_fs_info()
             .await
             .ok()
             .map(|info| info.image_filesystem.mountpoint)
-            .filter(|folder| folder.is_dir())
+            .filter(|directory| directory.is_dir())
     }
 }
 

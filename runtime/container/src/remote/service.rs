@@ -2,7 +2,7 @@
 
 use super::wire::{self, Number, Text};
 use super::{
-    BRIEF, CONFIG, ENDLESS, IMAGE, IMAGE_ID, PATIENCE, RemoteRuntime, SANDBOX, decode, encode, streams,
+    BRIEF, CONFIG, ENDLESS, IMAGE, IMAGE_ID, RemoteRuntime, SANDBOX, TIMEOUT, decode, encode, streams,
 };
 use crate::cri::*;
 use crate::runc::now;
@@ -23,10 +23,10 @@ fn seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
 }
 
-async fn create(folder: &Path) -> Result<()> {
-    tokio::fs::create_dir_all(folder)
+async fn create(directory: &Path) -> Result<()> {
+    tokio::fs::create_dir_all(directory)
         .await
-        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))
+        .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))
 }
 
 impl RemoteRuntime {
@@ -118,7 +118,7 @@ impl Runtime for RemoteRuntime {
             config: Some(self.encode_sandbox(&config)),
             runtime_handler: config.runtime_handler.clone(),
         };
-        let made = self.call_within("RunPodSandbox", &request, 2 * PATIENCE).await.map(|Text { text }| text);
+        let made = self.call_within("RunPodSandbox", &request, 2 * TIMEOUT).await.map(|Text { text }| text);
         match &made {
             Ok(id) => drop(self.configs.lock().insert(id.clone(), Arc::new(config))),
             // Where that fails too, the next try does it.
@@ -179,8 +179,8 @@ impl Runtime for RemoteRuntime {
         }
         self.facts.check(&config)?;
         config.resources.unified.extend(self.cgroups.container_defaults(&pod.cgroup_parent));
-        if let Some(folder) = pod.log_directory.join(&config.log_path).parent() {
-            create(folder).await?;
+        if let Some(directory) = pod.log_directory.join(&config.log_path).parent() {
+            create(directory).await?;
         }
         config.labels = self.owned(config.labels);
         let notes = [(SANDBOX, sandbox), (IMAGE, &config.image.user_specified_image), (IMAGE_ID, &image.id)];
@@ -206,7 +206,7 @@ impl Runtime for RemoteRuntime {
         // The runtime counts it in nanoseconds.
         let timeout = timeout.min(365 * ENDLESS);
         let request = wire::StopContainerRequest { container_id: id.to_owned(), timeout: seconds(timeout) };
-        or_gone(self.about("StopContainer", id, &request, timeout + PATIENCE).await)
+        or_gone(self.about("StopContainer", id, &request, timeout + TIMEOUT).await)
     }
 
     async fn remove_container(&self, id: &str) -> Result<()> {
@@ -232,7 +232,7 @@ impl Runtime for RemoteRuntime {
             container_id: id.to_owned(),
             linux: Some(encode::resources(resources)),
         };
-        self.about("UpdateContainerResources", id, &request, PATIENCE).await
+        self.about("UpdateContainerResources", id, &request, TIMEOUT).await
     }
 
     async fn reopen_container_log(&self, id: &str) -> Result<()> {
@@ -243,7 +243,7 @@ impl Runtime for RemoteRuntime {
         let timeout = if timeout.is_zero() { ENDLESS } else { timeout.min(ENDLESS) };
         let request = wire::ExecSyncRequest { container_id: id.to_owned(), cmd, timeout: seconds(timeout) };
         let wire::ExecSyncResponse { stdout, stderr, exit_code } =
-            self.about("ExecSync", id, &request, timeout + PATIENCE).await?;
+            self.about("ExecSync", id, &request, timeout + TIMEOUT).await?;
         Ok(ExecSyncResponse { stdout, stderr, exit_code })
     }
 

@@ -24,7 +24,7 @@ fn failed(why: impl std::fmt::Display) -> RuntimeError {
 
 /// `wanted` are stdin, stdout, stderr and a terminal.
 pub(super) async fn session(url: &str, wanted: [bool; 4]) -> Result<ExecSession> {
-    tokio::time::timeout(super::PATIENCE, open(url, wanted)).await.map_err(failed)?.map_err(failed)
+    tokio::time::timeout(super::TIMEOUT, open(url, wanted)).await.map_err(failed)?.map_err(failed)
 }
 
 async fn upgrade(url: &str) -> Result<TokioIo<Upgraded>, Failure> {

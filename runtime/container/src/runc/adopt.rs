@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE, VERSION as PROTOCOL};
 
-use super::records::{ContainerRecord, SandboxRecord, VERSION, folders_in, load};
+use super::records::{ContainerRecord, SandboxRecord, VERSION, directories_in, load};
 use super::{Container, Inner, Phase, Sandbox, blocking, container, sandbox, shim};
 use crate::error::RuntimeError;
 
@@ -32,23 +32,23 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
     let mut running: HashMap<String, i32> = HashMap::new();
     let mut watched = Vec::new();
     for record in sandboxes {
-        let folder = inner.folders.sandbox_run(&record.id);
+        let directory = inner.directories.sandbox_run(&record.id);
         // Subscribed before asked: an end in between is told twice, not lost.
         let connection = if record.shim == 0 {
             // Its making was cut short: the node removes it, with its network and cgroup.
-            sandbox::kill_shim(&folder);
+            sandbox::kill_shim(&directory);
             None
         } else {
-            sandbox::subscribe(&folder).await.ok()
+            sandbox::subscribe(&directory).await.ok()
         };
         let alive = match &connection {
             None => false,
-            Some(_) => match shim::call(&folder, &Request::State, &[]).await {
+            Some(_) => match shim::call(&directory, &Request::State, &[]).await {
                 Ok(Reply::State { version, running: now }) => {
                     check_version("a running pod's supervisor", version, PROTOCOL)?;
                     running.extend(now);
                     // Shims of 0.1 were started without it.
-                    shim::protect(&folder);
+                    shim::protect(&directory);
                     true
                 }
                 _ => false,
@@ -84,9 +84,9 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
 }
 
 fn phase(inner: &Inner, record: &ContainerRecord, pid: Option<i32>, has_shim: bool) -> Phase {
-    let folder = inner.folders.container(&record.id);
-    let started = container::started(&folder);
-    let exit = fs::read_to_string(folder.join(EXIT_FILE)).ok().and_then(|text| Exit::decode(&text));
+    let directory = inner.directories.container(&record.id);
+    let started = container::started(&directory);
+    let exit = fs::read_to_string(directory.join(EXIT_FILE)).ok().and_then(|text| Exit::decode(&text));
     match (exit, started, pid) {
         (Some(exit), _, _) => match &record.start_error {
             Some(message) => container::start_error_phase(exit.at, message.clone()),
@@ -95,7 +95,7 @@ fn phase(inner: &Inner, record: &ContainerRecord, pid: Option<i32>, has_shim: bo
         (None, Some((pid, started_at)), _) => Phase::Running { pid, started_at },
         (None, None, Some(pid)) => Phase::Running { pid, started_at: record.created_at },
         // It has run, but a power cut emptied the file. The caller reports it as lost.
-        (None, None, None) if !has_shim && folder.join(STARTED_FILE).exists() => {
+        (None, None, None) if !has_shim && directory.join(STARTED_FILE).exists() => {
             Phase::Running { pid: 0, started_at: record.created_at }
         }
         (None, None, None) => Phase::Created,
@@ -113,13 +113,13 @@ struct Records {
 fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     let (mut sandboxes, mut removed) = (Vec::new(), Vec::new());
     let mut known = std::collections::HashSet::new();
-    let in_root = folders_in(&inner.folders.root.join("sandboxes"))?;
-    let in_run = folders_in(&inner.folders.run.join("sandboxes"))?;
+    let in_root = directories_in(&inner.directories.root.join("sandboxes"))?;
+    let in_run = directories_in(&inner.directories.run.join("sandboxes"))?;
     let mut ids: Vec<String> = in_root.into_iter().chain(in_run).collect();
     ids.sort();
     ids.dedup();
     for id in ids {
-        match load::<SandboxRecord>(&inner.folders.sandbox_record(&id))? {
+        match load::<SandboxRecord>(&inner.directories.sandbox_record(&id))? {
             Some(record) => {
                 known.insert(id);
                 sandboxes.push(record);
@@ -128,8 +128,8 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
         }
     }
     let (mut containers, mut strays) = (Vec::new(), Vec::new());
-    for id in folders_in(&inner.folders.root.join("containers"))? {
-        match load::<ContainerRecord>(&inner.folders.container_record(&id))? {
+    for id in directories_in(&inner.directories.root.join("containers"))? {
+        match load::<ContainerRecord>(&inner.directories.container_record(&id))? {
             Some(record) if known.contains(&record.sandbox_id) => containers.push(record),
             other => strays.push((other.map(|record| record.cgroup), id)),
         }
@@ -154,7 +154,7 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
 /// The cgroup of a container whose record is lost; empty if it has none. Its processes may still run.
 fn find_cgroup(inner: &Inner, id: &str, sandboxes: &[SandboxRecord]) -> String {
     let configured = || {
-        let spec = fs::read(inner.folders.container(id).join("config.json")).ok()?;
+        let spec = fs::read(inner.directories.container(id).join("config.json")).ok()?;
         let spec: serde_json::Value = serde_json::from_slice(&spec).ok()?;
         spec["linux"]["cgroupsPath"].as_str().filter(|path| path.ends_with(id)).map(str::to_owned)
     };

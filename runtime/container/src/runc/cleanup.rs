@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::records::{ContainerRecord, Folders, SandboxRecord, folders_in, load};
+use super::records::{ContainerRecord, Directories, SandboxRecord, directories_in, load};
 use super::{CGROUP_ROOT, mounts, sandbox};
 use crate::cgroups::Cgroups;
 use crate::error::RuntimeError;
@@ -14,7 +14,7 @@ use crate::error::RuntimeError;
 /// # Errors
 /// The first failure, after trying everything else.
 pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
-    cleanup_pods(root, run).and(mounts::remove_folder(root))
+    cleanup_pods(root, run).and(mounts::remove_directory(root))
 }
 
 /// As [`cleanup_all`], but images stay.
@@ -22,7 +22,7 @@ pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
 /// # Errors
 /// The first that was met.
 pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
-    let folders = Folders { root: root.to_owned(), run: run.to_owned() };
+    let directories = Directories { root: root.to_owned(), run: run.to_owned() };
     let cgroups = Cgroups::detect()?;
     let mut first: Result<(), RuntimeError> = Ok(());
     let mut note = |result: Result<(), RuntimeError>| {
@@ -33,18 +33,18 @@ pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
         }
     };
     // Shims first: they would record ends into folders that are about to go.
-    for id in folders_in(&run.join("sandboxes")).unwrap_or_default() {
-        sandbox::kill_shim(&folders.sandbox_run(&id));
+    for id in directories_in(&run.join("sandboxes")).unwrap_or_default() {
+        sandbox::kill_shim(&directories.sandbox_run(&id));
     }
-    for id in folders_in(&root.join("containers")).unwrap_or_default() {
-        if let Ok(Some(record)) = load::<ContainerRecord>(&folders.container_record(&id))
+    for id in directories_in(&root.join("containers")).unwrap_or_default() {
+        if let Ok(Some(record)) = load::<ContainerRecord>(&directories.container_record(&id))
             && !record.cgroup.is_empty()
         {
             note(cgroups.remove(&record.cgroup));
         }
     }
-    for id in folders_in(&root.join("sandboxes")).unwrap_or_default() {
-        if let Ok(Some(record)) = load::<SandboxRecord>(&folders.sandbox_record(&id))
+    for id in directories_in(&root.join("sandboxes")).unwrap_or_default() {
+        if let Ok(Some(record)) = load::<SandboxRecord>(&directories.sandbox_record(&id))
             && !record.cgroup.is_empty()
         {
             note(cgroups.remove(&record.cgroup));
@@ -53,18 +53,18 @@ pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     if let Ok(parent) = std::fs::read_to_string(root.join(CGROUP_ROOT)) {
         cgroups.prune(&parent);
     }
-    for id in folders_in(&folders.mapped()).unwrap_or_default() {
-        note(super::users::unmount(&folders.mapped().join(id)));
+    for id in directories_in(&directories.mapped()).unwrap_or_default() {
+        note(super::users::unmount(&directories.mapped().join(id)));
     }
-    note(super::users::unmount(&folders.mapped()));
-    for folder in [root, run] {
-        match mounts::below(folder) {
+    note(super::users::unmount(&directories.mapped()));
+    for directory in [root, run] {
+        match mounts::below(directory) {
             Ok(points) => points.iter().for_each(|point| note(mounts::unmount(point))),
             Err(error) => note(Err(error)),
         }
     }
-    for folder in [&root.join("containers"), &root.join("sandboxes"), run] {
-        note(mounts::remove_folder(folder));
+    for directory in [&root.join("containers"), &root.join("sandboxes"), run] {
+        note(mounts::remove_directory(directory));
     }
     first
 }

@@ -68,31 +68,32 @@ fn prepare(
         return Err(RuntimeError::Unimplemented("a device that its plugin names by CDI alone"));
     }
     let (image, lease) = inner.store.acquire(&config.image.image)?;
-    let folder = inner.folders.container(id);
-    let rootfs = folder.join("rootfs");
-    orlop_durable::create_dir_all(&folder, 0o711)
-        .map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
+    let directory = inner.directories.container(id);
+    let rootfs = directory.join("rootfs");
+    orlop_durable::create_dir_all(&directory, 0o711)
+        .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
     for part in ["upper", "work", "rootfs"] {
-        let part = folder.join(part);
+        let part = directory.join(part);
         fs::create_dir_all(&part).map_err(|e| RuntimeError::io(format!("create {}", part.display()), e))?;
     }
     // The root's own mode shows through to the container.
-    set_mode(&folder.join("upper"), 0o755)?;
-    set_mode(&folder, 0o711)?;
+    set_mode(&directory.join("upper"), 0o755)?;
+    set_mode(&directory, 0o711)?;
     let lowers = ImageStore::lower_dirs(&image.layers);
     let confined = Some(&config.security_context).filter(|context| !context.privileged);
     let labels = Labels::of(confined.and_then(|c| c.selinux_options.as_ref()), &pod.config.metadata.uid)?;
-    let profile = apparmor::profile(confined.and_then(|c| c.apparmor.as_ref()), &folder)?;
+    let profile = apparmor::profile(confined.and_then(|c| c.apparmor.as_ref()), &directory)?;
     let label = labels.as_ref().map(|labels| labels.files.as_str());
     let users = pod.config.security_context.namespace_options.users;
-    let mapped = users.map(|first| Mapped::new(&inner.folders.mapped(), id, pod.pause, first)).transpose()?;
-    let overlay = |layers: &Path| mounts::overlay(layers, &lowers, Some(&folder), &rootfs, label);
+    let mapped =
+        users.map(|first| Mapped::new(&inner.directories.mapped(), id, pod.pause, first)).transpose()?;
+    let overlay = |layers: &Path| mounts::overlay(layers, &lowers, Some(&directory), &rootfs, label);
     match &mapped {
-        Some(mapped) => mapped.root(&inner.store.layers_dir(), &folder.join("upper"), overlay)?,
+        Some(mapped) => mapped.root(&inner.store.layers_dir(), &directory.join("upper"), overlay)?,
         None => overlay(&inner.store.layers_dir())?,
     }
     let mut layers = image.layers.clone();
-    let volumes = volumes::mount(&inner.store, &folder, &mut config, label)?;
+    let volumes = volumes::mount(&inner.store, &directory, &mut config, label)?;
     let lease = if volumes.is_empty() {
         lease
     } else {
@@ -122,7 +123,7 @@ fn prepare(
     }
     let mut spec = spec(inner, pod, &config, &image.config, &user, &rootfs, &cgroup)?;
     let declared =
-        declared_volumes::create(&folder, &rootfs, image.config.volumes.keys(), &config.mounts, users)?;
+        declared_volumes::create(&directory, &rootfs, image.config.volumes.keys(), &config.mounts, users)?;
     if let Some(mounts) = spec["mounts"].as_array_mut() {
         // First, so that they hide no other mount, whichever symlinks lead to it.
         let binds = declared.iter().map(|(source, destination)| {
@@ -135,7 +136,7 @@ fn prepare(
     }
     if let Some(labels) = labels {
         let of_pod =
-            ["hostname", "resolv.conf", "shm"].map(|name| inner.folders.sandbox_run(&pod.id).join(name));
+            ["hostname", "resolv.conf", "shm"].map(|name| inner.directories.sandbox_run(&pod.id).join(name));
         let own = config.mounts.iter().filter(|mount| mount.selinux_relabel).map(|mount| &mount.host_path);
         let own = own.chain(declared.iter().map(|(source, _)| source));
         own.chain(&of_pod).filter(|path| path.exists()).try_for_each(|path| labels.relabel(path))?;
@@ -146,7 +147,7 @@ fn prepare(
         mapped.apply(&mut spec)?;
     }
     let bytes = serde_json::to_vec(&spec).map_err(|e| RuntimeError::Internal(e.to_string()))?;
-    fs::write(folder.join("config.json"), bytes).map_err(|e| RuntimeError::io("write config.json", e))?;
+    fs::write(directory.join("config.json"), bytes).map_err(|e| RuntimeError::io("write config.json", e))?;
     let signal = if config.stop_signal.is_empty() { &image.config.stop_signal } else { &config.stop_signal };
     let stop_signal = signals::name(signals::number(signal)?);
     let resources = config.resources.clone();
@@ -166,7 +167,7 @@ fn prepare(
         resources,
         start_error: None,
     };
-    save(&inner.folders.container_record(id), &record)?;
+    save(&inner.directories.container_record(id), &record)?;
     Ok(Container::new(record, Phase::Created, lease))
 }
 
@@ -185,7 +186,7 @@ fn spec(
     rootfs: &Path,
     cgroup: &str,
 ) -> Result<serde_json::Value, RuntimeError> {
-    let run = inner.folders.sandbox_run(&pod.id);
+    let run = inner.directories.sandbox_run(&pod.id);
     let host = facts::host_facts(&inner.cgroups, &pod.cgroup);
     let wanted = config.resources.oom_score_adj;
     facts::warn_oom_score(wanted, host.possible_oom_score_adj(wanted));
@@ -246,15 +247,15 @@ fn spec(
 }
 
 /// What the shim has noted of a start: pid and time.
-pub(crate) fn started(folder: &Path) -> Option<(i32, i64)> {
-    let text = fs::read_to_string(folder.join(STARTED_FILE)).ok()?;
+pub(crate) fn started(directory: &Path) -> Option<(i32, i64)> {
+    let text = fs::read_to_string(directory.join(STARTED_FILE)).ok()?;
     let (pid, at) = text.trim().split_once(' ')?;
     Some((pid.parse().ok()?, at.parse().ok()?))
 }
 
 /// runc's last error in its log.
-pub(crate) fn runc_error(folder: &Path) -> Option<String> {
-    let text = fs::read_to_string(folder.join("runc.log")).ok()?;
+pub(crate) fn runc_error(directory: &Path) -> Option<String> {
+    let text = fs::read_to_string(directory.join("runc.log")).ok()?;
     text.lines().rev().find_map(|line| {
         let entry: serde_json::Value = serde_json::from_str(line).ok()?;
         (entry["level"] == "error").then(|| entry["msg"].as_str().map(str::to_owned))?
@@ -273,10 +274,10 @@ pub(crate) async fn start(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErr
         )));
     }
     let record = container.record.lock().clone();
-    let folder = inner.folders.container(id);
+    let directory = inner.directories.container(id);
     let request = Request::Start {
         id: id.to_owned(),
-        dir: folder.to_string_lossy().into_owned(),
+        dir: directory.to_string_lossy().into_owned(),
         log: record.log_path.to_string_lossy().into_owned(),
         oom: inner
             .cgroups
@@ -287,7 +288,7 @@ pub(crate) async fn start(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErr
         stdin: record.config.stdin,
         stdin_once: record.config.stdin_once,
     };
-    let run = inner.folders.sandbox_run(&record.sandbox_id);
+    let run = inner.directories.sandbox_run(&record.sandbox_id);
     match shim::call(&run, &request, &[]).await {
         Ok(Reply::Started { pid, at }) => {
             container.phase.send_if_modified(|phase| match phase {
@@ -308,8 +309,8 @@ pub(crate) async fn start(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErr
         Ok(_) => Err(RuntimeError::Internal("the pod's supervisor gave a strange answer".to_owned())),
         Err(RuntimeError::FailedPrecondition(said)) => {
             let message = blocking({
-                let folder = folder.clone();
-                move || Ok(runc_error(&folder))
+                let directory = directory.clone();
+                move || Ok(runc_error(&directory))
             })
             .await?
             .unwrap_or(said);
@@ -334,12 +335,12 @@ async fn fail_start(
     let on_thread = inner.clone();
     let saved = record.clone();
     blocking(move || {
-        let folder = on_thread.folders.container(&saved.id);
-        save(&on_thread.folders.container_record(&saved.id), &saved)?;
+        let directory = on_thread.directories.container(&saved.id);
+        save(&on_thread.directories.container_record(&saved.id), &saved)?;
         let exit = Exit { code: START_ERROR, at: finished_at, oom: false };
-        orlop_durable::write(folder.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
+        orlop_durable::write(directory.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
             .map_err(|e| RuntimeError::io("record a failed start", e))?;
-        mounts::remove_folder(&on_thread.folders.runc_root().join(&saved.id))?;
+        mounts::remove_directory(&on_thread.directories.runc_root().join(&saved.id))?;
         on_thread.cgroups.remove(&saved.cgroup)
     })
     .await?;
@@ -360,7 +361,7 @@ pub(crate) fn start_error_phase(finished_at: i64, message: String) -> Phase {
 }
 
 async fn send_signal(inner: &Inner, record: &ContainerRecord, signal: i32) -> Result<(), RuntimeError> {
-    let run = inner.folders.sandbox_run(&record.sandbox_id);
+    let run = inner.directories.sandbox_run(&record.sandbox_id);
     let request = Request::Signal { id: record.id.clone(), signal };
     match shim::call(&run, &request, &[]).await {
         // Not running any more, or the shim is gone and takes it along: the end is on its way.
@@ -417,7 +418,7 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
     let _turn = container.turn.lock().await;
     kill_now(inner, &container).await?;
     let record = container.record.lock().clone();
-    let run = inner.folders.sandbox_run(&record.sandbox_id);
+    let run = inner.directories.sandbox_run(&record.sandbox_id);
     // A shim that is gone remembers nothing either.
     let _ = shim::call(&run, &Request::Forget { id: id.to_owned() }, &[]).await;
     let on_thread = inner.clone();
@@ -441,15 +442,15 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
 
 /// Removes everything of a container that does not run. Idempotent.
 pub(crate) fn clear(inner: &Inner, id: &str, cgroup: &str) -> Result<(), RuntimeError> {
-    let folder = inner.folders.container(id);
+    let directory = inner.directories.container(id);
     if !cgroup.is_empty() {
         inner.cgroups.remove(cgroup)?;
     }
-    users::unmount(&inner.folders.mapped().join(id))?;
-    volumes::unmount(&folder)?;
-    mounts::unmount(&folder.join("rootfs"))?;
-    mounts::remove_folder(&inner.folders.runc_root().join(id))?;
-    mounts::remove_folder(&folder)
+    users::unmount(&inner.directories.mapped().join(id))?;
+    volumes::unmount(&directory)?;
+    mounts::unmount(&directory.join("rootfs"))?;
+    mounts::remove_directory(&inner.directories.runc_root().join(id))?;
+    mounts::remove_directory(&directory)
 }
 
 /// CRI's UpdateContainerResources.
@@ -469,7 +470,7 @@ pub(crate) async fn update(
     let saved = record.clone();
     blocking(move || {
         on_thread.cgroups.apply(&saved.cgroup, &resources)?;
-        save(&on_thread.folders.container_record(&saved.id), &saved)
+        save(&on_thread.directories.container_record(&saved.id), &saved)
     })
     .await?;
     *container.record.lock() = record;

@@ -37,7 +37,7 @@ struct Scratch(PathBuf);
 impl Drop for Scratch {
     fn drop(&mut self) {
         // Three small files on a tmpfs.
-        let _ = mounts::remove_folder(&self.0);
+        let _ = mounts::remove_directory(&self.0);
     }
 }
 
@@ -97,8 +97,9 @@ fn streams(stdin: bool, stdout: bool, stderr: bool) -> Result<Streams, RuntimeEr
 }
 
 /// The container's own process, with another command.
-fn process(folder: &Path, request: &ExecRequest) -> Result<serde_json::Value, RuntimeError> {
-    let bytes = fs::read(folder.join("config.json")).map_err(|e| RuntimeError::io("read config.json", e))?;
+fn process(directory: &Path, request: &ExecRequest) -> Result<serde_json::Value, RuntimeError> {
+    let bytes =
+        fs::read(directory.join("config.json")).map_err(|e| RuntimeError::io("read config.json", e))?;
     let mut spec: serde_json::Value = serde_json::from_slice(&bytes)
         .map_err(|e| RuntimeError::Internal(format!("config.json is damaged: {e}")))?;
     let mut process = spec["process"].take();
@@ -123,14 +124,14 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
     }
     let (sandbox_id, pid) = running(inner, &request.container_id)?;
     let user = inner.container(&request.container_id)?.record.lock().user.clone();
-    let run = inner.folders.sandbox_run(&sandbox_id);
+    let run = inner.directories.sandbox_run(&sandbox_id);
     let scratch =
         Scratch(run.join(format!("exec-{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed))));
-    let (folder, dir) = (inner.folders.container(&request.container_id), scratch.0.clone());
+    let (directory, dir) = (inner.directories.container(&request.container_id), scratch.0.clone());
     let asked = request.clone();
     blocking(move || {
         crate::spec::user::check_groups(Path::new(&format!("/proc/{pid}/root")), &user)?;
-        let bytes = serde_json::to_vec(&process(&folder, &asked)?)
+        let bytes = serde_json::to_vec(&process(&directory, &asked)?)
             .map_err(|e| RuntimeError::Internal(e.to_string()))?;
         fs::create_dir(&dir)
             .and_then(|()| fs::write(dir.join("process.json"), bytes))
@@ -284,7 +285,7 @@ pub(crate) async fn attach(inner: &Arc<Inner>, request: AttachRequest) -> Result
     let id = request.container_id.clone();
     let (sandbox_id, _) = running(inner, &id)?;
     let config = inner.container(&id)?.record.lock().config.clone();
-    let run = inner.folders.sandbox_run(&sandbox_id);
+    let run = inner.directories.sandbox_run(&sandbox_id);
     let stderr = request.stderr && !config.tty;
     let stdin = request.stdin && config.stdin;
     let made = streams(stdin, request.stdout, stderr)?;
@@ -343,6 +344,6 @@ pub(crate) async fn port_forward(
         )));
     }
     let own = sandbox.record.lock().config.security_context.namespace_options.network == NamespaceMode::Pod;
-    let netns = own.then(|| inner.folders.sandbox_run(sandbox_id).join(NETNS));
+    let netns = own.then(|| inner.directories.sandbox_run(sandbox_id).join(NETNS));
     crate::loopback::connect(netns, port).await
 }

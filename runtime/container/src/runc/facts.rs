@@ -58,7 +58,10 @@ fn in_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // A service's PATH often lacks the administrator's folders.
     let extra = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/bin"].map(PathBuf::from);
-    std::env::split_paths(&path).chain(extra).map(|folder| folder.join(name)).find(|file| file.is_file())
+    std::env::split_paths(&path)
+        .chain(extra)
+        .map(|directory| directory.join(name))
+        .find(|file| file.is_file())
 }
 
 /// Whether overlayfs is there (it may still be loadable as a module).
@@ -72,8 +75,8 @@ pub(crate) fn check_overlay() -> Result<(), RuntimeError> {
     }
     // Mounting loads the module; one that is there as a file is good enough here.
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let folder = Path::new("/lib/modules").join(release.trim()).join("kernel/fs/overlayfs");
-    if folder.is_dir() {
+    let directory = Path::new("/lib/modules").join(release.trim()).join("kernel/fs/overlayfs");
+    if directory.is_dir() {
         return Ok(());
     }
     Err(RuntimeError::Unavailable(
@@ -152,8 +155,8 @@ pub(crate) fn all_devices() -> Vec<DeviceNode> {
     found
 }
 
-fn walk(folder: &Path, root: &Path, as_root: &str, access: &str, found: &mut Vec<DeviceNode>) {
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+fn walk(directory: &Path, root: &Path, as_root: &str, access: &str, found: &mut Vec<DeviceNode>) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let (path, name) = (entry.path(), entry.file_name());
         let Ok(kind) = entry.file_type() else { continue };
         if kind.is_symlink() {

@@ -13,27 +13,27 @@ use crate::error::RuntimeError;
 const OPTIONS: usize = 4095;
 
 /// Mounts the overlay of `lowers` (folder names under `layers`, highest first) over `target`. What is written goes to
-/// `upper` in `folder`; without one nothing can be written. All files have SELinux' `label`.
+/// `upper` in `directory`; without one nothing can be written. All files have SELinux' `label`.
 ///
 /// # Errors
 /// `Unavailable` where the kernel or the file system cannot do it, saying what to do.
 pub(crate) fn overlay(
     layers: &Path,
     lowers: &[String],
-    folder: Option<&Path>,
+    directory: Option<&Path>,
     target: &Path,
     label: Option<&str>,
 ) -> Result<(), RuntimeError> {
     let context = label.map(|label| format!(",context=\"{label}\"")).unwrap_or_default();
     let absolute: Vec<String> =
         lowers.iter().map(|l| layers.join(l).to_string_lossy().into_owned()).collect();
-    let options = overlay_options(&absolute, folder) + &context;
+    let options = overlay_options(&absolute, directory) + &context;
     let result = if options.len() <= OPTIONS {
         mount_overlay(&options, target)
     } else {
         // Too long: name the layers relative to their folder, from a thread with a working directory of
         // its own.
-        let options = overlay_options(lowers, folder) + &context;
+        let options = overlay_options(lowers, directory) + &context;
         if options.len() > OPTIONS {
             return Err(RuntimeError::InvalidImage(format!(
                 "the image has too many layers ({})",
@@ -61,11 +61,11 @@ pub(crate) fn overlay(
     })
 }
 
-fn overlay_options(lowers: &[String], folder: Option<&Path>) -> String {
+fn overlay_options(lowers: &[String], directory: Option<&Path>) -> String {
     let escape = |path: &str| path.replace('\\', "\\\\").replace(':', "\\:").replace(',', "\\,");
     let lower: Vec<String> = lowers.iter().map(|l| escape(l)).collect();
-    let Some(folder) = folder else { return format!("lowerdir={}", lower.join(":")) };
-    let (upper, work) = (folder.join("upper"), folder.join("work"));
+    let Some(directory) = directory else { return format!("lowerdir={}", lower.join(":")) };
+    let (upper, work) = (directory.join("upper"), directory.join("work"));
     format!(
         "lowerdir={},upperdir={},workdir={},index=off",
         lower.join(":"),
@@ -114,9 +114,9 @@ pub(crate) fn unmount(target: &Path) -> Result<(), RuntimeError> {
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn below(folder: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
+pub(crate) fn below(directory: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
     let mut found =
-        crate::mount_table::below(folder).map_err(|e| RuntimeError::io("read the mount table", e))?;
+        crate::mount_table::below(directory).map_err(|e| RuntimeError::io("read the mount table", e))?;
     found.reverse();
     Ok(found)
 }
@@ -125,7 +125,7 @@ pub(crate) fn below(folder: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn remove_folder(path: &Path) -> Result<(), RuntimeError> {
+pub(crate) fn remove_directory(path: &Path) -> Result<(), RuntimeError> {
     crate::tree::remove(path).map_err(|e| RuntimeError::io(format!("remove {}", path.display()), e))
 }
 

@@ -66,12 +66,12 @@ pub(crate) struct ContainerRecord {
 
 /// Where everything is.
 #[derive(Debug, Clone)]
-pub(crate) struct Folders {
+pub(crate) struct Directories {
     pub(crate) root: PathBuf,
     pub(crate) run: PathBuf,
 }
 
-impl Folders {
+impl Directories {
     pub(crate) fn sandbox(&self, id: &str) -> PathBuf {
         self.root.join("sandboxes").join(id)
     }
@@ -115,7 +115,7 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Runtim
 }
 
 /// Names of the folders in a folder; none when it does not exist.
-pub(crate) fn folders_in(path: &Path) -> Result<Vec<String>, RuntimeError> {
+pub(crate) fn directories_in(path: &Path) -> Result<Vec<String>, RuntimeError> {
     let fail = |e: io::Error| RuntimeError::io(format!("list {}", path.display()), e);
     let entries = match fs::read_dir(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

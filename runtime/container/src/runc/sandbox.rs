@@ -148,11 +148,11 @@ async fn make(inner: &Arc<Inner>, record: &mut SandboxRecord) -> Result<Connecti
     let ids = blocking(move || prepare(&on_thread, &prepared)).await?;
     record.shim = ids.pid;
     record.pause = ids.pause;
-    let connection = subscribe(&inner.folders.sandbox_run(&record.id)).await?;
+    let connection = subscribe(&inner.directories.sandbox_run(&record.id)).await?;
     if own_network(&record.config)
         && let Some(network) = &inner.config.network
     {
-        let netns = inner.folders.sandbox_run(&record.id).join(NETNS);
+        let netns = inner.directories.sandbox_run(&record.id).join(NETNS);
         record.ips = network
             .attach_sandbox(&key(record), &netns, &record.config)
             .await
@@ -163,30 +163,31 @@ async fn make(inner: &Arc<Inner>, record: &mut SandboxRecord) -> Result<Connecti
 }
 
 async fn save_record(inner: &Inner, record: SandboxRecord) -> Result<(), RuntimeError> {
-    let path = inner.folders.sandbox_record(&record.id);
+    let path = inner.directories.sandbox_record(&record.id);
     blocking(move || save(&path, &record)).await
 }
 
 fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeError> {
     let runc = inner.handler(&record.config.runtime_handler)?;
     let config = &record.config;
-    let create = |folder: &Path| {
-        fs::create_dir_all(folder).map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))
+    let create = |directory: &Path| {
+        fs::create_dir_all(directory)
+            .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))
     };
-    let folder = inner.folders.sandbox_run(&record.id);
-    create(&folder)?;
-    let kept = inner.folders.sandbox(&record.id);
+    let directory = inner.directories.sandbox_run(&record.id);
+    create(&directory)?;
+    let kept = inner.directories.sandbox(&record.id);
     orlop_durable::create_dir_all(&kept, 0o755)
         .map_err(|e| RuntimeError::io(format!("create {}", kept.display()), e))?;
     if !config.log_directory.as_os_str().is_empty() {
         create(&config.log_directory)?;
     }
     // From here on there is something that only the record leads to.
-    save(&inner.folders.sandbox_record(&record.id), record)?;
+    save(&inner.directories.sandbox_record(&record.id), record)?;
     inner.cgroups.create(&record.cgroup)?;
     inner.cgroups.apply(&record.cgroup, &config.resources)?;
     let write = |name: &str, text: &[u8]| {
-        fs::write(folder.join(name), text)
+        fs::write(directory.join(name), text)
             .map_err(|e| RuntimeError::io(format!("write {name} of a sandbox"), e))
     };
     write("hostname", format!("{}\n", hostname(config)).as_bytes())?;
@@ -195,13 +196,13 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
         None => write("resolv.conf", &fs::read("/etc/resolv.conf").unwrap_or_default())?,
     }
     if config.security_context.namespace_options.ipc == NamespaceMode::Pod {
-        mounts::shm(&folder.join("shm"))?;
+        mounts::shm(&directory.join("shm"))?;
     }
     shim::launch(&Launch {
         shim: &inner.config.shim,
-        folder: &folder,
+        directory: &directory,
         runc: &runc,
-        runc_root: &inner.folders.runc_root(),
+        runc_root: &inner.directories.runc_root(),
         namespaces: &namespaces(config),
         hostname: &config.hostname,
         sysctls: sysctls(config),
@@ -209,9 +210,9 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
 }
 
 /// Asks a shim to tell of every end.
-pub(crate) async fn subscribe(folder: &Path) -> Result<Connection, RuntimeError> {
+pub(crate) async fn subscribe(directory: &Path) -> Result<Connection, RuntimeError> {
     let talk = async {
-        let connection = Connection::open(folder)?;
+        let connection = Connection::open(directory)?;
         connection.send(&Request::Subscribe, &[]).await?;
         match connection.receive().await? {
             (Reply::Ok, _) => Ok(connection),
@@ -266,7 +267,9 @@ pub(crate) fn exited(inner: &Arc<Inner>, id: &str, exit: &Exit) {
         let started_at = match phase {
             Phase::Running { started_at, .. } => *started_at,
             // The news of its end came before the answer to its start.
-            Phase::Created => container::started(&inner.folders.container(id)).map_or(exit.at, |(_, at)| at),
+            Phase::Created => {
+                container::started(&inner.directories.container(id)).map_or(exit.at, |(_, at)| at)
+            }
             Phase::Exited { .. } => return false,
         };
         *phase = exited_phase(started_at, exit);
@@ -287,10 +290,10 @@ fn after_end(inner: &Arc<Inner>, container: &Arc<Container>) {
         if let Err(error) = on_thread.cgroups.remove(&cgroup) {
             tracing::warn!(container = %id, %error, "cannot remove the cgroup of an ended container");
         }
-        if let Err(error) = super::users::unmount(&on_thread.folders.mapped().join(&id)) {
+        if let Err(error) = super::users::unmount(&on_thread.directories.mapped().join(&id)) {
             tracing::warn!(container = %id, %error, "cannot let go of the volumes of an ended container");
         }
-        if let Err(error) = mounts::remove_folder(&on_thread.folders.runc_root().join(&id)) {
+        if let Err(error) = mounts::remove_directory(&on_thread.directories.runc_root().join(&id)) {
             tracing::warn!(container = %id, %error, "cannot remove the runc state of an ended container");
         }
     });
@@ -317,11 +320,11 @@ pub(crate) async fn died(inner: &Arc<Inner>, sandbox: &Arc<Sandbox>) {
 /// A container that ran under a shim that is gone.
 pub(crate) async fn lost(inner: &Arc<Inner>, container: &Arc<Container>) {
     let record = container.record.lock().clone();
-    let folder = inner.folders.container(&record.id);
+    let directory = inner.directories.container(&record.id);
     let on_thread = inner.clone();
     let cgroup = record.cgroup.clone();
     let known = blocking(move || {
-        let file = folder.join(EXIT_FILE);
+        let file = directory.join(EXIT_FILE);
         let known = fs::read_to_string(&file).ok().and_then(|text| Exit::decode(&text));
         if known.is_none() {
             on_thread.cgroups.kill(&cgroup);
@@ -360,7 +363,7 @@ pub(crate) async fn detach(inner: &Arc<Inner>, record: &SandboxRecord) -> Result
     if own_network(&record.config)
         && let Some(network) = &inner.config.network
     {
-        let netns = inner.folders.sandbox_run(&record.id).join(NETNS);
+        let netns = inner.directories.sandbox_run(&record.id).join(NETNS);
         network
             .detach(&key(record), &netns)
             .await
@@ -385,30 +388,30 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErro
     detach(inner, &record).await?;
     sandbox.record.lock().stopped = true;
     save_record(inner, SandboxRecord { stopped: true, ..record }).await?;
-    let folder = inner.folders.sandbox_run(id);
+    let directory = inner.directories.sandbox_run(id);
     if *sandbox.alive.borrow() {
         // Its answer is its end, which our watch on it sees.
-        if let Ok(connection) = Connection::open(&folder) {
+        if let Ok(connection) = Connection::open(&directory) {
             let _ = connection.send(&Request::Shutdown, &[]).await;
         }
         let mut alive = sandbox.alive.subscribe();
         if tokio::time::timeout(KILLED, alive.wait_for(|alive| !alive)).await.is_err() {
-            kill_shim(&folder);
+            kill_shim(&directory);
             let _ = tokio::time::timeout(KILLED, alive.wait_for(|alive| !alive)).await;
         }
     }
-    blocking(move || release(&folder)).await
+    blocking(move || release(&directory)).await
 }
 
 /// Lets go of a sandbox's mounts.
-pub(crate) fn release(folder: &Path) -> Result<(), RuntimeError> {
-    mounts::unmount(&folder.join(NETNS))?;
-    mounts::unmount(&folder.join("shm"))
+pub(crate) fn release(directory: &Path) -> Result<(), RuntimeError> {
+    mounts::unmount(&directory.join(NETNS))?;
+    mounts::unmount(&directory.join("shm"))
 }
 
 /// Kills a shim that does not answer.
-pub(crate) fn kill_shim(folder: &Path) {
-    if let Some(ids) = shim::ids(folder).filter(shim::is_alive) {
+pub(crate) fn kill_shim(directory: &Path) {
+    if let Some(ids) = shim::ids(directory).filter(shim::is_alive) {
         let _ =
             nix::sys::signal::kill(nix::unistd::Pid::from_raw(ids.pid), nix::sys::signal::Signal::SIGKILL);
     }
@@ -436,10 +439,10 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
 
 /// Removes everything of a sandbox but its containers' folders. Idempotent.
 pub(crate) fn dismantle(inner: &Inner, record: &SandboxRecord) -> Result<(), RuntimeError> {
-    let folder = inner.folders.sandbox_run(&record.id);
-    kill_shim(&folder);
-    release(&folder)?;
-    mounts::remove_folder(&folder)?;
+    let directory = inner.directories.sandbox_run(&record.id);
+    kill_shim(&directory);
+    release(&directory)?;
+    mounts::remove_directory(&directory)?;
     // The pod's next sandbox uses the same cgroup.
     let others: Vec<Arc<Sandbox>> = inner.sandboxes.lock().values().cloned().collect();
     let uses = |other: &SandboxRecord| other.id != record.id && other.cgroup == record.cgroup;
@@ -447,7 +450,7 @@ pub(crate) fn dismantle(inner: &Inner, record: &SandboxRecord) -> Result<(), Run
     if !shared && !record.cgroup.is_empty() {
         inner.cgroups.remove(&record.cgroup)?;
     }
-    mounts::remove_folder(&inner.folders.sandbox(&record.id))
+    mounts::remove_directory(&inner.directories.sandbox(&record.id))
 }
 
 /// CRI's PodSandboxStatus.
@@ -455,7 +458,7 @@ pub(crate) fn status(inner: &Inner, sandbox: &Sandbox) -> PodSandboxStatus {
     let ready = sandbox.is_ready();
     let record = sandbox.record.lock().clone();
     let netns: Option<PathBuf> =
-        (ready && own_network(&record.config)).then(|| inner.folders.sandbox_run(&record.id).join(NETNS));
+        (ready && own_network(&record.config)).then(|| inner.directories.sandbox_run(&record.id).join(NETNS));
     PodSandboxStatus {
         id: record.id,
         metadata: record.config.metadata,

@@ -149,7 +149,7 @@ impl Runtime for RuncRuntime {
         let saved = record.clone();
         blocking(move || {
             inner.cgroups.apply(&saved.cgroup, &resources)?;
-            save(&inner.folders.sandbox_record(&saved.id), &saved)
+            save(&inner.directories.sandbox_record(&saved.id), &saved)
         })
         .await?;
         *found.record.lock() = record;
@@ -217,7 +217,7 @@ impl Runtime for RuncRuntime {
 
     async fn reopen_container_log(&self, container_id: &str) -> Result<()> {
         let sandbox_id = self.inner.container(container_id)?.sandbox_id();
-        let run = self.inner.folders.sandbox_run(&sandbox_id);
+        let run = self.inner.directories.sandbox_run(&sandbox_id);
         shim::call(&run, &Request::Reopen { id: container_id.to_owned() }, &[]).await.map(drop)
     }
 

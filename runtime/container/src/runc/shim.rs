@@ -28,7 +28,7 @@ pub(crate) struct ShimIds {
 /// What a shim is started with.
 pub(crate) struct Launch<'a> {
     pub(crate) shim: &'a Path,
-    pub(crate) folder: &'a Path,
+    pub(crate) directory: &'a Path,
     pub(crate) runc: &'a Path,
     pub(crate) runc_root: &'a Path,
     pub(crate) namespaces: &'a [String],
@@ -42,7 +42,7 @@ pub(crate) struct Launch<'a> {
 /// `Unavailable` when the program is not there; `Internal` with the shim's words when it fails.
 pub(crate) fn launch(l: &Launch<'_>) -> Result<ShimIds, RuntimeError> {
     let output = Command::new(l.shim)
-        .arg(l.folder)
+        .arg(l.directory)
         .arg(l.runc)
         .arg(l.runc_root)
         .arg(l.namespaces.join(","))
@@ -62,13 +62,13 @@ pub(crate) fn launch(l: &Launch<'_>) -> Result<ShimIds, RuntimeError> {
         let words = String::from_utf8_lossy(&output.stderr).trim().to_owned();
         return Err(RuntimeError::Internal(format!("failed to start the pod's supervisor: {words}")));
     }
-    protect(l.folder);
-    ids(l.folder).ok_or_else(|| RuntimeError::Internal("the pod's supervisor left no pid file".to_owned()))
+    protect(l.directory);
+    ids(l.directory).ok_or_else(|| RuntimeError::Internal("the pod's supervisor left no pid file".to_owned()))
 }
 
 /// Makes the OOM killer choose any container before this shim and its pause process.
-pub(crate) fn protect(folder: &Path) {
-    let Some(ids) = ids(folder) else { return };
+pub(crate) fn protect(directory: &Path) {
+    let Some(ids) = ids(directory) else { return };
     for pid in [ids.pid, ids.pause].into_iter().filter(|pid| *pid > 0) {
         // Fails without CAP_SYS_RESOURCE, which the node reports once for its own process.
         let _ = crate::oom::set(pid, crate::oom::SHIM);
@@ -76,8 +76,8 @@ pub(crate) fn protect(folder: &Path) {
 }
 
 /// Reads what a shim has told of itself.
-pub(crate) fn ids(folder: &Path) -> Option<ShimIds> {
-    let text = std::fs::read_to_string(folder.join(PID_FILE)).ok()?;
+pub(crate) fn ids(directory: &Path) -> Option<ShimIds> {
+    let text = std::fs::read_to_string(directory.join(PID_FILE)).ok()?;
     let mut fields = text.split_ascii_whitespace();
     Some(ShimIds {
         pid: fields.next()?.parse().ok()?,
@@ -101,12 +101,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to the shim that serves in `folder`.
-    pub(crate) fn open(folder: &Path) -> io::Result<Self> {
+    /// Connects to the shim that serves in `directory`.
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let fd = socket(AddressFamily::Unix, SockType::SeqPacket, flags, None)?;
         // A socket's path has 107 bytes at most; by way of a descriptor it is short whatever the folder.
-        let opened = std::fs::File::open(folder)?;
+        let opened = std::fs::File::open(directory)?;
         let path = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", opened.as_raw_fd()));
         connect(fd.as_raw_fd(), &UnixAddr::new(&path)?)?;
         Ok(Self { socket: register(fd)? })
@@ -181,12 +181,12 @@ fn own(fd: RawFd) -> OwnedFd {
 
 /// One request, one reply.
 pub(crate) async fn call(
-    folder: &Path,
+    directory: &Path,
     request: &Request,
     fds: &[BorrowedFd<'_>],
 ) -> Result<Reply, RuntimeError> {
     let talk = async {
-        let connection = Connection::open(folder)?;
+        let connection = Connection::open(directory)?;
         connection.send(request, fds).await?;
         connection.receive().await
     };

@@ -27,7 +27,7 @@ pub(crate) fn container(inner: &Inner, container: &Container) -> Option<Containe
     let stats = inner.cgroups.stats(&record.cgroup, now())?;
     let known = inner.writable.lock().get(&record.id).cloned().filter(is_recent);
     let writable = known.unwrap_or_else(|| {
-        let usage = written(&inner.folders.container(&record.id));
+        let usage = written(&inner.directories.container(&record.id));
         inner.writable.lock().insert(record.id.clone(), usage.clone());
         usage
     });
@@ -67,12 +67,12 @@ pub(crate) fn sandbox(inner: &Inner, sandbox: &Sandbox) -> PodSandboxStats {
 /// Disk usage of images and writable layers. Blocks, for as long as it takes to walk them.
 pub(crate) fn image_fs(inner: &Inner) -> ImageFsInfo {
     let image_filesystem = measure(inner.store.root());
-    let folder = inner.folders.root.join("containers");
+    let directory = inner.directories.root.join("containers");
     let mut container_filesystem =
-        FilesystemUsage { timestamp: now(), mountpoint: folder.clone(), ..Default::default() };
+        FilesystemUsage { timestamp: now(), mountpoint: directory.clone(), ..Default::default() };
     let ids: Vec<String> = inner.containers.lock().keys().cloned().collect();
     for id in ids {
-        let usage = written(&folder.join(id));
+        let usage = written(&directory.join(id));
         container_filesystem.used_bytes += usage.used_bytes;
         container_filesystem.inodes_used += usage.inodes_used;
     }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// The mounts of one container.
 pub(crate) struct Mapped {
-    folder: PathBuf,
+    directory: PathBuf,
     namespace: String,
     first: u32,
 }
@@ -23,15 +23,15 @@ pub(crate) struct Mapped {
 impl Mapped {
     /// Makes a folder that the pod's root may pass: runc is that user when it mounts. `init` lives in the namespace.
     pub(crate) fn new(all: &Path, id: &str, init: i32, first: u32) -> Result<Self> {
-        let folder = all.join(id);
+        let directory = all.join(id);
         let make = || {
-            fs::create_dir_all(&folder)?;
+            fs::create_dir_all(&directory)?;
             fs::set_permissions(all, Permissions::from_mode(0o711))?;
-            fs::set_permissions(&folder, Permissions::from_mode(0o710))?;
-            chown(&folder, None, Some(first))
+            fs::set_permissions(&directory, Permissions::from_mode(0o710))?;
+            chown(&directory, None, Some(first))
         };
-        make().map_err(|e| RuntimeError::io(format!("create {}", folder.display()), e))?;
-        Ok(Self { folder, namespace: format!("/proc/{init}/ns/user"), first })
+        make().map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
+        Ok(Self { directory, namespace: format!("/proc/{init}/ns/user"), first })
     }
 
     /// Calls `overlay` with the layers as the pod owns them, and with `upper` given to its root.
@@ -70,7 +70,7 @@ impl Mapped {
     }
 
     fn bind(&self, source: &Path, name: &str, mapped: bool) -> Result<PathBuf> {
-        let target = self.folder.join(name);
+        let target = self.directory.join(name);
         let mount = || {
             if source.is_dir() {
                 fs::create_dir(&target)?
@@ -91,18 +91,18 @@ impl Mapped {
 }
 
 /// Takes the folder of one container away. Idempotent, and never goes into what is mounted there.
-pub(crate) fn unmount(folder: &Path) -> Result<()> {
+pub(crate) fn unmount(directory: &Path) -> Result<()> {
     let remove = |path: &Path| match fs::remove_file(path).or_else(|_| fs::remove_dir(path)) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => {
             Err(RuntimeError::io(format!("remove {}", path.display()), e))
         }
         _ => Ok(()),
     };
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         mounts::unmount(&entry.path())?;
         remove(&entry.path())?;
     }
-    remove(folder)
+    remove(directory)
 }
 
 #[expect(unsafe_code, reason = "nix has none of the three calls")]

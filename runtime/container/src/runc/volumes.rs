@@ -22,7 +22,7 @@ use crate::image::store::{ImageRecord, ImageStore, Lease};
 /// [`mounts::overlay`]. What was mounted stays.
 pub(crate) fn mount(
     store: &ImageStore,
-    folder: &Path,
+    directory: &Path,
     config: &mut ContainerConfig,
     label: Option<&str>,
 ) -> Result<Vec<(Arc<ImageRecord>, Lease)>, RuntimeError> {
@@ -30,7 +30,7 @@ pub(crate) fn mount(
     for (number, mount) in config.mounts.iter_mut().enumerate() {
         let Some(wanted) = &mount.image else { continue };
         let (image, lease) = store.acquire(&wanted.image)?;
-        let root = made(folder.join("volumes").join(number.to_string()), true)?;
+        let root = made(directory.join("volumes").join(number.to_string()), true)?;
         let mut lowers = ImageStore::lower_dirs(&image.layers);
         // The kernel wants two layers at least.
         if lowers.len() == 1 {
@@ -53,18 +53,18 @@ pub(crate) fn mount(
 ///
 /// # Errors
 /// `Io`.
-pub(crate) fn unmount(folder: &Path) -> Result<(), RuntimeError> {
-    let folder = folder.join("volumes");
-    if !folder.exists() {
+pub(crate) fn unmount(directory: &Path) -> Result<(), RuntimeError> {
+    let directory = directory.join("volumes");
+    if !directory.exists() {
         return Ok(());
     }
-    mounts::below(&folder)?.iter().try_for_each(|target| mounts::unmount(target))
+    mounts::below(&directory)?.iter().try_for_each(|target| mounts::unmount(target))
 }
 
-fn made(path: PathBuf, is_folder: bool) -> Result<PathBuf, RuntimeError> {
-    let parent = if is_folder { Some(path.as_path()) } else { path.parent() };
+fn made(path: PathBuf, is_directory: bool) -> Result<PathBuf, RuntimeError> {
+    let parent = if is_directory { Some(path.as_path()) } else { path.parent() };
     let made = parent.map_or(Ok(()), fs::create_dir_all);
-    let made = made.and_then(|()| if is_folder { Ok(()) } else { fs::write(&path, b"") });
+    let made = made.and_then(|()| if is_directory { Ok(()) } else { fs::write(&path, b"") });
     made.map_err(|e| RuntimeError::io(format!("create {}", path.display()), e))?;
     Ok(path)
 }
@@ -82,8 +82,8 @@ fn part(root: &Path, path: &str) -> Result<PathBuf, RuntimeError> {
         .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     let found = fs::File::from(openat2(&top, path, how).map_err(fail)?);
-    let is_folder = found.metadata().is_ok_and(|found| found.is_dir());
-    let target = made(root.with_extension("part"), is_folder)?;
+    let is_directory = found.metadata().is_ok_and(|found| found.is_dir());
+    let target = made(root.with_extension("part"), is_directory)?;
     let source = format!("/proc/self/fd/{}", found.as_raw_fd());
     nix::mount::mount(Some(source.as_str()), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)
         .map_err(|e| RuntimeError::io(format!("mount {}", target.display()), e))?;

@@ -15,10 +15,10 @@ const HOST_FOLDER: &str = "ORLOP_TEST_HOST_FOLDER";
 /// Not a test of its own: the host that [`a_killed_host_is_succeeded`] starts and kills.
 #[tokio::test(flavor = "multi_thread")]
 async fn fake_host() {
-    let Some(folder) = std::env::var_os(HOST_FOLDER) else { return };
-    let folder = Path::new(&folder);
-    let name = folder.file_name().unwrap().to_str().unwrap();
-    let runtime = RuncRuntime::open(config_in(folder, name)).await.unwrap();
+    let Some(directory) = std::env::var_os(HOST_FOLDER) else { return };
+    let directory = Path::new(&directory);
+    let name = directory.file_name().unwrap().to_str().unwrap();
+    let runtime = RuncRuntime::open(config_in(directory, name)).await.unwrap();
     let pod = PodSandboxConfig {
         metadata: PodSandboxMetadata {
             name: "adopted".into(),
@@ -26,7 +26,7 @@ async fn fake_host() {
             namespace: "default".into(),
             attempt: 0,
         },
-        log_directory: folder.join("logs"),
+        log_directory: directory.join("logs"),
         ..Default::default()
     };
     let pod = runtime.run_pod_sandbox(pod).await.unwrap();
@@ -37,19 +37,19 @@ async fn fake_host() {
     }
     runtime.create_container(&pod, shell("waits", "true")).await.unwrap();
     // A sandbox that was being made when the host died.
-    std::fs::create_dir_all(folder.join("root/sandboxes/half")).unwrap();
-    std::fs::create_dir_all(folder.join("root/containers/half/rootfs")).unwrap();
-    std::fs::write(folder.join("ready"), "").unwrap();
+    std::fs::create_dir_all(directory.join("root/sandboxes/half")).unwrap();
+    std::fs::create_dir_all(directory.join("root/containers/half/rootfs")).unwrap();
+    std::fs::write(directory.join("ready"), "").unwrap();
     std::future::pending::<()>().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_host_is_succeeded() {
     let f = Fixture::new().await;
-    let (folder, name) = f.leave().await;
+    let (directory, name) = f.leave().await;
     let mut host = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "adoption::fake_host", "--nocapture"])
-        .env(HOST_FOLDER, folder.path())
+        .env(HOST_FOLDER, directory.path())
         .env("ORLOP_SHIM", shim())
         .stdout(Stdio::null())
         .stderr(Stdio::inherit())
@@ -57,11 +57,11 @@ async fn a_killed_host_is_succeeded() {
         .unwrap();
     until("the host is up", || {
         assert!(host.try_wait().unwrap().is_none(), "the fake host ended");
-        let there = folder.path().join("ready").exists();
+        let there = directory.path().join("ready").exists();
         async move { there.then_some(()) }
     })
     .await;
-    let config = config_in(folder.path(), &name);
+    let config = config_in(directory.path(), &name);
     let in_use = RuncRuntime::open(config.clone()).await.err().unwrap();
     assert!(matches!(in_use, RuntimeError::FailedPrecondition(_)), "{in_use}");
     host.kill().unwrap();
@@ -69,11 +69,11 @@ async fn a_killed_host_is_succeeded() {
 
     // Nobody is there, and life goes on: one writes its log, the other ends.
     let log = |container: &str| {
-        std::fs::read_to_string(folder.path().join(format!("logs/{container}/0.log"))).unwrap()
+        std::fs::read_to_string(directory.path().join(format!("logs/{container}/0.log"))).unwrap()
     };
     let before = log("stays").len();
     until("the log grows", || async { (log("stays").len() > before + 200).then_some(()) }).await;
-    let ends = std::fs::read_dir(folder.path().join("root/containers")).unwrap().flatten().find_map(|c| {
+    let ends = std::fs::read_dir(directory.path().join("root/containers")).unwrap().flatten().find_map(|c| {
         let text = std::fs::read_to_string(c.path().join("container.json")).ok()?;
         text.contains("\"name\":\"ends\"").then(|| c.path())
     });
@@ -93,26 +93,26 @@ async fn a_killed_host_is_succeeded() {
     let stays = runtime.container_status(&id("stays")).await.unwrap();
     assert_eq!(stays.state, ContainerState::Running);
     let on_disk =
-        std::fs::read_to_string(folder.path().join("root/containers").join(&stays.id).join("started"))
+        std::fs::read_to_string(directory.path().join("root/containers").join(&stays.id).join("started"))
             .unwrap();
     assert_eq!(
         on_disk.trim(),
         format!("{} {}", stays.pid, stays.started_at),
         "the same process, not a new one"
     );
-    assert!(!folder.path().join("root/sandboxes/half").exists());
-    assert!(!folder.path().join("root/containers/half").exists());
+    assert!(!directory.path().join("root/sandboxes/half").exists());
+    assert!(!directory.path().join("root/containers/half").exists());
     // What was created starts, what runs answers and stops.
     runtime.start_container(&id("waits")).await.unwrap();
     assert_eq!(wait_exit(&runtime, &id("waits")).await.exit_code, 0);
-    let done = runtime.exec_sync(&stays.id, vec!["/bin/echo".into(), "hi".into()], PATIENCE).await.unwrap();
+    let done = runtime.exec_sync(&stays.id, vec!["/bin/echo".into(), "hi".into()], TIMEOUT).await.unwrap();
     assert_eq!(done.stdout, b"hi\n");
     runtime.stop_container(&stays.id, std::time::Duration::ZERO).await.unwrap();
     runtime.remove_pod_sandbox(&pods[0].id).await.unwrap();
     assert!(runtime.list_containers(ContainerFilter::default()).await.unwrap().is_empty());
     config.cancel.cancel();
     drop(runtime);
-    cleanup(folder.path());
+    cleanup(directory.path());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,11 +154,11 @@ async fn a_shim_that_died_unseen_is_noticed() {
     let pod = f.run_pod("unseen").await;
     let id = f.run_container(&pod, shell("main", "sleep 1000")).await;
     let pid = f.runtime.container_status(&id).await.unwrap().pid;
-    let (folder, name) = f.leave().await;
-    let shim = shim_pid(&folder.path().join("run"), &pod);
+    let (directory, name) = f.leave().await;
+    let shim = shim_pid(&directory.path().join("run"), &pod);
     kill(Pid::from_raw(shim), Signal::SIGKILL).unwrap();
     // Dropping the fixture has dropped the driver, but its lock goes with the last of its tasks.
-    let config = config_in(folder.path(), &name);
+    let config = config_in(directory.path(), &name);
     let runtime = until("the driver's lock is free", || async {
         match RuncRuntime::open(config.clone()).await {
             Ok(runtime) => Some(runtime),
@@ -174,7 +174,7 @@ async fn a_shim_that_died_unseen_is_noticed() {
     runtime.remove_pod_sandbox(&pod).await.unwrap();
     config.cancel.cancel();
     drop(runtime);
-    cleanup(folder.path());
+    cleanup(directory.path());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,7 +184,7 @@ async fn a_shim_lets_its_containers_finish_after_sigterm() {
     let id = f.run_container(&pod, shell("db", "until test -e /tmp/done; do sleep 0.05; done")).await;
     kill(Pid::from_raw(shim_pid(&f.config.run, &pod)), Signal::SIGTERM).unwrap();
     // The shim handles signals before requests.
-    let _ = f.runtime.exec_sync(&id, ["sh", "-c", ": > /tmp/done"].map(str::to_owned).into(), PATIENCE).await;
+    let _ = f.runtime.exec_sync(&id, ["sh", "-c", ": > /tmp/done"].map(str::to_owned).into(), TIMEOUT).await;
     assert_eq!(f.wait_exit(&id).await.exit_code, 0);
     until("the shim exits, or the reboot would wait for it", || async {
         (f.runtime.pod_sandbox_status(&pod).await.unwrap().state == PodSandboxState::NotReady).then_some(())
@@ -201,8 +201,8 @@ async fn what_has_a_damaged_record_is_killed_and_removed() {
         let id = f.run_container(&pod, shell("main", "sleep 1000")).await;
         all.push((f.runtime.container_status(&id).await.unwrap().pid, pod, id));
     }
-    let (folder, name) = f.leave().await;
-    let root = folder.path().join("root");
+    let (directory, name) = f.leave().await;
+    let root = directory.path().join("root");
     let (container, sandbox) =
         (root.join("containers").join(&all[0].2), root.join("sandboxes").join(&all[1].1));
     for file in
@@ -210,7 +210,7 @@ async fn what_has_a_damaged_record_is_killed_and_removed() {
     {
         std::fs::write(file, "").unwrap();
     }
-    let config = config_in(folder.path(), &name);
+    let config = config_in(directory.path(), &name);
     let runtime = until("the driver's lock is free", || async {
         match RuncRuntime::open(config.clone()).await {
             Err(RuntimeError::FailedPrecondition(_)) => None,
@@ -231,5 +231,5 @@ async fn what_has_a_damaged_record_is_killed_and_removed() {
     runtime.cgroups().remove(&format!("/{name}/poduid-sandbox")).unwrap();
     config.cancel.cancel();
     drop(runtime);
-    cleanup(folder.path());
+    cleanup(directory.path());
 }

@@ -22,31 +22,31 @@ fn sh(script: &str) -> Vec<String> {
 async fn commands_run_and_end() {
     let f = Fixture::new().await;
     let (_, id) = running(&f).await;
-    let done = f.runtime.exec_sync(&id, sh("echo out; echo err >&2; exit 5"), PATIENCE).await.unwrap();
+    let done = f.runtime.exec_sync(&id, sh("echo out; echo err >&2; exit 5"), TIMEOUT).await.unwrap();
     assert_eq!(
         (done.stdout.as_slice(), done.stderr.as_slice(), done.exit_code),
         (&b"out\n"[..], &b"err\n"[..], 5)
     );
-    let done = f.runtime.exec_sync(&id, sh("kill -9 $$"), PATIENCE).await.unwrap();
+    let done = f.runtime.exec_sync(&id, sh("kill -9 $$"), TIMEOUT).await.unwrap();
     assert_eq!(done.exit_code, 137);
-    let error = f.runtime.exec_sync(&id, vec!["/no/such".into()], PATIENCE).await.unwrap_err();
+    let error = f.runtime.exec_sync(&id, vec!["/no/such".into()], TIMEOUT).await.unwrap_err();
     assert!(error.to_string().contains("/no/such"), "{error}");
     let error =
         f.runtime.exec_sync(&id, sh("echo $$ > /tmp/pid; sleep 1000"), Duration::from_millis(500)).await;
     assert!(matches!(error, Err(RuntimeError::DeadlineExceeded(_))), "{error:?}");
     until("the timed-out command is gone", || async {
         let done =
-            f.runtime.exec_sync(&id, sh("kill -0 $(cat /tmp/pid) 2>/dev/null"), PATIENCE).await.unwrap();
+            f.runtime.exec_sync(&id, sh("kill -0 $(cat /tmp/pid) 2>/dev/null"), TIMEOUT).await.unwrap();
         (done.exit_code != 0).then_some(())
     })
     .await;
     let large =
-        f.runtime.exec_sync(&id, sh("dd if=/dev/zero bs=1M count=3 2>/dev/null"), PATIENCE).await.unwrap();
+        f.runtime.exec_sync(&id, sh("dd if=/dev/zero bs=1M count=3 2>/dev/null"), TIMEOUT).await.unwrap();
     assert_eq!(large.stdout.len(), 3 << 20);
     let done =
-        f.runtime.exec_probe(&id, sh("dd if=/dev/zero bs=1M count=3 2>/dev/null"), PATIENCE).await.unwrap();
+        f.runtime.exec_probe(&id, sh("dd if=/dev/zero bs=1M count=3 2>/dev/null"), TIMEOUT).await.unwrap();
     assert_eq!((done.exit_code, done.stdout.len()), (0, MAX_PROBE_OUTPUT));
-    let many = (0..8).map(|n| f.runtime.exec_sync(&id, sh(&format!("exit {n}")), PATIENCE).boxed_by(n));
+    let many = (0..8).map(|n| f.runtime.exec_sync(&id, sh(&format!("exit {n}")), TIMEOUT).boxed_by(n));
     for (n, done) in futures::future::join_all(many).await {
         assert_eq!(done.unwrap().exit_code, n);
     }
@@ -150,7 +150,7 @@ async fn attach_joins_the_main_process() {
     resize.send(TerminalSize { width: 90, height: 20 }).await.unwrap();
     let mut stdin = session.stdin.unwrap();
     until("the size is set", || async {
-        let done = f.runtime.exec_sync(&id, sh("stty size < /proc/1/fd/0"), PATIENCE).await.unwrap();
+        let done = f.runtime.exec_sync(&id, sh("stty size < /proc/1/fd/0"), TIMEOUT).await.unwrap();
         done.stdout.starts_with(b"20 90").then_some(())
     })
     .await;
@@ -171,7 +171,7 @@ async fn a_slow_client_gets_all_that_a_container_wrote_before_its_end() {
         AttachRequest { container_id: id.clone(), stdin: true, stdout: true, stderr: true, tty: false };
     let session = f.runtime.attach(request).await.unwrap();
     session.stdin.unwrap().write_all(b"\n").await.unwrap();
-    assert_eq!(tokio::time::timeout(PATIENCE, session.exit).await.unwrap().unwrap(), 0);
+    assert_eq!(tokio::time::timeout(TIMEOUT, session.exit).await.unwrap().unwrap(), 0);
     let all: String = (100_000..117_000).map(|n| format!("{n}\n")).collect();
     assert_eq!(f.log_text(&id).await.len(), all.len());
     f.runtime.stop_pod_sandbox(&pod).await.unwrap();

@@ -19,7 +19,7 @@ async fn both_kinds_of_archive_in_every_packing() {
         let parts = parts(&[busybox_layer(), top], packing, run.clone());
         let name = format!("app:oci{n}");
         assert_eq!(f.import(&name, &parts).await, [format!("docker.io/library/{name}")]);
-        let docker = f.folder.path().join("docker.tar");
+        let docker = f.directory.path().join("docker.tar");
         let packed = pack(&docker_archive(&parts, &format!("app:docker{n}")), packing);
         std::fs::write(&docker, packed).unwrap();
         let imported = f.runtime.import_image(docker).await.unwrap();
@@ -65,7 +65,7 @@ async fn removal_spares_what_is_in_use() {
     assert!(f.runtime.image_status(&ImageSpec::new("gone:1")).await.unwrap().is_none());
     assert_eq!(layers(), before + 1);
     f.runtime
-        .exec_sync(&id, vec!["/bin/sh".into(), "-c".into(), "echo > /tmp/go".into()], PATIENCE)
+        .exec_sync(&id, vec!["/bin/sh".into(), "-c".into(), "echo > /tmp/go".into()], TIMEOUT)
         .await
         .unwrap();
     f.wait_exit(&id).await;
@@ -94,12 +94,12 @@ async fn many_layers_are_mounted() {
 async fn upper_layers_hide_lower_ones() {
     let f = Fixture::new().await;
     let lower = tar(&[
-        TarEntry { mode: 0o1777, ..folder("d") },
+        TarEntry { mode: 0o1777, ..directory("d") },
         file("d/old", b"1"),
-        folder("e"),
+        directory("e"),
         file("e/old", b"1"),
         file("gone", b"1"),
-        folder("f"),
+        directory("f"),
         file("f/old", b"1"),
     ]);
     let upper = tar(&[
@@ -108,7 +108,7 @@ async fn upper_layers_hide_lower_ones() {
         file("e/.wh.old", b""),
         file(".wh.gone", b""),
         file(".wh.f", b""),
-        folder("f"),
+        directory("f"),
     ]);
     f.import("white:1", &parts(&[busybox_layer(), lower, upper], Packing::Gzip, json!({}))).await;
     let pod = f.run_pod("white").await;
@@ -123,7 +123,7 @@ async fn upper_layers_hide_lower_ones() {
 fn layers_keep_what_they_say() {
     let target = tempfile::tempdir().unwrap();
     let layer = tar(&[
-        folder("a"),
+        directory("a"),
         TarEntry { mode: 0o4755, ..file("a/suid", b"x") },
         hardlink("a/hard", "a/suid"),
         symlink("a/soft", "/absolute"),
@@ -153,8 +153,8 @@ fn layers_keep_what_they_say() {
 
 #[test]
 fn hostile_layers_reach_nothing() {
-    let folder_of_test = tempfile::tempdir().unwrap();
-    let outside = folder_of_test.path().join("outside");
+    let directory_of_test = tempfile::tempdir().unwrap();
+    let outside = directory_of_test.path().join("outside");
     std::fs::create_dir(&outside).unwrap();
     std::fs::write(outside.join("secret"), "secret").unwrap();
     let out = outside.to_str().unwrap();
@@ -162,7 +162,7 @@ fn hostile_layers_reach_nothing() {
     let through = format!("{out}/secret");
     let cases: Vec<(&str, Vec<TarEntry<'_>>, bool)> = vec![
         ("a path upwards", vec![file("../outside/f", b"x")], true),
-        ("a path upwards inside", vec![folder("a"), file("a/../../outside/f", b"x")], true),
+        ("a path upwards inside", vec![directory("a"), file("a/../../outside/f", b"x")], true),
         ("through an absolute link", vec![symlink("l", out), file("l/f", b"x")], false),
         ("through a relative link", vec![symlink("l", "../outside"), file("l/f", b"x")], false),
         ("over a link", vec![symlink("f", &through), file("f", b"x")], false),
@@ -171,12 +171,12 @@ fn hostile_layers_reach_nothing() {
         ("a hard link to a link", vec![symlink("l", &through), hardlink("h", "l"), file("h", b"x")], false),
         ("a hard link through a link", vec![symlink("l", out), hardlink("h", "l/secret")], true),
         ("a whiteout upwards", vec![symlink("l", out), file("l/.wh.secret", b"")], false),
-        ("a folder over a link", vec![symlink("l", out), folder("l"), file("l/f", b"x")], false),
+        ("a folder over a link", vec![symlink("l", out), directory("l"), file("l/f", b"x")], false),
         ("a loop of links", vec![symlink("l", "new/../l"), file("l/f", b"x")], true),
         ("a whiteout of the parent", vec![file(".wh...", b"")], true),
     ];
     for (name, entries, refused) in cases {
-        let target = folder_of_test.path().join("target");
+        let target = directory_of_test.path().join("target");
         std::fs::create_dir(&target).unwrap();
         let result = unpack(tar(&entries).as_slice(), &target);
         match (refused, &result) {

@@ -9,10 +9,10 @@ use orlop_container::cgroups::Version;
 use orlop_container::cri::*;
 use serde_json::json;
 
-use crate::support::{Fixture, PATIENCE, Packing, TarEntry, busybox_layer, file, parts, shell, tar};
+use crate::support::{Fixture, Packing, TIMEOUT, TarEntry, busybox_layer, file, parts, shell, tar};
 
 /// Folders of a cgroup, in whatever hierarchy.
-fn cgroup_folders(path: &str) -> Vec<String> {
+fn cgroup_directories(path: &str) -> Vec<String> {
     let hierarchies = std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten().map(|e| e.path());
     let all = hierarchies.chain([Path::new("/sys/fs/cgroup").to_owned()]);
     all.map(|h| h.join(path.trim_start_matches('/')))
@@ -41,7 +41,7 @@ async fn kernel_settings_are_the_pods_own() {
     for name in ["vm.swappiness", "vm/swappiness", "net/../vm/swappiness"] {
         let error = f.runtime.run_pod_sandbox(with("others", &[(name, value.trim())])).await.unwrap_err();
         assert!(error.to_string().contains("sysctl"), "{name}: {error}");
-        assert_eq!(cgroup_folders(&format!("{}/poduid-others", f.name)), Vec::<String>::new(), "{name}");
+        assert_eq!(cgroup_directories(&format!("{}/poduid-others", f.name)), Vec::<String>::new(), "{name}");
     }
     let mut on_host = with("host", &[("net.ipv4.ip_local_port_range", "2000 3000")]);
     on_host.security_context.namespace_options.network = NamespaceMode::Node;
@@ -78,7 +78,7 @@ int main(void) {
 #[tokio::test(flavor = "multi_thread")]
 async fn system_calls_are_filtered_as_by_containerd() {
     let f = Fixture::new().await;
-    let (source, program) = (f.folder.path().join("probe.c"), f.folder.path().join("probe"));
+    let (source, program) = (f.directory.path().join("probe.c"), f.directory.path().join("probe"));
     std::fs::write(&source, PROBE).unwrap();
     let built = Command::new("cc").arg("-static").arg("-o").arg(&program).arg(&source).status();
     assert!(built.expect("a C compiler is installed").success());
@@ -137,17 +137,17 @@ async fn no_swap_and_no_cgroup_stays() {
         Version::V2 => ("memory.swap.max", "0"),
     };
     if cgroups.limits_swap(&of_pod) {
-        let folder = cgroups.folder("memory", &format!("{of_pod}/{id}")).unwrap();
-        assert_eq!(std::fs::read_to_string(folder.join(file)).unwrap().trim(), value);
+        let directory = cgroups.directory("memory", &format!("{of_pod}/{id}")).unwrap();
+        assert_eq!(std::fs::read_to_string(directory.join(file)).unwrap().trim(), value);
     }
     let mut config = shell("broken", "");
     config.command = vec!["/no/such/program".to_owned()];
     let broken = f.runtime.create_container(&pod, config).await.unwrap();
     f.runtime.start_container(&broken).await.unwrap_err();
-    assert_eq!(cgroup_folders(&format!("{of_pod}/{broken}")), Vec::<String>::new());
-    assert!(!cgroup_folders(&of_pod).is_empty());
+    assert_eq!(cgroup_directories(&format!("{of_pod}/{broken}")), Vec::<String>::new());
+    assert!(!cgroup_directories(&of_pod).is_empty());
     f.runtime.remove_pod_sandbox(&pod).await.unwrap();
-    assert_eq!(cgroup_folders(&of_pod), Vec::<String>::new());
+    assert_eq!(cgroup_directories(&of_pod), Vec::<String>::new());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,7 +163,7 @@ async fn real_time_signals_stop_containers() {
     for (config, name, code) in [(of_image, "SIGRTMIN+3", 7), (of_pod, "SIGRTMAX", 8)] {
         let id = f.run_container(&pod, config).await;
         crate::support::until("it is up", || async { f.log(&id).await.contains("up").then_some(()) }).await;
-        f.runtime.stop_container(&id, PATIENCE).await.unwrap();
+        f.runtime.stop_container(&id, TIMEOUT).await.unwrap();
         let ended = f.runtime.container_status(&id).await.unwrap();
         assert_eq!((ended.stop_signal.as_str(), ended.exit_code), (name, code));
     }
@@ -183,7 +183,7 @@ async fn numeric_names_in_an_image_change_no_id() {
     (context.run_as_user, context.run_as_group, context.supplemental_groups) =
         (Some(1000), Some(3000), vec![4000]);
     let id = f.run_container(&pod, config).await;
-    let done = f.runtime.exec_sync(&id, ["sh", "-c", ids].map(str::to_owned).into(), PATIENCE).await.unwrap();
+    let done = f.runtime.exec_sync(&id, ["sh", "-c", ids].map(str::to_owned).into(), TIMEOUT).await.unwrap();
     assert_eq!(String::from_utf8_lossy(&done.stdout), "1000 3000 4000\n");
     let logged = crate::support::until("the log", || async {
         Some(f.log_text(&id).await).filter(|log| !log.is_empty())

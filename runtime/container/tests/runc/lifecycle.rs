@@ -96,14 +96,14 @@ async fn stopping_with_and_without_grace() {
     for id in [&kind, &deaf] {
         until("the trap is set", || async { f.log(id).await.contains("ready").then_some(()) }).await;
     }
-    f.runtime.stop_container(&kind, PATIENCE).await.unwrap();
+    f.runtime.stop_container(&kind, TIMEOUT).await.unwrap();
     assert_eq!(f.wait_exit(&kind).await.exit_code, 3);
     assert!(f.log(&kind).await.contains("bye"), "the log is complete when the stop returns");
     f.runtime.stop_container(&deaf, Duration::from_millis(300)).await.unwrap();
     let killed = f.runtime.container_status(&deaf).await.unwrap();
     assert_eq!((killed.exit_code, killed.reason.as_str()), (137, "Error"));
-    f.runtime.stop_container(&deaf, PATIENCE).await.unwrap();
-    f.runtime.stop_container("no such container", PATIENCE).await.unwrap();
+    f.runtime.stop_container(&deaf, TIMEOUT).await.unwrap();
+    f.runtime.stop_container("no such container", TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +130,7 @@ async fn limits_reach_the_cgroups_and_oom_is_told() {
         Version::V2 => ("memory.max", "cpu.max"),
     };
     let read = |controller: &str, path: &str, file: &str| {
-        std::fs::read_to_string(cgroups.folder(controller, path).unwrap().join(file))
+        std::fs::read_to_string(cgroups.directory(controller, path).unwrap().join(file))
             .unwrap()
             .trim()
             .to_owned()
@@ -162,7 +162,7 @@ async fn limits_reach_the_cgroups_and_oom_is_told() {
 async fn identity_mounts_and_privileges() {
     let f = Fixture::new().await;
     let pod = f.run_pod("who").await;
-    let volume = f.folder.path().join("volume");
+    let volume = f.directory.path().join("volume");
     std::fs::create_dir(&volume).unwrap();
     std::fs::write(volume.join("f"), "from the node").unwrap();
     let script = "id -u; id -g; id -G; cat /data/f; echo; (echo x > /data/g) 2>/dev/null || echo data is read-only; \
@@ -261,7 +261,7 @@ async fn logs_are_rotated_and_long_lines_cut() {
     std::fs::rename(&path, &old).unwrap();
     f.runtime.reopen_container_log(&id).await.unwrap();
     f.runtime
-        .exec_sync(&id, vec!["/bin/sh".into(), "-c".into(), "echo > /tmp/go".into()], PATIENCE)
+        .exec_sync(&id, vec!["/bin/sh".into(), "-c".into(), "echo > /tmp/go".into()], TIMEOUT)
         .await
         .unwrap();
     f.wait_exit(&id).await;

@@ -23,7 +23,7 @@ use crate::support::*;
 struct Registry {
     child: Child,
     address: String,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Drop for Registry {
@@ -50,10 +50,10 @@ async fn send(
 
 impl Registry {
     async fn start(with_password: bool) -> Self {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let address = format!("127.0.0.1:{port}");
-        let data = folder.path().join("data");
+        let data = directory.path().join("data");
         let mut config = format!(
             "version: 0.1\nlog: {{level: error}}\nstorage:\n  filesystem: {{rootdirectory: {}}}\nhttp: {{addr: {address}}}\n",
             data.display()
@@ -61,11 +61,11 @@ impl Registry {
         if with_password {
             // user / secret
             let line = "user:$2b$05$zvHrCDmwImW/CAnzAMqARO8M5fnVQlxVD8phJuTQyWS5tvJ8e056i\n";
-            let file = folder.path().join("htpasswd");
+            let file = directory.path().join("htpasswd");
             std::fs::write(&file, line).unwrap();
             config.push_str(&format!("auth:\n  htpasswd: {{realm: test, path: {}}}\n", file.display()));
         }
-        let path = folder.path().join("config.yml");
+        let path = directory.path().join("config.yml");
         std::fs::write(&path, config).unwrap();
         let child = Command::new("docker-registry")
             .arg("serve")
@@ -74,7 +74,7 @@ impl Registry {
             .stderr(Stdio::null())
             .spawn()
             .expect("docker-registry is installed");
-        let registry = Self { child, address, _folder: folder };
+        let registry = Self { child, address, _directory: directory };
         until("the registry listens", || async { std::net::TcpStream::connect(&registry.address).ok() })
             .await;
         registry

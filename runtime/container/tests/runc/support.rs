@@ -15,7 +15,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 /// Long enough for a machine under load; no test waits for it to pass.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Name of the test image.
 pub(crate) const IMAGE: &str = "docker.io/library/busybox:test";
 
@@ -62,7 +62,7 @@ pub(crate) fn file<'a>(path: &'a str, content: &'a [u8]) -> TarEntry<'a> {
 }
 
 /// A folder.
-pub(crate) fn folder(path: &str) -> TarEntry<'_> {
+pub(crate) fn directory(path: &str) -> TarEntry<'_> {
     TarEntry { path, kind: tar::EntryType::Directory, mode: 0o755, link: "", content: b"" }
 }
 
@@ -192,7 +192,7 @@ pub(crate) fn docker_archive(parts: &Parts, name: &str) -> Vec<u8> {
 /// The machine's busybox with its usual names, and account files.
 pub(crate) fn busybox_layer() -> Vec<u8> {
     let program = std::fs::read("/bin/busybox").expect("busybox-static is installed");
-    let mut entries = vec![folder("bin"), folder("etc"), folder("tmp"), folder("root")];
+    let mut entries = vec![directory("bin"), directory("etc"), directory("tmp"), directory("root")];
     entries.push(TarEntry { mode: 0o755, ..file("bin/busybox", &program) });
     let names = [
         "sh", "sleep", "echo", "cat", "id", "ls", "nc", "head", "stty", "dd", "tail", "hostname", "ps",
@@ -209,14 +209,14 @@ pub(crate) fn busybox_layer() -> Vec<u8> {
 pub(crate) struct Fixture {
     pub(crate) runtime: RuncRuntime,
     pub(crate) config: RuncConfig,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
     pub(crate) name: String,
     forget: bool,
 }
 
 /// Folders and cgroup of a driver.
-pub(crate) fn config_in(folder: &Path, name: &str) -> RuncConfig {
-    let mut config = RuncConfig::new(folder.join("root"), folder.join("run"), shim());
+pub(crate) fn config_in(directory: &Path, name: &str) -> RuncConfig {
+    let mut config = RuncConfig::new(directory.join("root"), directory.join("run"), shim());
     config.cgroup_root = format!("/{name}");
     config
 }
@@ -225,11 +225,11 @@ impl Fixture {
     /// Opens a driver and imports the test image.
     pub(crate) async fn new() -> Self {
         assert!(nix::unistd::geteuid().is_root(), "these tests need root");
-        let folder = tempfile::Builder::new().prefix("orlop-rt-").tempdir().unwrap();
-        let name = folder.path().file_name().unwrap().to_str().unwrap().to_owned();
-        let config = config_in(folder.path(), &name);
+        let directory = tempfile::Builder::new().prefix("orlop-rt-").tempdir().unwrap();
+        let name = directory.path().file_name().unwrap().to_str().unwrap().to_owned();
+        let config = config_in(directory.path(), &name);
         let runtime = RuncRuntime::open(config.clone()).await.unwrap();
-        let fixture = Self { runtime, config, folder, name, forget: false };
+        let fixture = Self { runtime, config, directory, name, forget: false };
         fixture
             .import("busybox:test", &parts(&[busybox_layer()], Packing::Gzip, json!({"Cmd": ["sh"]})))
             .await;
@@ -238,7 +238,7 @@ impl Fixture {
 
     /// Imports an image as an OCI layout.
     pub(crate) async fn import(&self, name: &str, parts: &Parts) -> Vec<String> {
-        let path = self.folder.path().join(format!("{}.tar", name.replace(['/', ':'], "_")));
+        let path = self.directory.path().join(format!("{}.tar", name.replace(['/', ':'], "_")));
         std::fs::write(&path, oci_archive(parts, name)).unwrap();
         self.runtime.import_image(path).await.unwrap()
     }
@@ -253,7 +253,7 @@ impl Fixture {
                 attempt: 0,
             },
             hostname: name.to_owned(),
-            log_directory: self.folder.path().join("logs").join(name),
+            log_directory: self.directory.path().join("logs").join(name),
             labels: BTreeMap::from([("app".to_owned(), name.to_owned())]),
             ..Default::default()
         }
@@ -297,8 +297,8 @@ impl Fixture {
         self.config.cancel.cancel();
         self.config.tracker.close();
         self.config.tracker.wait().await;
-        let folder = std::mem::replace(&mut self.folder, tempfile::tempdir().unwrap());
-        (folder, self.name.clone())
+        let directory = std::mem::replace(&mut self.directory, tempfile::tempdir().unwrap());
+        (directory, self.name.clone())
     }
 }
 
@@ -306,22 +306,22 @@ impl Drop for Fixture {
     fn drop(&mut self) {
         self.config.cancel.cancel();
         if !self.forget {
-            cleanup(self.folder.path());
+            cleanup(self.directory.path());
         }
     }
 }
 
 /// Removes what a driver made, and checks that nothing is left.
-pub(crate) fn cleanup(folder: &Path) {
-    let result = cleanup_all(&folder.join("root"), &folder.join("run"));
+pub(crate) fn cleanup(directory: &Path) {
+    let result = cleanup_all(&directory.join("root"), &directory.join("run"));
     if std::thread::panicking() {
         return;
     }
     result.unwrap();
-    cleanup_all(&folder.join("root"), &folder.join("run")).expect("cleaning up twice is fine");
+    cleanup_all(&directory.join("root"), &directory.join("run")).expect("cleaning up twice is fine");
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
-    assert!(!mounts.contains(folder.to_str().unwrap()), "a mount is left");
-    let name = folder.file_name().unwrap().to_str().unwrap();
+    assert!(!mounts.contains(directory.to_str().unwrap()), "a mount is left");
+    let name = directory.file_name().unwrap().to_str().unwrap();
     for controller in std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten() {
         assert!(
             !controller.path().join(name).exists(),
@@ -356,7 +356,7 @@ pub(crate) async fn wait_exit(runtime: &RuncRuntime, id: &str) -> ContainerStatu
 
 /// The next event.
 pub(crate) async fn next_event(events: &mut BoxStream<'static, ContainerEvent>) -> ContainerEvent {
-    tokio::time::timeout(PATIENCE, events.next()).await.expect("an event comes").expect("the stream goes on")
+    tokio::time::timeout(TIMEOUT, events.next()).await.expect("an event comes").expect("the stream goes on")
 }
 
 /// Waits until something holds.
@@ -364,7 +364,7 @@ pub(crate) async fn until<F, T>(what: &str, mut check: impl FnMut() -> F) -> T
 where
     F: Future<Output = Option<T>>,
 {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = check().await {
             return value;

@@ -3,13 +3,13 @@
 use orlop_container::cri::{ImageService, ImageSpec, Mount, Runtime};
 use std::path::Path;
 
-use crate::support::{Fixture, Packing, file, folder, parts, shell, symlink, tar};
+use crate::support::{Fixture, Packing, directory, file, parts, shell, symlink, tar};
 
 const IMAGE: &str = "example.com/data:1";
 
 async fn import(f: &Fixture) {
-    let lower = tar(&[folder("data"), file("data/old", b"old\n"), file("data/new", b"older\n")]);
-    let upper = tar(&[folder("data"), file("data/new", b"new\n"), symlink("way", "/data")]);
+    let lower = tar(&[directory("data"), file("data/old", b"old\n"), file("data/new", b"older\n")]);
+    let upper = tar(&[directory("data"), file("data/new", b"new\n"), symlink("way", "/data")]);
     // Builders repeat layers that change nothing.
     let empty = tar(&[]);
     let layers = [lower, empty.clone(), upper, empty];
@@ -67,7 +67,7 @@ async fn what_is_not_in_an_image_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_the_image_declares_is_writable_below_a_read_only_root() {
     let f = Fixture::new().await;
-    let layers = [crate::support::busybox_layer(), tar(&[folder("data"), file("data/seed", b"seed\n")])];
+    let layers = [crate::support::busybox_layer(), tar(&[directory("data"), file("data/seed", b"seed\n")])];
     let run = serde_json::json!({"Volumes": {"/data": {}, "/etc": {}, "/new": {}}});
     f.import(IMAGE, &parts(&layers, Packing::Plain, run)).await;
     let pod = f.run_pod("declared").await;

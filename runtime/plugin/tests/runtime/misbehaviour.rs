@@ -165,8 +165,8 @@ fn start_up_is_limited_too() {
 #[test]
 fn compiled_code_is_kept_on_disk_where_nobody_else_writes() {
     use std::os::unix::fs::PermissionsExt;
-    let folder = tempfile::tempdir().unwrap();
-    let cache = folder.path().join("cache");
+    let directory = tempfile::tempdir().unwrap();
+    let cache = directory.path().join("cache");
     let wasm = admission::plugin("Good", admission::ALLOW);
     let options = RuntimeOptions { cache: Some(cache.clone()), ..RuntimeOptions::default() };
     for _ in 0..2 {

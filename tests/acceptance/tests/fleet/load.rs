@@ -40,8 +40,8 @@ fn create(
     let mut connection = match kept.take() {
         Some(connection) => connection,
         None => {
-            let stream = TcpStream::connect_timeout(&(address, 6443).into(), orlop_tests::PATIENCE)?;
-            stream.set_read_timeout(Some(orlop_tests::PATIENCE))?;
+            let stream = TcpStream::connect_timeout(&(address, 6443).into(), orlop_tests::TIMEOUT)?;
+            stream.set_read_timeout(Some(orlop_tests::TIMEOUT))?;
             stream.set_nodelay(true)?;
             BufReader::new(StreamOwned::new(
                 ClientConnection::new(tls.clone(), std::net::IpAddr::V4(address).into())?,

@@ -52,9 +52,9 @@ fn enable(c: &Cluster, plugin: &str, config: &str) -> Result<()> {
         "  - schedulerName: default-scheduler\n    plugins: {{multiPoint: {{enabled: [{{name: {plugin}}}]}}}}\n    \
          pluginConfig:\n{config}"
     );
-    let folder = c.dir().join("policies");
-    fs::write(folder.join("scheduler.new"), text.replace(NAME, &with))?;
-    fs::rename(folder.join("scheduler.new"), folder.join("scheduler.yaml"))?;
+    let directory = c.dir().join("policies");
+    fs::write(directory.join("scheduler.new"), text.replace(NAME, &with))?;
+    fs::rename(directory.join("scheduler.new"), directory.join("scheduler.yaml"))?;
     eventually("the profile with the plugin", || {
         let log = fs::read_to_string(c.dir().join("orlop.log"))?;
         let last = log.lines().rfind(|l| l.contains("scheduler profiles put to work")).unwrap_or_default();

@@ -14,10 +14,10 @@ use toolchains::Toolchain;
 
 const KINDS: [&str; 3] = ["scheduler", "controller", "admission"];
 
-/// `orlop plugin`, as an author in `folder` calls it.
-fn plugin(folder: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Result<Command> {
+/// `orlop plugin`, as an author in `directory` calls it.
+fn plugin(directory: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Result<Command> {
     let mut command = Command::new(binary()?.canonicalize()?);
-    command.arg("plugin").args(arguments).current_dir(folder);
+    command.arg("plugin").args(arguments).current_dir(directory);
     command.env("ORLOP_SDK", repository().canonicalize()?.join("plugins/sdk"));
     if let Some(tools) = tools {
         let path = std::env::var_os("PATH").unwrap_or_default();
@@ -28,18 +28,18 @@ fn plugin(folder: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Resul
     Ok(command)
 }
 
-fn works(folder: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Result<String> {
-    let out = capture(&mut plugin(folder, tools, arguments)?)?;
+fn works(directory: &Path, tools: Option<&Toolchain>, arguments: &[&str]) -> Result<String> {
+    let out = capture(&mut plugin(directory, tools, arguments)?)?;
     ensure!(out.success, "`orlop plugin {}` failed:\n{}{}", arguments.join(" "), out.stdout, out.stderr);
     Ok(out.stdout)
 }
 
 /// Builds the plugin of a folder and runs its golden tests; answers where its module lies.
-fn built(folder: &Path, name: &str, tools: Option<&Toolchain>) -> Result<PathBuf> {
-    works(folder, tools, &["build", name])?;
-    let said = works(folder, tools, &["test", name])?;
+fn built(directory: &Path, name: &str, tools: Option<&Toolchain>) -> Result<PathBuf> {
+    works(directory, tools, &["build", name])?;
+    let said = works(directory, tools, &["test", name])?;
     ensure!(said.contains("1 passed, 0 failed"), "{name}: {said}");
-    Ok(folder.join(name).join(format!("target/orlop/{name}.wasm")))
+    Ok(directory.join(name).join(format!("target/orlop/{name}.wasm")))
 }
 
 /// The folder of the examples.
@@ -73,14 +73,14 @@ fn templates_in_c_build_and_pass_their_tests() -> Result<()> {
 fn a_plugin_in_c_exports_more_than_the_template_does() -> Result<()> {
     let parent = tempfile::tempdir()?;
     let name = new(parent.path(), "c", "scheduler")?;
-    let folder = parent.path().join(&name);
+    let directory = parent.path().join(&name);
     let edit = |file: &str, from: &str, to: &str| -> Result<()> {
-        let text = fs::read_to_string(folder.join(file))?;
+        let text = fs::read_to_string(directory.join(file))?;
         ensure!(text.contains(from), "{file} lacks `{from}`:\n{text}");
-        fs::write(folder.join(file), text.replace(from, to))?;
+        fs::write(directory.join(file), text.replace(from, to))?;
         Ok(())
     };
-    fs::write(folder.join("permit.c"), include_str!("permit.c"))?;
+    fs::write(directory.join("permit.c"), include_str!("permit.c"))?;
     edit("orlop-plugin.json", r#""plugin.c""#, r#""plugin.c", "permit.c""#)?;
     edit("manifest.json", r#"["filter", "score"]"#, r#"["filter", "score", "permit"]"#)?;
     let out = capture(&mut plugin(parent.path(), None, &["build", &name])?)?;
@@ -90,11 +90,11 @@ fn a_plugin_in_c_exports_more_than_the_template_does() -> Result<()> {
     edit("manifest.json", "orlop:scheduler/scheduler@", "orlop:scheduler/scheduler-full@")?;
     let pods = r#"{ "nodes": [{ "metadata": { "name": "a" } }], "place": true, "pods": [
         { "metadata": { "name": "welcome" } }, { "metadata": { "name": "late", "namespace": "closed" } }] }"#;
-    fs::write(folder.join("tests/placed.json"), pods)?;
+    fs::write(directory.join("tests/placed.json"), pods)?;
     works(parent.path(), None, &["build", &name])?;
     works(parent.path(), None, &["test", &name, "--update"])?;
     let placed: serde_json::Value =
-        serde_json::from_str(&fs::read_to_string(folder.join("tests/placed.expected.json"))?)?;
+        serde_json::from_str(&fs::read_to_string(directory.join("tests/placed.expected.json"))?)?;
     let of = |pod: usize| placed["pods"][pod].to_string();
     ensure!(!of(0).contains("takes no pods") && of(0).contains("permit"), "{placed}");
     ensure!(of(1).contains("the namespace closed takes no pods"), "{placed}");

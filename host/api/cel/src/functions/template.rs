@@ -11,7 +11,7 @@ use std::fmt::Write;
 /// Digits behind the point where a clause says nothing.
 const PRECISION: usize = 6;
 /// Most that it may ask for.
-const MOST_PRECISION: usize = 1000;
+const MAX_PRECISION: usize = 1000;
 
 /// A part of a template.
 enum Part<'t> {
@@ -39,7 +39,7 @@ fn parts(template: &str) -> Result<Vec<Part<'_>>, String> {
                     .to_owned()
             })?;
             let (digits, after) = digits.split_at(end);
-            precision = digits.parse().ok().filter(|digits| *digits <= MOST_PRECISION).ok_or_else(|| {
+            precision = digits.parse().ok().filter(|digits| *digits <= MAX_PRECISION).ok_or_else(|| {
                 "could not parse formatting clause: error while parsing precision: invalid precision"
                     .to_owned()
             })?;

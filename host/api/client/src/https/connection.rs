@@ -27,7 +27,7 @@ const CONNECT: Duration = Duration::from_secs(2);
 const HANDSHAKE: Duration = Duration::from_secs(5);
 /// Silence after which the server is asked whether it is there, and how long it may take to say so.
 const PING_AFTER: Duration = Duration::from_secs(2);
-const PING_PATIENCE: Duration = Duration::from_secs(4);
+const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// What a server may send ahead of the reader: on one stream, and on all. Streams that nobody reads must not hold up the
 /// others.
 const STREAM_WINDOW: u32 = 512 << 10;
@@ -117,7 +117,7 @@ impl Connection {
             builder
                 .timer(TokioTimer::new())
                 .keep_alive_interval(PING_AFTER)
-                .keep_alive_timeout(PING_PATIENCE)
+                .keep_alive_timeout(PING_TIMEOUT)
                 .keep_alive_while_idle(true)
                 .initial_stream_window_size(STREAM_WINDOW)
                 .initial_connection_window_size(CONNECTION_WINDOW);

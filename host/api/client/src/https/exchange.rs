@@ -18,12 +18,12 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// Most bytes of an answer: a list of all pods of a large cluster.
-const MOST_ANSWER: usize = 512 << 20;
+const MAX_ANSWER: usize = 512 << 20;
 /// Most bytes of a refusal.
-const MOST_REFUSAL: usize = 1 << 20;
+const MAX_REFUSAL: usize = 1 << 20;
 /// First pause between two tries; doubled with each.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// What is asked.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Shared {
     pub(super) async fn whole(&self, request: &Request<'_>) -> Result<Bytes, ApiError> {
         self.retry(request, || async {
             let mut opened = self.once(request).await?;
-            let body = self.body(opened.response.body_mut(), MOST_ANSWER).await;
+            let body = self.body(opened.response.body_mut(), MAX_ANSWER).await;
             body.map_err(Failure::Lost)
         })
         .await
@@ -90,7 +90,7 @@ impl Shared {
                 Err(failure) => failure,
             };
             let pause = longest.mul_f64(rand::random_range(0.5..1.0));
-            longest = LONGEST_PAUSE.min(longest * 2);
+            longest = MAX_PAUSE.min(longest * 2);
             let transport = |message| ApiError::Transport { message };
             let (error, pause) = match failure {
                 Failure::Unreachable { message, is_final } => {
@@ -146,7 +146,7 @@ impl Shared {
         }
         let wait =
             response.headers().get(header::RETRY_AFTER).and_then(|v| v.to_str().ok()?.parse::<u16>().ok());
-        let body = self.body(response.body_mut(), MOST_REFUSAL).await.unwrap_or_default();
+        let body = self.body(response.body_mut(), MAX_REFUSAL).await.unwrap_or_default();
         let is_read = request.method.is_safe();
         let after = match (code, wait) {
             (429 | 503, Some(wait)) => Some(wait),

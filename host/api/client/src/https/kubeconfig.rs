@@ -317,8 +317,8 @@ current-context: good
 
     #[test]
     fn contexts_become_settings_or_errors_in_words() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("config");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("config");
         std::fs::write(&path, CONFIG).unwrap();
         let load = |context| HttpsConfig::from_kubeconfig(&path, context, "test");
         let good = load(None).unwrap();

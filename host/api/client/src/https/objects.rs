@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use std::sync::Arc;
 
 /// Longest text of a refusal that is not a `Status`, such as a proxy's page.
-const MOST_WORDS: usize = 1024;
+const MAX_WORDS: usize = 1024;
 
 /// `apiVersion` and `kind`, as JSON, of objects that do not say it.
 struct Kind {
@@ -107,7 +107,7 @@ pub(super) fn nonsense(expected: &str, error: &dyn std::error::Error) -> ApiErro
 pub(super) fn refusal(code: u16, retry_after: Option<u16>, body: &[u8]) -> Status {
     let status = serde_json::from_slice::<Status>(body).ok().filter(|s| s.status == "Failure");
     let mut status = status.unwrap_or_else(|| {
-        let said = String::from_utf8_lossy(body.get(..MOST_WORDS).unwrap_or(body));
+        let said = String::from_utf8_lossy(body.get(..MAX_WORDS).unwrap_or(body));
         Status::failure(reason(code), format!("the server answered with code {code}: {}", said.trim()))
     });
     status.code = code;

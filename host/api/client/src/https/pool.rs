@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Most requests and watches on one connection. Servers allow at least 100, ours and upstream 250.
-const MOST_STREAMS: usize = 100;
+const MAX_STREAMS: usize = 100;
 /// A server that has given no good answer for so long is left for another. An election of a new leader takes less.
 const UNWELL: Duration = Duration::from_secs(3);
 /// Clients that lose the same server at the same time must not all come to the next one at once.
@@ -90,7 +90,7 @@ impl Pool {
                 open
             });
             // Each request holds the connection that it uses.
-            let takes = |c: &&Arc<Connection>| Arc::strong_count(c) <= MOST_STREAMS && (old || !c.is_old());
+            let takes = |c: &&Arc<Connection>| Arc::strong_count(c) <= MAX_STREAMS && (old || !c.is_old());
             connections.iter().find(takes).cloned()
         };
         for address in closed {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// How long a server that failed once is left alone; doubled with each further failure.
 const FIRST_REST: Duration = Duration::from_secs(1);
-const MOST_DOUBLINGS: u32 = 6;
+const MAX_DOUBLINGS: u32 = 6;
 /// How many masters are remembered after the cluster has stopped naming them.
 pub(super) const MAX_FORMER_MASTERS: usize = 12;
 
@@ -95,7 +95,7 @@ impl Servers {
 
     pub(super) fn failed(&mut self, address: &ServerAddress) {
         if let Some(server) = self.0.iter_mut().find(|s| s.address == *address) {
-            let rest = FIRST_REST.saturating_mul(1 << server.failures.min(MOST_DOUBLINGS));
+            let rest = FIRST_REST.saturating_mul(1 << server.failures.min(MAX_DOUBLINGS));
             server.failures += 1;
             server.rests_until = Some(Instant::now() + rest.mul_f64(rand::random_range(0.75..1.25)));
         }

@@ -24,7 +24,7 @@ pub(crate) fn config_map(name: &str, value: &str) -> Value {
 }
 
 /// Certificates for everything on this machine.
-pub(crate) fn pki(folder: &tempfile::TempDir) -> Pki {
+pub(crate) fn pki(directory: &tempfile::TempDir) -> Pki {
     let service_ip = Config::default().service_network.first();
     let names = Names {
         node_name: "n1".into(),
@@ -32,13 +32,13 @@ pub(crate) fn pki(folder: &tempfile::TempDir) -> Pki {
         addresses: vec![LOCAL],
         service_ip,
     };
-    Pki::load_or_create(folder.path(), &names).unwrap()
+    Pki::load_or_create(directory.path(), &names).unwrap()
 }
 
 /// Settings of a client that knows these servers, as a kubeconfig says them.
 pub(crate) fn settings(pki: &Pki, servers: &[SocketAddr]) -> HttpsConfig {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("config");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("config");
     pki.write_kubeconfig(&path, &format!("https://{}", servers[0])).unwrap();
     let mut config = HttpsConfig::from_kubeconfig(&path, None, "test/1").unwrap();
     config.servers = servers.iter().map(|address| address.to_string().parse().unwrap()).collect();
@@ -130,7 +130,7 @@ pub(crate) struct Cluster {
     pub(crate) gates: Vec<Gate>,
     servers: Vec<ApiServer>,
     cancel: CancellationToken,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Drop for Cluster {
@@ -142,8 +142,8 @@ impl Drop for Cluster {
 
 impl Cluster {
     pub(crate) async fn start(masters: usize) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = pki(&folder);
+        let directory = tempfile::tempdir().unwrap();
+        let pki = pki(&directory);
         let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
         let store = MemoryStore::new(tracker.clone(), cancel.clone());
         let (mut gates, mut servers) = (Vec::new(), Vec::new());
@@ -167,7 +167,7 @@ impl Cluster {
             gates.push(Gate::new(address).await);
             servers.push(server);
         }
-        Self { pki, gates, servers, cancel, _folder: folder }
+        Self { pki, gates, servers, cancel, _directory: directory }
     }
 
     pub(crate) fn loopback(&self) -> Arc<dyn ApiClient> {

@@ -145,8 +145,8 @@ async fn other_certificates_count_from_the_next_request_on() {
     let cluster = Cluster::start(1).await;
     let config = settings(&cluster.pki, &[cluster.gates[0].address]);
     let good = config.tls.clone();
-    let folder = tempfile::tempdir().unwrap();
-    let strange = settings(&super::cluster::pki(&folder), &[cluster.gates[0].address]).tls;
+    let directory = tempfile::tempdir().unwrap();
+    let strange = settings(&super::cluster::pki(&directory), &[cluster.gates[0].address]).tls;
     let client = HttpsClient::new(config).unwrap();
     let following = follow(&client).await;
     create(&client, "one").await.unwrap();

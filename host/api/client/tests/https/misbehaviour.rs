@@ -50,8 +50,8 @@ async fn nobody() -> SocketAddr {
 
 #[tokio::test]
 async fn a_write_is_repeated_only_where_nobody_saw_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let sick = Mock::start(&pki, |what, before| match (what.starts_with("GET"), before) {
         (true, 2..) => ok(stored("a", 5)),
         _ => Reply::Reset,
@@ -74,8 +74,8 @@ async fn a_write_is_repeated_only_where_nobody_saw_it() {
 
 #[tokio::test]
 async fn a_server_that_asks_for_patience_gets_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let busy = Mock::start(&pki, |_, before| match before {
         0 => Reply::Whole(429, &[("retry-after", "1")], String::new()),
         1 => Reply::Whole(503, &[("retry-after", "0")], "<html>".into()),
@@ -97,8 +97,8 @@ async fn a_server_that_asks_for_patience_gets_it() {
 
 #[tokio::test]
 async fn a_server_that_gives_no_good_answers_is_left() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     // Whichever is asked first is the sick one.
     let first = Arc::new(OnceLock::new());
     let mock = async |number: usize| {
@@ -123,8 +123,8 @@ async fn a_server_that_gives_no_good_answers_is_left() {
 
 #[tokio::test]
 async fn a_slow_server_is_not_waited_for_for_ever() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let slow = Mock::start(&pki, |what, _| match what.contains("configmaps/a") {
         true => Reply::Never,
         false => Reply::Held("{\"metadata\":".into()),
@@ -155,8 +155,8 @@ async fn a_stranger_is_not_trusted() {
 
 #[tokio::test]
 async fn nonsense_is_an_error_in_words() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let answers = ["", "hello", "[1,", "{\"metadata\":7}", "{\"metadata\":{\"name\":\"a\""];
     let odd = Mock::start(&pki, move |_, before| ok(answers[before % answers.len()])).await;
     let client = client(&pki, &[odd.address], |_| {});
@@ -174,8 +174,8 @@ async fn nonsense_is_an_error_in_words() {
 
 #[tokio::test]
 async fn broken_watches_end_with_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let added = format!("{}\n", json!({"type": "ADDED", "object": stored("a", 5)}));
     let line = added.clone();
     let odd = Mock::start(&pki, move |_, before| match before {
@@ -198,8 +198,8 @@ async fn broken_watches_end_with_an_error() {
 
 #[tokio::test]
 async fn servers_without_watch_lists_are_listed_and_watched() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let old = Mock::start(&pki, |what, before| {
         let event = |kind, name, revision| format!("{}\n", json!({"type": kind, "object": stored(name, revision)}));
         if what.contains("sendInitialEvents") {
@@ -240,8 +240,8 @@ async fn servers_without_watch_lists_are_listed_and_watched() {
 
 #[tokio::test]
 async fn servers_without_aggregated_discovery_are_understood() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = pki(&folder);
+    let directory = tempfile::tempdir().unwrap();
+    let pki = pki(&directory);
     let old = Mock::start(&pki, |what, _| {
         let resource = |name: &str, verbs: Value| json!({"name": name, "kind": "Job", "namespaced": true, "verbs": verbs});
         let version = |v: &str| json!({"groupVersion": format!("batch/{v}"), "version": v});

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Most faults that are reported of one configuration.
-const MOST_FAULTS: usize = 100;
+const MAX_FAULTS: usize = 100;
 
 /// Items that stand twice in one list, and items without any key, in the words of `structured-merge-diff`.
 #[must_use]
@@ -69,7 +69,7 @@ impl Walk<'_> {
     }
 
     fn fault(&mut self, what: &str) {
-        if self.faults.len() < MOST_FAULTS {
+        if self.faults.len() < MAX_FAULTS {
             self.faults.push(format!("{}: {what}", render(&self.path)));
         }
     }

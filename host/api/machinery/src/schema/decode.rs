@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::fmt::{self, Write};
 
 /// Most faults that are collected of one body, as upstream.
-const MOST_FAULTS: usize = 100;
+const MAX_FAULTS: usize = 100;
 
 /// Why a body cannot be an object of the type. All are answered 400 and are not retryable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,7 +103,7 @@ impl SchemaSet {
         let mut decoded = parse_json(bytes)?;
         let unknown = self.normalize(id, &mut decoded.value)?;
         decoded.faults = in_order(bytes, &decoded.faults, unknown);
-        decoded.faults.truncate(MOST_FAULTS);
+        decoded.faults.truncate(MAX_FAULTS);
         Ok(decoded)
     }
 
@@ -251,7 +251,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
                 scan.path.push(Step::Field(key.clone()));
                 scan.path_length += key.len();
                 scan.note_place();
-                if object.contains_key(&key) && scan.faults.len() < MOST_FAULTS {
+                if object.contains_key(&key) && scan.faults.len() < MAX_FAULTS {
                     let fault = format!("duplicate field \"{}\"", render(scan.path.iter()));
                     if !scan.faults.contains(&fault) {
                         scan.faults.push(fault);
@@ -385,7 +385,7 @@ impl Walk<'_> {
     /// Whether a member of a struct stays.
     fn member(&mut self, one: &StructType, key: &str, value: &mut Value) -> Result<bool, Fault> {
         let Some(field) = one.field(key) else {
-            if !one.open && self.unknown.len() < MOST_FAULTS {
+            if !one.open && self.unknown.len() < MAX_FAULTS {
                 self.unknown.push(key.to_owned());
             }
             return Ok(one.open);

@@ -11,23 +11,23 @@ use serde_json::Value;
 
 const FORM: &str = "; desired format: https://host[/path]";
 
-pub(crate) fn faults(config: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn errors(config: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let set = |key| config.get(key).filter(|v| !v.is_null());
     match (set("url"), set("service")) {
         (Some(address), None) => {
-            url(address.as_str().unwrap_or_default(), &path.child("url"), faults);
+            url(address.as_str().unwrap_or_default(), &path.child("url"), errors);
         }
-        (None, Some(one)) => service(one, &path.child("service"), faults),
-        _ => faults.push(required(path, "exactly one of url or service is required")),
+        (None, Some(one)) => service(one, &path.child("service"), errors),
+        _ => errors.push(required(path, "exactly one of url or service is required")),
     }
 }
 
 /// `https://host[:port][/path]` and nothing more.
-fn url(url: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn url(url: &str, path: &Path, errors: &mut Vec<Cause>) {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     if !scheme.eq_ignore_ascii_case("https") {
         let why = format!("'https' is the only allowed URL scheme{FORM}");
-        faults.push(invalid(path, scheme, &why));
+        errors.push(invalid(path, scheme, &why));
         return;
     }
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
@@ -36,49 +36,49 @@ fn url(url: &str, path: &Path, faults: &mut Vec<Cause>) {
         authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
     let bad = |why: &str| required(path, &format!("url must be a valid URL: {why}{FORM}"));
     if url.contains(|c: char| c.is_control() || c == ' ') {
-        faults.push(bad("net/url: invalid control character in URL"));
+        errors.push(bad("net/url: invalid control character in URL"));
     }
     // A colon inside of brackets belongs to an address.
     let port = host.rsplit_once(':').filter(|(_, port)| !port.contains(']'));
     match port {
         Some((_, port)) if !port.is_empty() && port.parse::<u16>().is_err() => {
-            faults.push(bad(&format!("invalid port \":{port}\" after host")));
+            errors.push(bad(&format!("invalid port \":{port}\" after host")));
         }
         _ => {}
     }
     if port.map_or(host, |(name, _)| name).is_empty() {
-        faults.push(invalid(path, host, &format!("host must be provided{FORM}")));
+        errors.push(invalid(path, host, &format!("host must be provided{FORM}")));
     }
     if let Some(user) = user {
-        faults.push(invalid(path, user, "user information is not permitted in the URL"));
+        errors.push(invalid(path, user, "user information is not permitted in the URL"));
     }
     let (tail, fragment) = tail.split_once('#').unwrap_or((tail, ""));
     if !fragment.is_empty() {
-        faults.push(invalid(path, fragment, "fragments are not permitted in the URL"));
+        errors.push(invalid(path, fragment, "fragments are not permitted in the URL"));
     }
     if let Some((_, query)) = tail.split_once('?').filter(|(_, query)| !query.is_empty()) {
-        faults.push(invalid(path, query, "query parameters are not permitted in the URL"));
+        errors.push(invalid(path, query, "query parameters are not permitted in the URL"));
     }
 }
 
 /// A `ServiceReference`.
-fn service(service: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn service(service: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for key in ["name", "namespace"] {
         if text(service, &[key]).is_empty() {
-            faults.push(required(&path.child(key), &format!("service {key} is required")));
+            errors.push(required(&path.child(key), &format!("service {key} is required")));
         }
     }
     let port = at(service, &["port"]).and_then(Value::as_i64).unwrap_or(443);
     let wrong = names::port_number(port);
     if !wrong.is_empty() {
         let why = format!("port is not valid: {}", wrong.join(", "));
-        faults.push(invalid(&path.child("port"), port, &why));
+        errors.push(invalid(&path.child("port"), port, &why));
     }
     let place = text(service, &["path"]);
     if matches!(place, "" | "/") {
         return;
     }
-    let mut fault = |why: &str| faults.push(invalid(&path.child("path"), place, why));
+    let mut fault = |why: &str| errors.push(invalid(&path.child("path"), place, why));
     let Some(rest) = place.strip_prefix('/') else { return fault("must start with a '/'") };
     for (i, segment) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
         if segment.is_empty() {

@@ -14,36 +14,36 @@ use std::collections::BTreeSet;
 const MOST: usize = 64;
 
 /// Faults of the conditions of a webhook.
-pub(super) fn of_webhook(hook: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn of_webhook(hook: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if !items(hook, &["matchConditions"]).is_empty() {
-        all(hook, &env(&Given { authorizer: true, ..Given::default() }), path, faults);
+        all(hook, &env(&Given { authorizer: true, ..Given::default() }), path, errors);
     }
 }
 
 /// Faults of all conditions of an object.
-pub(super) fn all(of: &Value, env: &Env, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn all(of: &Value, env: &Env, path: &Path, errors: &mut Vec<Cause>) {
     let conditions = items(of, &["matchConditions"]);
     let path = path.child("matchConditions");
     if conditions.len() > MOST {
-        faults.push(too_many(&path, conditions.len(), MOST));
+        errors.push(too_many(&path, conditions.len(), MOST));
     }
     let mut known = BTreeSet::new();
     for (i, condition) in conditions.iter().enumerate() {
         let (path, name) = (path.index(i), text(condition, &["name"]));
         let source = text(condition, &["expression"]);
         if source.trim().is_empty() {
-            faults.push(required(&path.child("expression"), ""));
+            errors.push(required(&path.child("expression"), ""));
         } else if let Err(why) = compile(env, source, &[Type::Bool]) {
-            faults.push(invalid(&path.child("expression"), source, &why));
+            errors.push(invalid(&path.child("expression"), source, &why));
         }
         let here = path.child("name");
         if name.is_empty() {
-            faults.push(required(&here, ""));
+            errors.push(required(&here, ""));
             continue;
         }
-        faults.extend(names::qualified_name(name).iter().map(|why| invalid(&here, name, why)));
+        errors.extend(names::qualified_name(name).iter().map(|why| invalid(&here, name, why)));
         if !known.insert(name) {
-            faults.push(duplicate(&here, name));
+            errors.push(duplicate(&here, name));
         }
     }
 }

@@ -24,27 +24,27 @@ pub(super) fn default(matched: &mut Map<String, Value>) {
     }
 }
 
-pub(super) fn faults(matched: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn errors(matched: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for key in ["namespaceSelector", "objectSelector"] {
         match matched.get(key).filter(|selector| !selector.is_null()) {
-            Some(selector) => label_selector(selector, &path.child(key), faults),
-            None => faults.push(required(&path.child(key), "")),
+            Some(selector) => label_selector(selector, &path.child(key), errors),
+            None => errors.push(required(&path.child(key), "")),
         }
     }
     let policy = text(matched, &["matchPolicy"]);
     if !MATCH_POLICIES.contains(&policy) {
-        faults.push(not_supported(&path.child("matchPolicy"), policy, &MATCH_POLICIES));
+        errors.push(not_supported(&path.child("matchPolicy"), policy, &MATCH_POLICIES));
     }
     for key in RULES {
         for (i, rule) in items(matched, &[key]).iter().enumerate() {
             let path = path.child(key).index(i);
-            rules::faults(rule, &path, faults);
+            rules::errors(rule, &path, errors);
             let mut known = BTreeSet::new();
             for (j, name) in items(rule, &["resourceNames"]).iter().filter_map(Value::as_str).enumerate() {
                 let path = path.child("resourceNames").index(j);
-                faults.extend(names::path_segment(name).iter().map(|why| invalid(&path, name, why)));
+                errors.extend(names::path_segment(name).iter().map(|why| invalid(&path, name, why)));
                 if !known.insert(name) {
-                    faults.push(duplicate(&path, name));
+                    errors.push(duplicate(&path, name));
                 }
             }
         }

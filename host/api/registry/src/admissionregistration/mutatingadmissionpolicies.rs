@@ -30,24 +30,24 @@ impl Strategy for MutatingAdmissionPolicies {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let (spec, path) = (object.get("spec").unwrap_or(&Value::Null), Path::new("spec"));
-        let env = policy::faults(spec, &path, &mut faults).env.making_objects();
+        let env = policy::errors(spec, &path, &mut errors).env.making_objects();
         let (again, here) = (text(spec, &["reinvocationPolicy"]), path.child("reinvocationPolicy"));
         if again.is_empty() {
-            faults.push(required(&here, ""));
+            errors.push(required(&here, ""));
         } else if !REINVOCATION.contains(&again) {
-            faults.push(not_supported(&here, again, &REINVOCATION));
+            errors.push(not_supported(&here, again, &REINVOCATION));
         }
         let mutations = items(spec, &["mutations"]);
         if mutations.is_empty() {
             let why = "mutations must contain at least one item";
-            faults.push(required(&path.child("mutations"), why));
+            errors.push(required(&path.child("mutations"), why));
         }
         for (i, one) in mutations.iter().enumerate() {
-            mutation(one, &path.child("mutations").index(i), &env, &mut faults);
+            mutation(one, &path.child("mutations").index(i), &env, &mut errors);
         }
-        faults
+        errors
     }
 
     fn allow_unconditional_update(&self) -> bool {
@@ -92,27 +92,27 @@ pub fn wanted(patch_type: &str) -> Type {
     }
 }
 
-fn mutation(one: &Value, path: &Path, env: &Env, faults: &mut Vec<Cause>) {
+fn mutation(one: &Value, path: &Path, env: &Env, errors: &mut Vec<Cause>) {
     let kind = text(one, &["patchType"]);
     let (own, other) = match kind {
         "ApplyConfiguration" => ("applyConfiguration", "jsonPatch"),
         "JSONPatch" => ("jsonPatch", "applyConfiguration"),
-        "" => return faults.push(required(&path.child("patchType"), "")),
-        _ => return faults.push(not_supported(&path.child("patchType"), kind, &PATCH_TYPES)),
+        "" => return errors.push(required(&path.child("patchType"), "")),
+        _ => return errors.push(not_supported(&path.child("patchType"), kind, &PATCH_TYPES)),
     };
     if one.get(other).is_some_and(|other| !other.is_null()) {
         let why = format!("must not be specified when patchType is {kind}");
-        faults.push(forbidden(&path.child(other), &why));
+        errors.push(forbidden(&path.child(other), &why));
     }
     let here = path.child(own);
     if one.get(own).is_none_or(Value::is_null) {
         let why = format!("must be specified when patchType is {kind}");
-        return faults.push(required(&here, &why));
+        return errors.push(required(&here, &why));
     }
     let source = text(one, &[own, "expression"]);
     if source.trim().is_empty() {
-        faults.push(required(&here.child("expression"), "expression is not specified"));
+        errors.push(required(&here.child("expression"), "expression is not specified"));
     } else if let Err(why) = compile(env, source, &[wanted(kind)]) {
-        faults.push(invalid(&here.child("expression"), source, &why));
+        errors.push(invalid(&here.child("expression"), source, &why));
     }
 }

@@ -29,10 +29,10 @@ impl Strategy for MutatingWebhookConfigurations {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        webhook::all(object, |hook, path: &Path, faults| {
+        webhook::all(object, |hook, path: &Path, errors| {
             let policy = crate::json::text(hook, &["reinvocationPolicy"]);
             if !REINVOCATION.contains(&policy) {
-                faults.push(not_supported(&path.child("reinvocationPolicy"), policy, &REINVOCATION));
+                errors.push(not_supported(&path.child("reinvocationPolicy"), policy, &REINVOCATION));
             }
         })
     }

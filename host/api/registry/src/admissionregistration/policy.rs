@@ -47,53 +47,53 @@ pub(super) struct Checked {
 }
 
 /// Checks what policies of both kinds have. The variables can be named by what is checked afterwards.
-pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) -> Checked {
+pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) -> Checked {
     let failure = text(spec, &["failurePolicy"]);
     if !FAILURE_POLICIES.contains(&failure) {
-        faults.push(not_supported(&path.child("failurePolicy"), failure, &FAILURE_POLICIES));
+        errors.push(not_supported(&path.child("failurePolicy"), failure, &FAILURE_POLICIES));
     }
     let kind = spec.get("paramKind").filter(|kind| !kind.is_null());
     if let Some(kind) = kind {
-        param_kind(kind, &path.child("paramKind"), faults);
+        param_kind(kind, &path.child("paramKind"), errors);
     }
     let here = path.child("matchConstraints");
     match spec.get("matchConstraints").filter(|matched| !matched.is_null()) {
-        None => faults.push(required(&here, "")),
+        None => errors.push(required(&here, "")),
         Some(matched) => {
-            match_resources::faults(matched, &here, faults);
+            match_resources::errors(matched, &here, errors);
             if items(matched, &["resourceRules"]).is_empty() {
-                faults.push(required(&here.child("resourceRules"), ""));
+                errors.push(required(&here.child("resourceRules"), ""));
             }
         }
     }
     let given = |authorizer| Given { params: kind.is_some(), authorizer, ..Given::default() };
     let mut checked = Checked { env: env(&given(true)).composing(), plain: env(&given(false)).composing() };
-    variables(spec, &path.child("variables"), &mut checked, faults);
-    conditions::all(spec, &checked.env, path, faults);
+    variables(spec, &path.child("variables"), &mut checked, errors);
+    conditions::all(spec, &checked.env, path, errors);
     checked
 }
 
-fn param_kind(kind: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn param_kind(kind: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let (version, name) = (text(kind, &["apiVersion"]), text(kind, &["kind"]));
     let here = path.child("apiVersion");
     if version.is_empty() {
-        faults.push(required(&here, ""));
+        errors.push(required(&here, ""));
     } else {
         let (group, version) = version.rsplit_once('/').unwrap_or(("", version));
         if !group.is_empty() {
-            faults.extend(names::dns1123_subdomain(group).iter().map(|why| invalid(&here, group, why)));
+            errors.extend(names::dns1123_subdomain(group).iter().map(|why| invalid(&here, group, why)));
         }
-        faults.extend(names::dns1035_label(version).iter().map(|why| invalid(&here, version, why)));
+        errors.extend(names::dns1035_label(version).iter().map(|why| invalid(&here, version, why)));
     }
     let here = path.child("kind");
     if name.is_empty() {
-        faults.push(required(&here, ""));
+        errors.push(required(&here, ""));
         return;
     }
     let wrong = names::dns1035_label(&name.to_lowercase());
     if !wrong.is_empty() {
         let why = format!("may have mixed case, but should otherwise match: {}", wrong.join(","));
-        faults.push(invalid(&here, name, &why));
+        errors.push(invalid(&here, name, &why));
     }
 }
 
@@ -103,28 +103,28 @@ fn is_identifier(name: &str) -> bool {
         && orlop_cel::escape(name).is_some_and(|escaped| escaped == name || name.contains("__"))
 }
 
-fn variables(spec: &Value, path: &Path, checked: &mut Checked, faults: &mut Vec<Cause>) {
+fn variables(spec: &Value, path: &Path, checked: &mut Checked, errors: &mut Vec<Cause>) {
     let mut known = BTreeSet::new();
     for (i, variable) in items(spec, &["variables"]).iter().enumerate() {
         let (path, name) = (path.index(i), text(variable, &["name"]));
         let here = path.child("name");
         if name.is_empty() {
-            faults.push(required(&here, "name is not specified"));
+            errors.push(required(&here, "name is not specified"));
         } else if !is_identifier(name) {
-            faults.push(invalid(&here, name, "name is not a valid CEL identifier"));
+            errors.push(invalid(&here, name, "name is not a valid CEL identifier"));
         } else if !known.insert(name) {
-            faults.push(duplicate(&here, name));
+            errors.push(duplicate(&here, name));
         }
         let source = text(variable, &["expression"]);
         let of = if source.trim().is_empty() {
-            faults.push(required(&path.child("expression"), "expression is not specified"));
+            errors.push(required(&path.child("expression"), "expression is not specified"));
             Type::Dyn
         } else {
             match checked.env.compile(source) {
                 Ok(program) => program.output().clone(),
                 Err(issues) => {
                     let why = format!("compilation failed: {issues}");
-                    faults.push(invalid(&path.child("expression"), source, &why));
+                    errors.push(invalid(&path.child("expression"), source, &why));
                     Type::Dyn
                 }
             }
@@ -135,46 +135,46 @@ fn variables(spec: &Value, path: &Path, checked: &mut Checked, faults: &mut Vec<
 }
 
 /// Checks what bindings of both kinds have.
-pub(super) fn binding_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn binding_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let (name, here) = (text(spec, &["policyName"]), path.child("policyName"));
     if name.is_empty() {
-        faults.push(required(&here, ""));
+        errors.push(required(&here, ""));
     } else {
-        faults.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&here, name, why)));
+        errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&here, name, why)));
     }
     if let Some(reference) = spec.get("paramRef").filter(|reference| !reference.is_null()) {
-        param_ref(reference, &path.child("paramRef"), faults);
+        param_ref(reference, &path.child("paramRef"), errors);
     }
     if let Some(matched) = spec.get("matchResources").filter(|matched| !matched.is_null()) {
-        match_resources::faults(matched, &path.child("matchResources"), faults);
+        match_resources::errors(matched, &path.child("matchResources"), errors);
     }
 }
 
-fn param_ref(reference: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn param_ref(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let name = text(reference, &["name"]);
     let selector = reference.get("selector").filter(|selector| !selector.is_null());
     match (name, selector) {
-        ("", None) => faults.push(required(path, "one of name or selector must be specified")),
+        ("", None) => errors.push(required(path, "one of name or selector must be specified")),
         ("", Some(_)) => {}
         (name, None) => {
             let here = path.child("name");
-            faults.extend(names::path_segment(name).iter().map(|why| invalid(&here, name, why)));
+            errors.extend(names::path_segment(name).iter().map(|why| invalid(&here, name, why)));
         }
         (_, Some(_)) => {
             let why = "name and selector are mutually exclusive";
-            faults.push(forbidden(&path.child("name"), why));
-            faults.push(forbidden(&path.child("selector"), why));
+            errors.push(forbidden(&path.child("name"), why));
+            errors.push(forbidden(&path.child("selector"), why));
         }
     }
     if let Some(selector) = selector {
-        label_selector(selector, &path.child("selector"), faults);
+        label_selector(selector, &path.child("selector"), errors);
     }
     let (action, here) =
         (text(reference, &["parameterNotFoundAction"]), path.child("parameterNotFoundAction"));
     if action.is_empty() {
-        faults.push(required(&here, ""));
+        errors.push(required(&here, ""));
     } else if !NOT_FOUND.contains(&action) {
-        faults.push(not_supported(&here, action, &NOT_FOUND));
+        errors.push(not_supported(&here, action, &NOT_FOUND));
     }
 }
 

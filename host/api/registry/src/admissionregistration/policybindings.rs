@@ -31,13 +31,13 @@ impl Strategy for PolicyBindings {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let (spec, path) = (object.get("spec").unwrap_or(&Value::Null), Path::new("spec"));
-        policy::binding_faults(spec, &path, &mut faults);
+        policy::binding_errors(spec, &path, &mut errors);
         if self.validates {
-            actions(items(spec, &["validationActions"]), &path.child("validationActions"), &mut faults);
+            actions(items(spec, &["validationActions"]), &path.child("validationActions"), &mut errors);
         }
-        faults
+        errors
     }
 
     fn allow_unconditional_update(&self) -> bool {
@@ -74,21 +74,21 @@ impl Strategy for PolicyBindings {
     }
 }
 
-fn actions(actions: &[Value], path: &Path, faults: &mut Vec<Cause>) {
+fn actions(actions: &[Value], path: &Path, errors: &mut Vec<Cause>) {
     if actions.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
     }
     let mut known = BTreeSet::new();
     for (i, action) in actions.iter().map(|action| action.as_str().unwrap_or_default()).enumerate() {
         if !ACTIONS.contains(&action) {
-            faults.push(not_supported(&path.index(i), action, &ACTIONS));
+            errors.push(not_supported(&path.index(i), action, &ACTIONS));
         }
         if !known.insert(action) {
-            faults.push(duplicate(&path.index(i), action));
+            errors.push(duplicate(&path.index(i), action));
         }
     }
     if known.contains("Deny") && known.contains("Warn") {
         let why = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
-        faults.push(invalid(path, actions.to_vec(), why));
+        errors.push(invalid(path, actions.to_vec(), why));
     }
 }

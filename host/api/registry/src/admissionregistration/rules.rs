@@ -14,15 +14,15 @@ fn strings<'v>(rule: &'v Value, key: &str) -> Vec<&'v str> {
     items(rule, &[key]).iter().map(|v| v.as_str().unwrap_or_default()).collect()
 }
 
-pub(super) fn faults(rule: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn errors(rule: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut list = |key: &str, others: &str| {
         let (found, path) = (strings(rule, key), path.child(key));
         if found.is_empty() {
-            faults.push(required(&path, ""));
+            errors.push(required(&path, ""));
         }
         if found.len() > 1 && found.contains(&"*") {
             let why = format!("if '*' is present, must not specify other {others}");
-            faults.push(invalid(&path, found.clone(), &why));
+            errors.push(invalid(&path, found.clone(), &why));
         }
         (found, path)
     };
@@ -30,28 +30,28 @@ pub(super) fn faults(rule: &Value, path: &Path, faults: &mut Vec<Cause>) {
     list("apiGroups", "API groups");
     let (versions, at_versions) = list("apiVersions", "API versions");
     for (i, operation) in operations.into_iter().enumerate().filter(|(_, o)| !OPERATIONS.contains(o)) {
-        faults.push(not_supported(&at_operations.index(i), operation, &OPERATIONS));
+        errors.push(not_supported(&at_operations.index(i), operation, &OPERATIONS));
     }
     for (i, _) in versions.iter().enumerate().filter(|(_, version)| version.is_empty()) {
-        faults.push(required(&at_versions.index(i), ""));
+        errors.push(required(&at_versions.index(i), ""));
     }
-    resources(&strings(rule, "resources"), &path.child("resources"), faults);
+    resources(&strings(rule, "resources"), &path.child("resources"), errors);
     let scope = text(rule, &["scope"]);
     if !SCOPES.contains(&scope) {
-        faults.push(not_supported(&path.child("scope"), scope, &SCOPES));
+        errors.push(not_supported(&path.child("scope"), scope, &SCOPES));
     }
 }
 
 /// A wildcard leaves no place beside it for what it covers.
-fn resources(resources: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+fn resources(resources: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if resources.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
     }
     // Resources of which all subresources are there, and subresources that are there of all resources.
     let (mut whole, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
     for (i, resource) in resources.iter().enumerate() {
         if resource.is_empty() {
-            faults.push(required(&path.index(i), ""));
+            errors.push(required(&path.index(i), ""));
         }
         let Some((name, sub)) = resource.split_once('/') else { continue };
         for (covered, by) in
@@ -59,7 +59,7 @@ fn resources(resources: &[&str], path: &Path, faults: &mut Vec<Cause>) {
         {
             if covered {
                 let why = format!("if '{by}' is present, must not specify {resource}");
-                faults.push(invalid(&path.index(i), *resource, &why));
+                errors.push(invalid(&path.index(i), *resource, &why));
             }
         }
         if sub == "*" {
@@ -71,11 +71,11 @@ fn resources(resources: &[&str], path: &Path, faults: &mut Vec<Cause>) {
     }
     if resources.len() > 1 && resources.contains(&"*/*") {
         let why = "if '*/*' is present, must not specify other resources";
-        faults.push(invalid(path, resources.to_vec(), why));
+        errors.push(invalid(path, resources.to_vec(), why));
     }
     // Kubernetes looks only at the last one.
     if resources.contains(&"*") && resources.iter().rfind(|r| !r.contains('/')).is_some_and(|r| *r != "*") {
         let why = "if '*' is present, must not specify other resources without subresources";
-        faults.push(invalid(path, resources.to_vec(), why));
+        errors.push(invalid(path, resources.to_vec(), why));
     }
 }

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 pub(super) struct ValidatingAdmissionPolicies;
 
 const REASONS: [&str; 4] = ["Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized"];
-const MOST_ANNOTATIONS: usize = 20;
-const MOST_VALUE: usize = 5 * 1024;
+const MAX_ANNOTATIONS: usize = 20;
+const MAX_VALUE: usize = 5 * 1024;
 
 impl Strategy for ValidatingAdmissionPolicies {
     fn generation_rule(&self) -> GenerationRule {
@@ -39,32 +39,32 @@ impl Strategy for ValidatingAdmissionPolicies {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let (spec, path) = (object.get("spec").unwrap_or(&Value::Null), Path::new("spec"));
-        let checked = policy::faults(spec, &path, &mut faults);
+        let checked = policy::errors(spec, &path, &mut errors);
         let (rules, annotations) = (items(spec, &["validations"]), items(spec, &["auditAnnotations"]));
         if rules.is_empty() && annotations.is_empty() {
             let why = "validations or auditAnnotations must contain at least one item";
-            faults.push(required(&path.child("validations"), why));
-            faults.push(required(&path.child("auditAnnotations"), why));
+            errors.push(required(&path.child("validations"), why));
+            errors.push(required(&path.child("auditAnnotations"), why));
         }
         for (i, rule) in rules.iter().enumerate() {
-            validation(rule, &path.child("validations").index(i), &checked, &mut faults);
+            validation(rule, &path.child("validations").index(i), &checked, &mut errors);
         }
-        if annotations.len() > MOST_ANNOTATIONS {
-            faults.push(too_many(&path.child("auditAnnotations"), annotations.len(), MOST_ANNOTATIONS));
+        if annotations.len() > MAX_ANNOTATIONS {
+            errors.push(too_many(&path.child("auditAnnotations"), annotations.len(), MAX_ANNOTATIONS));
         }
         let mut known = BTreeSet::new();
         let name = text(object, &["metadata", "name"]);
         for (i, annotation) in annotations.iter().enumerate() {
             let path = path.child("auditAnnotations").index(i);
             let key = text(annotation, &["key"]);
-            audit_annotation(annotation, name, &path, &checked, &mut faults);
+            audit_annotation(annotation, name, &path, &checked, &mut errors);
             if !known.insert(key) {
-                faults.push(duplicate(&path.child("key"), key));
+                errors.push(duplicate(&path.child("key"), key));
             }
         }
-        faults
+        errors
     }
 
     fn allow_unconditional_update(&self) -> bool {
@@ -100,50 +100,50 @@ impl Strategy for ValidatingAdmissionPolicies {
     }
 }
 
-fn validation(rule: &Value, path: &Path, checked: &Checked, faults: &mut Vec<Cause>) {
+fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cause>) {
     let has_lines = |text: &str| text.contains(['\n', '\r']);
     let (source, message) = (text(rule, &["expression"]), text(rule, &["message"]));
     if source.trim().is_empty() {
-        faults.push(required(&path.child("expression"), "expression is not specified"));
+        errors.push(required(&path.child("expression"), "expression is not specified"));
     } else if let Err(why) = compile(&checked.env, source, &[Type::Bool]) {
-        faults.push(invalid(&path.child("expression"), source, &why));
+        errors.push(invalid(&path.child("expression"), source, &why));
     }
     let here = path.child("message");
     if !message.is_empty() && message.trim().is_empty() {
-        faults.push(invalid(&here, message, "message must be non-empty if specified"));
+        errors.push(invalid(&here, message, "message must be non-empty if specified"));
     } else if has_lines(message.trim()) {
-        faults.push(invalid(&here, message, "message must not contain line breaks"));
+        errors.push(invalid(&here, message, "message must not contain line breaks"));
     } else if has_lines(source.trim()) && message.is_empty() {
-        faults.push(required(&here, "message must be specified if expression contains line breaks"));
+        errors.push(required(&here, "message must be specified if expression contains line breaks"));
     }
     let (of_message, here) = (text(rule, &["messageExpression"]), path.child("messageExpression"));
     if !of_message.is_empty() {
         if of_message.trim().is_empty() {
-            faults.push(invalid(&here, of_message, "must be non-empty if specified"));
+            errors.push(invalid(&here, of_message, "must be non-empty if specified"));
         } else if let Err(why) = compile(&checked.plain, of_message, &[Type::String]) {
-            faults.push(invalid(&here, of_message, &why));
+            errors.push(invalid(&here, of_message, &why));
         }
     }
     let reason = text(rule, &["reason"]);
     if !reason.is_empty() && !REASONS.contains(&reason) {
-        faults.push(not_supported(&path.child("reason"), reason, &REASONS));
+        errors.push(not_supported(&path.child("reason"), reason, &REASONS));
     }
 }
 
-fn audit_annotation(one: &Value, policy: &str, path: &Path, checked: &Checked, faults: &mut Vec<Cause>) {
+fn audit_annotation(one: &Value, policy: &str, path: &Path, checked: &Checked, errors: &mut Vec<Cause>) {
     let (key, here) = (text(one, &["key"]), path.child("key"));
     if key.is_empty() {
-        faults.push(required(&here, "key is not specified"));
+        errors.push(required(&here, "key is not specified"));
     } else {
         let wrong = names::qualified_name(&format!("{policy}/{key}"));
-        faults.extend(wrong.iter().map(|why| invalid(&here, key, why)));
+        errors.extend(wrong.iter().map(|why| invalid(&here, key, why)));
     }
     let (source, here) = (text(one, &["valueExpression"]), path.child("valueExpression"));
     if source.trim().is_empty() {
-        faults.push(required(&here, "valueExpression is not specified"));
-    } else if source.trim().len() > MOST_VALUE {
-        faults.push(too_long(&here, MOST_VALUE));
+        errors.push(required(&here, "valueExpression is not specified"));
+    } else if source.trim().len() > MAX_VALUE {
+        errors.push(too_long(&here, MAX_VALUE));
     } else if let Err(why) = compile(&checked.env, source, &[Type::String, Type::Null]) {
-        faults.push(invalid(&here, source, &why));
+        errors.push(invalid(&here, source, &why));
     }
 }

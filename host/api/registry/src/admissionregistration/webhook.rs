@@ -34,88 +34,88 @@ pub(super) fn default(hook: &mut Map<String, Value>) {
 
 /// The faults of all webhooks of a configuration; `further` adds those of its kind.
 pub(super) fn all(configuration: &Value, further: impl Fn(&Value, &Path, &mut Vec<Cause>)) -> Vec<Cause> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let mut known = BTreeSet::new();
     for (i, hook) in items(configuration, &["webhooks"]).iter().enumerate() {
         let path = Path::new("webhooks").index(i);
-        one(hook, &path, &mut faults);
-        further(hook, &path, &mut faults);
-        review_versions(hook, &path.child("admissionReviewVersions"), &mut faults);
+        one(hook, &path, &mut errors);
+        further(hook, &path, &mut errors);
+        review_versions(hook, &path.child("admissionReviewVersions"), &mut errors);
         let name = text(hook, &["name"]);
         if !name.is_empty() && !known.insert(name) {
-            faults.push(duplicate(&path.child("name"), name));
+            errors.push(duplicate(&path.child("name"), name));
         }
     }
-    faults
+    errors
 }
 
-fn one(hook: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    fully_qualified(text(hook, &["name"]), &path.child("name"), faults);
+fn one(hook: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    fully_qualified(text(hook, &["name"]), &path.child("name"), errors);
     for (i, rule) in items(hook, &["rules"]).iter().enumerate() {
-        rules::faults(rule, &path.child("rules").index(i), faults);
+        rules::errors(rule, &path.child("rules").index(i), errors);
     }
     for (key, supported) in [("failurePolicy", FAILURE_POLICIES), ("matchPolicy", MATCH_POLICIES)] {
         let policy = text(hook, &[key]);
         if !supported.contains(&policy) {
-            faults.push(not_supported(&path.child(key), policy, &supported));
+            errors.push(not_supported(&path.child(key), policy, &supported));
         }
     }
     let effects = path.child("sideEffects");
     match text(hook, &["sideEffects"]) {
         "" => {
-            faults.push(required(&effects, &format!("must specify one of {}", SIDE_EFFECTS.join(", "))));
+            errors.push(required(&effects, &format!("must specify one of {}", SIDE_EFFECTS.join(", "))));
         }
-        said if !SIDE_EFFECTS.contains(&said) => faults.push(not_supported(&effects, said, &SIDE_EFFECTS)),
+        said if !SIDE_EFFECTS.contains(&said) => errors.push(not_supported(&effects, said, &SIDE_EFFECTS)),
         _ => {}
     }
     if let Some(timeout) = at(hook, &["timeoutSeconds"]).and_then(Value::as_i64)
         && !(1..=30).contains(&timeout)
     {
         let why = "the timeout value must be between 1 and 30 seconds";
-        faults.push(invalid(&path.child("timeoutSeconds"), timeout, why));
+        errors.push(invalid(&path.child("timeoutSeconds"), timeout, why));
     }
     for key in ["namespaceSelector", "objectSelector"] {
         if let Some(selector) = hook.get(key) {
-            label_selector(selector, &path.child(key), faults);
+            label_selector(selector, &path.child(key), errors);
         }
     }
-    conditions::of_webhook(hook, path, faults);
-    client_config::faults(
+    conditions::of_webhook(hook, path, errors);
+    client_config::errors(
         hook.get("clientConfig").unwrap_or(&Value::Null),
         &path.child("clientConfig"),
-        faults,
+        errors,
     );
 }
 
-fn fully_qualified(name: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn fully_qualified(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     let wrong = names::dns1123_subdomain(name);
     if name.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
     } else if !wrong.is_empty() {
-        faults.push(invalid(path, name, &wrong.join(",")));
+        errors.push(invalid(path, name, &wrong.join(",")));
     } else if name.split('.').count() < 3 {
         let why = "should be a domain with at least three segments separated by dots";
-        faults.push(invalid(path, name, why));
+        errors.push(invalid(path, name, why));
     }
 }
 
-fn review_versions(hook: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn review_versions(hook: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let versions = items(hook, &["admissionReviewVersions"]);
     let one_of = REVIEW_VERSIONS.join(", ");
     if versions.is_empty() {
-        faults.push(required(path, &format!("must specify one of {one_of}")));
+        errors.push(required(path, &format!("must specify one of {one_of}")));
         return;
     }
     let mut seen = BTreeSet::new();
     for (i, version) in versions.iter().map(|v| v.as_str().unwrap_or_default()).enumerate() {
         if !seen.insert(version) {
-            faults.push(invalid(&path.index(i), version, "duplicate version"));
+            errors.push(invalid(&path.index(i), version, "duplicate version"));
             continue;
         }
-        faults.extend(names::dns1035_label(version).iter().map(|why| invalid(&path.index(i), version, why)));
+        errors.extend(names::dns1035_label(version).iter().map(|why| invalid(&path.index(i), version, why)));
     }
     if !REVIEW_VERSIONS.iter().any(|known| seen.contains(known)) {
-        faults.push(invalid(path, versions.to_vec(), &format!("must include at least one of {one_of}")));
+        errors.push(invalid(path, versions.to_vec(), &format!("must include at least one of {one_of}")));
     }
 }
 

@@ -81,7 +81,7 @@ impl Strategy for Definitions {
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         match limits::check(&object["spec"]) {
-            Ok(patterns) => faults(object, Some(&Validation::new(&patterns))),
+            Ok(patterns) => errors(object, Some(&Validation::new(&patterns))),
             Err(exceeded) => vec![exceeded],
         }
     }
@@ -89,8 +89,8 @@ impl Strategy for Definitions {
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
         // A CRD that is stored beyond a limit can still be labeled and deleted.
         let mut out = match (new["spec"] != old["spec"]).then(|| limits::check(&new["spec"])) {
-            None => faults(new, None),
-            Some(Ok(patterns)) => faults(new, Some(&Validation::new(&patterns))),
+            None => errors(new, None),
+            Some(Ok(patterns)) => errors(new, Some(&Validation::new(&patterns))),
             // The message differs from that of `validate`, so it is not excused as an error that the old object had.
             Some(Err(exceeded)) => {
                 return vec![Cause {
@@ -177,7 +177,7 @@ fn label(out: &mut Vec<Cause>, path: &Path, value: &str) {
 }
 
 /// The versions are checked only with a `validation`.
-fn faults(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
+fn errors(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
     let mut out = Vec::new();
     let Some(spec) = object.get("spec") else { return vec![field::required(&Path::new("spec"), "")] };
     let path = Path::new("spec");
@@ -226,7 +226,7 @@ fn faults(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
     if !matches!(scope, "Namespaced" | "Cluster") {
         out.push(field::not_supported(&path.child("scope"), scope, &["Cluster", "Namespaced"]));
     }
-    conversion::faults(spec, &path.child("conversion"), &mut out);
+    conversion::errors(spec, &path.child("conversion"), &mut out);
     if spec.get("preserveUnknownFields").is_some_and(|p| *p == true) {
         out.push(field::invalid(&path.child("preserveUnknownFields"), true, "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead"));
     }
@@ -243,7 +243,7 @@ fn faults(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
         }
         seen.push(name);
         stored += usize::from(version.get("storage").is_some_and(|s| *s == true));
-        version_faults(version, &here, validation, &mut out);
+        version_errors(version, &here, validation, &mut out);
     }
     if stored != 1 {
         let why = "must have exactly one version marked as storage version";
@@ -252,7 +252,7 @@ fn faults(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
     out
 }
 
-fn version_faults(version: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
+fn version_errors(version: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     let here = path.child("schema").child("openAPIV3Schema");
     match at(version, &["schema", "openAPIV3Schema"]) {
         None => out.push(field::required(&here, "schemas are required")),
@@ -264,7 +264,7 @@ fn version_faults(version: &Value, path: &Path, validation: &Validation<'_>, out
                     "must be object at the root",
                 ));
             }
-            schemas::faults(schema, &here, validation, out);
+            schemas::errors(schema, &here, validation, out);
         }
     }
     let columns = version.get("additionalPrinterColumns").and_then(Value::as_array);

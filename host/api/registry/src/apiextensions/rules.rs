@@ -7,7 +7,7 @@ mod definition;
 mod field_path;
 mod validator;
 
-pub(super) use definition::faults;
+pub(super) use definition::errors;
 pub(super) use validator::Validator;
 
 use crate::json::{items, text};

@@ -3,8 +3,8 @@
 //! Source: `pkg/registry/apps/daemonset`, `ValidateDaemonSet`.
 
 use crate::core::podtemplates::{
-    CONTAINERS, IMAGES, SELECTOR, default_template, immutable_selector, not_negative, selector_faults,
-    template_cells, template_faults, template_warnings,
+    CONTAINERS, IMAGES, SELECTOR, default_template, immutable_selector, not_negative, selector_errors,
+    template_cells, template_errors, template_warnings,
 };
 use crate::json::{number, object, or_none, set_default, set_text, text};
 use crate::policy::poddisruptionbudgets::int_or_percent;
@@ -80,27 +80,27 @@ impl Strategy for DaemonSets {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
-        selector_faults(spec, "daemonset", &path, &mut faults);
-        template_faults(spec, &path, &mut faults);
-        not_negative(spec, &["minReadySeconds", "revisionHistoryLimit"], &path, &mut faults);
+        let mut errors = Vec::new();
+        selector_errors(spec, "daemonset", &path, &mut errors);
+        template_errors(spec, &path, &mut errors);
+        not_negative(spec, &["minReadySeconds", "revisionHistoryLimit"], &path, &mut errors);
         let at_strategy = path.child("updateStrategy");
         match text(spec, &["updateStrategy", "type"]) {
             "OnDelete" => {}
-            "RollingUpdate" => rolling(spec, &at_strategy.child("rollingUpdate"), &mut faults),
-            other => faults.push(not_supported(&at_strategy.child("type"), other, &STRATEGIES)),
+            "RollingUpdate" => rolling(spec, &at_strategy.child("rollingUpdate"), &mut errors),
+            other => errors.push(not_supported(&at_strategy.child("type"), other, &STRATEGIES)),
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
-        immutable_selector(new, old, &mut faults);
-        faults
+        let mut errors = self.validate(cx, new);
+        immutable_selector(new, old, &mut errors);
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let keys = [
             "currentNumberScheduled",
             "numberMisscheduled",
@@ -110,8 +110,8 @@ impl Strategy for DaemonSets {
             "numberAvailable",
             "numberUnavailable",
         ];
-        not_negative(new.get("status").unwrap_or(&Value::Null), &keys, &Path::new("status"), &mut faults);
-        faults
+        not_negative(new.get("status").unwrap_or(&Value::Null), &keys, &Path::new("status"), &mut errors);
+        errors
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -151,26 +151,26 @@ fn number_template(set: &mut Value, generation: i64) {
     }
 }
 
-fn rolling(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn rolling(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let Some(rolling) = at(spec, &["updateStrategy", "rollingUpdate"]).filter(|r| !r.is_null()) else {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
         return;
     };
     let is_zero = |key: &str| rolling.get(key).is_none_or(|v| v == 0 || v == "0%" || v.is_null());
     for key in ["maxUnavailable", "maxSurge"] {
         if let Some(value) = rolling.get(key).filter(|v| !v.is_null()) {
-            int_or_percent(value, &path.child(key), faults);
+            int_or_percent(value, &path.child(key), errors);
         }
     }
     let most = || rolling.get("maxUnavailable").cloned().unwrap_or_default();
     match (is_zero("maxUnavailable"), is_zero("maxSurge")) {
         (true, true) => {
-            faults.push(invalid(&path.child("maxUnavailable"), most(), "cannot be 0 when maxSurge is 0"));
+            errors.push(invalid(&path.child("maxUnavailable"), most(), "cannot be 0 when maxSurge is 0"));
         }
         (false, false) => {
             let value = rolling.get("maxSurge").cloned().unwrap_or_default();
             let detail = "may not be set when maxUnavailable is non-zero";
-            faults.push(invalid(&path.child("maxSurge"), value, detail));
+            errors.push(invalid(&path.child("maxSurge"), value, detail));
         }
         _ => {}
     }

@@ -4,7 +4,7 @@
 
 use crate::core::podtemplates::{
     CONTAINERS, IMAGES, NOT_NEGATIVE, SELECTOR, default_template, immutable_selector, not_negative,
-    selector_faults, template_cells, template_faults, template_warnings, workload_name_warning,
+    selector_errors, template_cells, template_errors, template_warnings, workload_name_warning,
 };
 use crate::json::{number, object, set_default, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, at, name_cell};
@@ -86,29 +86,29 @@ impl Strategy for Deployments {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
-        not_negative(spec, &["replicas", "minReadySeconds", "revisionHistoryLimit"], &path, &mut faults);
-        selector_faults(spec, "deployment", &path, &mut faults);
-        template_faults(spec, &path, &mut faults);
+        let mut errors = Vec::new();
+        not_negative(spec, &["replicas", "minReadySeconds", "revisionHistoryLimit"], &path, &mut errors);
+        selector_errors(spec, "deployment", &path, &mut errors);
+        template_errors(spec, &path, &mut errors);
         let (ready, deadline) =
             (number(spec, &["minReadySeconds"]), number(spec, &["progressDeadlineSeconds"]));
         if spec.get("progressDeadlineSeconds").is_some_and(|d| !d.is_null()) {
             let at = path.child("progressDeadlineSeconds");
             if deadline < 0 {
-                faults.push(invalid(&at, deadline, NOT_NEGATIVE));
+                errors.push(invalid(&at, deadline, NOT_NEGATIVE));
             }
             if deadline <= ready {
-                faults.push(invalid(&at, deadline, "must be greater than minReadySeconds"));
+                errors.push(invalid(&at, deadline, "must be greater than minReadySeconds"));
             }
         }
-        strategy_faults(spec, &path.child("strategy"), &mut faults);
-        faults
+        strategy_errors(spec, &path.child("strategy"), &mut errors);
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
-        immutable_selector(new, old, &mut faults);
-        faults
+        let mut errors = self.validate(cx, new);
+        immutable_selector(new, old, &mut errors);
+        errors
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -134,19 +134,19 @@ impl Strategy for Deployments {
     }
 }
 
-fn strategy_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn strategy_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let rolling = at(spec, &["strategy", "rollingUpdate"]).filter(|r| !r.is_null());
     match text(spec, &["strategy", "type"]) {
         "Recreate" => {
             if rolling.is_some() {
                 let detail = "may not be specified when strategy `type` is 'Recreate'";
-                faults.push(forbidden(&path.child("rollingUpdate"), detail));
+                errors.push(forbidden(&path.child("rollingUpdate"), detail));
             }
         }
         "RollingUpdate" => {
             let at = path.child("rollingUpdate");
             let Some(rolling) = rolling else {
-                faults.push(required(&at, "this should be defaulted and never be nil"));
+                errors.push(required(&at, "this should be defaulted and never be nil"));
                 return;
             };
             let mut zero = 0;
@@ -158,20 +158,20 @@ fn strategy_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
                         let value = rolling.get(key).cloned().unwrap_or_default();
                         let detail = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";
                         let detail = if value.is_number() { NOT_NEGATIVE } else { detail };
-                        faults.push(invalid(&at.child(key), value, detail));
+                        errors.push(invalid(&at.child(key), value, detail));
                     }
                 }
                 if key == "maxUnavailable" && percent(rolling.get(key)).is_some_and(|p| p > 100) {
                     let value = rolling.get(key).cloned().unwrap_or_default();
-                    faults.push(invalid(&at.child(key), value, "must not be greater than 100%"));
+                    errors.push(invalid(&at.child(key), value, "must not be greater than 100%"));
                 }
             }
             if zero == 2 {
                 let value = rolling.get("maxUnavailable").cloned().unwrap_or_default();
-                faults.push(invalid(&at.child("maxUnavailable"), value, "may not be 0 when `maxSurge` is 0"));
+                errors.push(invalid(&at.child("maxUnavailable"), value, "may not be 0 when `maxSurge` is 0"));
             }
         }
-        other => faults.push(not_supported(&path.child("type"), other, &["Recreate", "RollingUpdate"])),
+        other => errors.push(not_supported(&path.child("type"), other, &["Recreate", "RollingUpdate"])),
     }
 }
 

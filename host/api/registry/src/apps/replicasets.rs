@@ -1,7 +1,7 @@
 //! ReplicaSets.
 
 use crate::core::podtemplates::{
-    default_template, immutable_selector, not_negative, selector_faults, template_faults, template_warnings,
+    default_template, immutable_selector, not_negative, selector_errors, template_errors, template_warnings,
     workload_name_warning,
 };
 use crate::core::replicationcontrollers::{REPLICA_COLUMNS, REPLICA_FIELDS, replica_cells};
@@ -34,17 +34,17 @@ impl Strategy for ReplicaSets {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
-        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut faults);
-        selector_faults(spec, "deployment", &path, &mut faults);
-        template_faults(spec, &path, &mut faults);
-        faults
+        let mut errors = Vec::new();
+        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut errors);
+        selector_errors(spec, "deployment", &path, &mut errors);
+        template_errors(spec, &path, &mut errors);
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
-        immutable_selector(new, old, &mut faults);
-        faults
+        let mut errors = self.validate(cx, new);
+        immutable_selector(new, old, &mut errors);
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {

@@ -4,7 +4,7 @@
 
 use crate::core::persistentvolumeclaims::{claim_spec, default_claim};
 use crate::core::podtemplates::{
-    CONTAINERS, IMAGES, default_template, not_negative, selector_faults, template_cells, template_faults,
+    CONTAINERS, IMAGES, default_template, not_negative, selector_errors, template_cells, template_errors,
     template_warnings,
 };
 use crate::json::{items, number, object, objects, set_default, set_text, text};
@@ -86,35 +86,35 @@ impl Strategy for StatefulSets {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let policy = text(spec, &["podManagementPolicy"]);
         if !POLICIES.contains(&policy) {
             let detail = format!("must be '{}' or '{}'", POLICIES[0], POLICIES[1]);
-            faults.push(invalid(&path.child("podManagementPolicy"), policy, &detail));
+            errors.push(invalid(&path.child("podManagementPolicy"), policy, &detail));
         }
-        update_strategy(spec, &path.child("updateStrategy"), &mut faults);
+        update_strategy(spec, &path.child("updateStrategy"), &mut errors);
         for key in ["whenDeleted", "whenScaled"] {
             let at = path.child("persistentVolumeClaimRetentionPolicy").child(key);
             let value = text(spec, &["persistentVolumeClaimRetentionPolicy", key]);
             if !RETENTION.contains(&value) {
-                faults.push(not_supported(&at, value, &RETENTION));
+                errors.push(not_supported(&at, value, &RETENTION));
             }
         }
-        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut faults);
+        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut errors);
         if let Some(ordinals) = spec.get("ordinals") {
-            not_negative(ordinals, &["start"], &path.child("ordinals"), &mut faults);
+            not_negative(ordinals, &["start"], &path.child("ordinals"), &mut errors);
         }
-        selector_faults(spec, "statefulset", &path, &mut faults);
-        template_faults(spec, &path, &mut faults);
+        selector_errors(spec, "statefulset", &path, &mut errors);
+        template_errors(spec, &path, &mut errors);
         for (i, claim) in items(spec, &["volumeClaimTemplates"]).iter().enumerate() {
             let path = path.child("volumeClaimTemplates").index(i);
-            faults.extend(claim_spec(claim.get("spec").unwrap_or(&Value::Null), &path.child("spec")));
+            errors.extend(claim_spec(claim.get("spec").unwrap_or(&Value::Null), &path.child("spec")));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let mut allowed = old.get("spec").cloned().unwrap_or_default();
         let spec = new.get("spec").unwrap_or(&Value::Null);
         for key in FREE {
@@ -122,22 +122,22 @@ impl Strategy for StatefulSets {
         }
         if &allowed != spec {
             let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden";
-            faults.push(forbidden(&Path::new("spec"), detail));
+            errors.push(forbidden(&Path::new("spec"), detail));
         }
-        faults
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
         let keys = ["replicas", "readyReplicas", "currentReplicas", "updatedReplicas", "availableReplicas"];
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let status = new.get("status").unwrap_or(&Value::Null);
-        not_negative(status, &keys, &Path::new("status"), &mut faults);
+        not_negative(status, &keys, &Path::new("status"), &mut errors);
         let replicas = number(status, &["replicas"]);
         for key in keys.into_iter().skip(1).filter(|key| number(status, &[key]) > replicas) {
             let at = Path::new("status").child(key);
-            faults.push(invalid(&at, number(status, &[key]), "cannot be greater than status.replicas"));
+            errors.push(invalid(&at, number(status, &[key]), "cannot be greater than status.replicas"));
         }
-        faults
+        errors
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -169,61 +169,61 @@ impl Strategy for StatefulSets {
     }
 }
 
-fn update_strategy(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn update_strategy(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let strategy = spec.get("updateStrategy").unwrap_or(&Value::Null);
     let rolling = strategy.get("rollingUpdate").filter(|r| !r.is_null());
     match text(strategy, &["type"]) {
-        "" => faults.push(required(path, "")),
+        "" => errors.push(required(path, "")),
         "OnDelete" => {
             if let Some(rolling) = rolling {
                 let detail = "only allowed for updateStrategy 'RollingUpdate'";
-                faults.push(invalid(&path.child("rollingUpdate"), rolling.clone(), detail));
+                errors.push(invalid(&path.child("rollingUpdate"), rolling.clone(), detail));
             }
         }
         "RollingUpdate" => {
             let path = path.child("rollingUpdate");
             let rolling = rolling.unwrap_or(&Value::Null);
-            not_negative(rolling, &["partition"], &path, faults);
+            not_negative(rolling, &["partition"], &path, errors);
             if let Some(most) = rolling.get("maxUnavailable").filter(|m| !m.is_null()) {
                 let at = path.child("maxUnavailable");
-                crate::policy::poddisruptionbudgets::int_or_percent(most, &at, faults);
+                crate::policy::poddisruptionbudgets::int_or_percent(most, &at, errors);
                 if most == 0 || most == "0%" {
-                    faults.push(invalid(&at, most.clone(), "cannot be 0"));
+                    errors.push(invalid(&at, most.clone(), "cannot be 0"));
                 }
             }
         }
         other => {
             let detail = format!("must be '{}' or '{}'", STRATEGIES[1], STRATEGIES[0]);
-            faults.push(invalid(path, other, &detail));
+            errors.push(invalid(path, other, &detail));
         }
     }
 }
 
 impl Strategy for Revisions {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let revision = number(object, &["revision"]);
         if revision < 0 {
             let detail = "must be greater than or equal to 0";
-            faults.push(invalid(&Path::new("revision"), revision, detail));
+            errors.push(invalid(&Path::new("revision"), revision, detail));
         }
         match object.get("data") {
-            None | Some(Value::Null) => faults.push(required(&Path::new("data"), "data is mandatory")),
+            None | Some(Value::Null) => errors.push(required(&Path::new("data"), "data is mandatory")),
             Some(Value::Object(_)) => {}
             Some(_) => {
                 let detail = "data must be a valid JSON object";
-                faults.push(invalid(&Path::new("data"), "<data>", detail));
+                errors.push(invalid(&Path::new("data"), "<data>", detail));
             }
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if new.get("data") != old.get("data") {
-            faults.push(invalid(&Path::new("data"), "<data>", "field is immutable"));
+            errors.push(invalid(&Path::new("data"), "<data>", "field is immutable"));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -264,8 +264,8 @@ mod tests {
         f(&Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 })
     }
 
-    fn words(faults: &[Cause]) -> Vec<String> {
-        faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+    fn words(errors: &[Cause]) -> Vec<String> {
+        errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
     }
 
     fn set() -> Value {

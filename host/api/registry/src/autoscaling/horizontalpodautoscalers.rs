@@ -54,11 +54,11 @@ impl Strategy for Autoscalers {
     }
 
     fn validate(&self, _cx: &Context<'_>, autoscaler: &Value) -> Vec<Cause> {
-        validation::faults(autoscaler, None)
+        validation::errors(autoscaler, None)
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        validation::faults(new, Some(old))
+        validation::errors(new, Some(old))
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {

@@ -48,17 +48,17 @@ impl Strategy for CronJobs {
     }
 
     fn validate(&self, _cx: &Context<'_>, cron: &Value) -> Vec<Cause> {
-        let mut faults = spec_faults(cron, None);
+        let mut errors = spec_errors(cron, None);
         let name = text(cron, &["metadata", "name"]);
         if name.len() > NAME_MAX {
             let at = Path::new("metadata").child("name");
-            faults.push(invalid(&at, name, "must be no more than 52 characters"));
+            errors.push(invalid(&at, name, "must be no more than 52 characters"));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        spec_faults(new, Some(old))
+        spec_errors(new, Some(old))
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -120,46 +120,46 @@ impl Strategy for CronJobs {
     }
 }
 
-fn spec_faults(cron: &Value, old: Option<&Value>) -> Vec<Cause> {
+fn spec_errors(cron: &Value, old: Option<&Value>) -> Vec<Cause> {
     let path = Path::new("spec");
     let spec = cron.get("spec").unwrap_or(&Value::Null);
-    let mut faults = Vec::new();
-    schedule(spec, old, &path.child("schedule"), &mut faults);
-    not_negative(spec, &["startingDeadlineSeconds"], &path, &mut faults);
+    let mut errors = Vec::new();
+    schedule(spec, old, &path.child("schedule"), &mut errors);
+    not_negative(spec, &["startingDeadlineSeconds"], &path, &mut errors);
     let zone = given(spec, "timeZone").and_then(Value::as_str);
     let before = old.and_then(|old| at(old, &["spec", "timeZone"])).and_then(Value::as_str);
     if let Some(name) = zone.filter(|_| old.is_none() || zone != before)
-        && let Some(why) = zone_fault(name)
+        && let Some(why) = zone_error(name)
     {
-        faults.push(invalid(&path.child("timeZone"), name, &why));
+        errors.push(invalid(&path.child("timeZone"), name, &why));
     }
     match text(spec, &["concurrencyPolicy"]) {
-        "" => faults.push(required(&path.child("concurrencyPolicy"), "")),
+        "" => errors.push(required(&path.child("concurrencyPolicy"), "")),
         policy if POLICIES.contains(&policy) => {}
-        other => faults.push(not_supported(&path.child("concurrencyPolicy"), other, &POLICIES)),
+        other => errors.push(not_supported(&path.child("concurrencyPolicy"), other, &POLICIES)),
     }
     let at_job = path.child("jobTemplate").child("spec");
     let job = at(spec, &["jobTemplate", "spec"]).unwrap_or(&Value::Null);
-    faults.extend(job_spec(job, &at_job));
+    errors.extend(job_spec(job, &at_job));
     if let Some(selector) = given(job, "selector") {
         let detail = "`selector` will be auto-generated";
-        faults.push(invalid(&at_job.child("selector"), selector.clone(), detail));
+        errors.push(invalid(&at_job.child("selector"), selector.clone(), detail));
     }
     if given(job, "manualSelector").is_some_and(|manual| manual == true) {
-        faults.push(not_supported(&at_job.child("manualSelector"), true, &["nil", "false"]));
+        errors.push(not_supported(&at_job.child("manualSelector"), true, &["nil", "false"]));
     }
-    not_negative(spec, &["successfulJobsHistoryLimit", "failedJobsHistoryLimit"], &path, &mut faults);
-    faults
+    not_negative(spec, &["successfulJobsHistoryLimit", "failedJobsHistoryLimit"], &path, &mut errors);
+    errors
 }
 
-fn schedule(spec: &Value, old: Option<&Value>, path: &Path, faults: &mut Vec<Cause>) {
+fn schedule(spec: &Value, old: Option<&Value>, path: &Path, errors: &mut Vec<Cause>) {
     let schedule = text(spec, &["schedule"]);
     if schedule.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
         return;
     }
     if let Err(error) = Schedule::parse(schedule) {
-        faults.push(invalid(path, schedule, &error.to_string()));
+        errors.push(invalid(path, schedule, &error.to_string()));
     }
     if !schedule.contains("TZ") {
         return;
@@ -168,14 +168,14 @@ fn schedule(spec: &Value, old: Option<&Value>, path: &Path, faults: &mut Vec<Cau
     let had = old.is_some_and(|old| text(old, &["spec", "schedule"]).contains("TZ"));
     if !had {
         let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";
-        faults.push(invalid(path, schedule, detail));
+        errors.push(invalid(path, schedule, detail));
     } else if given(spec, "timeZone").is_some() {
         let detail = "cannot use both timeZone field and TZ or CRON_TZ in schedule";
-        faults.push(invalid(path, schedule, detail));
+        errors.push(invalid(path, schedule, detail));
     }
 }
 
-fn zone_fault(name: &str) -> Option<String> {
+fn zone_error(name: &str) -> Option<String> {
     if name.is_empty() {
         return Some("timeZone must be nil or non-empty string".into());
     }

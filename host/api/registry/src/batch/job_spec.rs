@@ -3,7 +3,7 @@
 //! Source of the rules and of their words: `pkg/apis/batch/validation`.
 
 use super::policies::{pod_failure_policy, success_policy};
-use crate::core::podtemplates::{faults_of_template, not_negative};
+use crate::core::podtemplates::{errors_of_template, not_negative};
 use crate::json::{number, text};
 use orlop_apimachinery::field::{Path, invalid, not_supported, required, too_long};
 use orlop_apimachinery::names;
@@ -15,7 +15,7 @@ pub(super) const INDEXED: &str = "Indexed";
 const MOST: i64 = 100_000;
 /// From so many completions on, less is allowed of the rest.
 const MANY: i64 = 100_000;
-const MOST_OF_MANY: i64 = 10_000;
+const MAX_OF_MANY: i64 = 10_000;
 const MANAGED_BY_MAX: usize = 63;
 
 /// A field that is there.
@@ -25,7 +25,7 @@ pub(super) fn given<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
 
 /// Faults of a spec, but for what its selector has to be.
 pub(super) fn job_spec(spec: &Value, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let counts = [
         "parallelism",
         "completions",
@@ -35,61 +35,61 @@ pub(super) fn job_spec(spec: &Value, path: &Path) -> Vec<Cause> {
         "backoffLimitPerIndex",
         "maxFailedIndexes",
     ];
-    not_negative(spec, &counts, path, &mut faults);
+    not_negative(spec, &counts, path, &mut errors);
     if given(spec, "maxFailedIndexes").is_some() && given(spec, "backoffLimitPerIndex").is_none() {
-        faults.push(required(&path.child("backoffLimitPerIndex"), "when maxFailedIndexes is specified"));
+        errors.push(required(&path.child("backoffLimitPerIndex"), "when maxFailedIndexes is specified"));
     }
     if let Some(manager) = given(spec, "managedBy").and_then(Value::as_str) {
-        managed_by(manager, &path.child("managedBy"), &mut faults);
+        managed_by(manager, &path.child("managedBy"), &mut errors);
     }
     let mode = given(spec, "completionMode").and_then(Value::as_str);
     match mode {
-        Some(INDEXED) => indexed(spec, path, &mut faults),
+        Some(INDEXED) => indexed(spec, path, &mut errors),
         None | Some("NonIndexed") => {
             for key in ["backoffLimitPerIndex", "maxFailedIndexes"] {
                 if let Some(value) = given(spec, key) {
                     let detail = "requires indexed completion mode";
-                    faults.push(invalid(&path.child(key), value.clone(), detail));
+                    errors.push(invalid(&path.child(key), value.clone(), detail));
                 }
             }
         }
         Some(other) => {
             let modes = ["NonIndexed", INDEXED];
-            faults.push(not_supported(&path.child("completionMode"), other, &modes));
+            errors.push(not_supported(&path.child("completionMode"), other, &modes));
         }
     }
     let policy = given(spec, "podFailurePolicy");
     if let Some(policy) = policy {
-        pod_failure_policy(policy, spec, &path.child("podFailurePolicy"), &mut faults);
+        pod_failure_policy(policy, spec, &path.child("podFailurePolicy"), &mut errors);
     }
     if let Some(success) = given(spec, "successPolicy") {
         let at = path.child("successPolicy");
         if mode == Some(INDEXED) {
-            success_policy(success, number(spec, &["completions"]), &at, &mut faults);
+            success_policy(success, number(spec, &["completions"]), &at, &mut errors);
         } else {
-            faults.push(invalid(&at, success.clone(), "requires indexed completion mode"));
+            errors.push(invalid(&at, success.clone(), "requires indexed completion mode"));
         }
     }
     if let Some(replacement) = given(spec, "podReplacementPolicy").and_then(Value::as_str) {
         let supported: &[&str] =
             if policy.is_some() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
         if !supported.contains(&replacement) {
-            faults.push(not_supported(&path.child("podReplacementPolicy"), replacement, supported));
+            errors.push(not_supported(&path.child("podReplacementPolicy"), replacement, supported));
         }
     }
-    template(spec, policy.is_some(), &path.child("template"), &mut faults);
-    faults
+    template(spec, policy.is_some(), &path.child("template"), &mut errors);
+    errors
 }
 
-fn indexed(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn indexed(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let count = |key: &str| given(spec, key).and_then(Value::as_i64);
     let completions = count("completions");
     if completions.is_none() {
-        faults.push(required(&path.child("completions"), "when completion mode is Indexed"));
+        errors.push(required(&path.child("completions"), "when completion mode is Indexed"));
     }
     let mut at_most = |key: &str, most: i64, detail: &str| {
         if let Some(count) = count(key).filter(|count| *count > most) {
-            faults.push(invalid(&path.child(key), count, detail));
+            errors.push(invalid(&path.child(key), count, detail));
         }
     };
     at_most("parallelism", MOST, "must be less than or equal to 100000 when completion mode is Indexed");
@@ -99,51 +99,51 @@ fn indexed(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
     at_most("maxFailedIndexes", MOST, "must be less than or equal to 100000");
     if completions.is_some_and(|c| c > MANY) && count("backoffLimitPerIndex").is_some() {
         let detail = "must be less than or equal to 10000 when completions are above 100000 and used with backoff limit per index";
-        at_most("parallelism", MOST_OF_MANY, detail);
-        at_most("maxFailedIndexes", MOST_OF_MANY, detail);
+        at_most("parallelism", MAX_OF_MANY, detail);
+        at_most("maxFailedIndexes", MAX_OF_MANY, detail);
         if count("maxFailedIndexes").is_none() {
             let detail = "must be specified when completions is above 100000";
-            faults.push(required(&path.child("maxFailedIndexes"), detail));
+            errors.push(required(&path.child("maxFailedIndexes"), detail));
         }
     }
 }
 
 /// `acme.io/foo`
-fn managed_by(manager: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn managed_by(manager: &str, path: &Path, errors: &mut Vec<Cause>) {
     let is_http = |c: u8| c.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&c);
     match manager.split_once('/') {
-        _ if manager.is_empty() => faults.push(required(path, "")),
+        _ if manager.is_empty() => errors.push(required(path, "")),
         Some((host, rest)) if !host.is_empty() && !rest.is_empty() => {
-            faults.extend(names::dns1123_subdomain(host).iter().map(|why| invalid(path, host, why)));
+            errors.extend(names::dns1123_subdomain(host).iter().map(|why| invalid(path, host, why)));
             if !rest.bytes().all(is_http) {
                 let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                faults.push(invalid(path, rest, detail));
+                errors.push(invalid(path, rest, detail));
             }
         }
         _ => {
             let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-            faults.push(invalid(path, manager, detail));
+            errors.push(invalid(path, manager, detail));
         }
     }
     if manager.len() > MANAGED_BY_MAX {
-        faults.push(too_long(path, MANAGED_BY_MAX));
+        errors.push(too_long(path, MANAGED_BY_MAX));
     }
 }
 
-fn template(spec: &Value, with_failure_policy: bool, path: &Path, faults: &mut Vec<Cause>) {
+fn template(spec: &Value, with_failure_policy: bool, path: &Path, errors: &mut Vec<Cause>) {
     let template = spec.get("template").unwrap_or(&Value::Null);
-    faults.extend(faults_of_template(template, path));
+    errors.extend(errors_of_template(template, path));
     let at = path.child("spec").child("restartPolicy");
     match text(template, &["spec", "restartPolicy"]) {
         // The default of a pod is none that a Job can have.
-        "" | "Always" => faults.push(required(&at, "valid values: \"OnFailure\", \"Never\"")),
+        "" | "Always" => errors.push(required(&at, "valid values: \"OnFailure\", \"Never\"")),
         "Never" => {}
         "OnFailure" => {
             if with_failure_policy {
                 let detail = "only \"Never\" is supported when podFailurePolicy is specified";
-                faults.push(invalid(&at, "OnFailure", detail));
+                errors.push(invalid(&at, "OnFailure", detail));
             }
         }
-        other => faults.push(not_supported(&at, other, &["OnFailure", "Never"])),
+        other => errors.push(not_supported(&at, other, &["OnFailure", "Never"])),
     }
 }

@@ -34,7 +34,7 @@ struct Check<'a> {
     new: &'a Value,
     old: &'a Value,
     path: Path,
-    faults: Vec<Cause>,
+    errors: Vec<Cause>,
 }
 
 impl Check<'_> {
@@ -58,22 +58,22 @@ impl Check<'_> {
     /// A field of the status has a value that it may not have.
     fn field(&mut self, key: &str, detail: &str) {
         let value = self.status().get(key).cloned().unwrap_or_default();
-        self.faults.push(invalid(&self.path.child(key), value, detail));
+        self.errors.push(invalid(&self.path.child(key), value, detail));
     }
 
     fn conditions(&mut self, holds: bool, detail: &str) {
         if holds {
-            self.faults.push(wrong(&self.path.child("conditions"), detail));
+            self.errors.push(wrong(&self.path.child("conditions"), detail));
         }
     }
 }
 
 /// Faults of a write to `/status`.
-pub(super) fn faults(new: &Value, old: &Value) -> Vec<Cause> {
-    let mut check = Check { new, old, path: Path::new("status"), faults: Vec::new() };
+pub(super) fn errors(new: &Value, old: &Value) -> Vec<Cause> {
+    let mut check = Check { new, old, path: Path::new("status"), errors: Vec::new() };
     let counts = ["active", "succeeded", "failed", "ready", "terminating"];
     let status = new.get("status").unwrap_or(&Value::Null);
-    not_negative(status, &counts, &Path::new("status"), &mut check.faults);
+    not_negative(status, &counts, &Path::new("status"), &mut check.errors);
     uncounted(&mut check);
     conditions(&mut check);
     times(&mut check);
@@ -91,7 +91,7 @@ pub(super) fn faults(new: &Value, old: &Value) -> Vec<Cause> {
     if !is_elastic && check.count("succeeded") < number(old, &["status", "succeeded"]) {
         check.field("succeeded", "cannot decrease the succeeded counter");
     }
-    check.faults
+    check.errors
 }
 
 fn is_indexed(job: &Value) -> bool {
@@ -105,9 +105,9 @@ fn uncounted(check: &mut Check<'_>) {
         for (i, uid) in items(new, &["status", "uncountedTerminatedPods", list]).iter().enumerate() {
             let uid = uid.as_str().unwrap_or_default();
             if uid.is_empty() {
-                check.faults.push(invalid(&path.index(i), uid, "must not be empty"));
+                check.errors.push(invalid(&path.index(i), uid, "must not be empty"));
             } else if !seen.insert(uid) {
-                check.faults.push(duplicate(&path.index(i), uid));
+                check.errors.push(duplicate(&path.index(i), uid));
             }
         }
     }
@@ -170,7 +170,7 @@ fn times(check: &mut Check<'_>) {
         }
         if end.is_none() && complete {
             let detail = "completionTime is required for Complete jobs";
-            check.faults.push(required(&check.path.child("completionTime"), detail));
+            check.errors.push(required(&check.path.child("completionTime"), detail));
         }
     }
     if check.changed(&["startTime", "completionTime"])
@@ -205,7 +205,7 @@ fn finished(check: &mut Check<'_>) {
     let never_began = spec["suspend"] == true && spec["completions"] == 0;
     let has_start = given(check.status(), "startTime").is_some();
     if (turned || check.changed(&["startTime"])) && !never_began && !has_start {
-        check.faults.push(required(&check.path.child("startTime"), "startTime is required for finished job"));
+        check.errors.push(required(&check.path.child("startTime"), "startTime is required for finished job"));
     }
     let uncounted = |list| !items(new, &["status", "uncountedTerminatedPods", list]).is_empty();
     let changed = turned || check.changed(&["uncountedTerminatedPods"]);

@@ -77,22 +77,22 @@ impl Strategy for Jobs {
 
     fn validate(&self, _cx: &Context<'_>, job: &Value) -> Vec<Cause> {
         let spec = job.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if given(spec, "manualSelector").is_none_or(|manual| manual != true) {
-            generated_selector(job, spec, &mut faults);
+            generated_selector(job, spec, &mut errors);
         }
-        spec_and_name(job, spec, &mut faults);
-        faults
+        spec_and_name(job, spec, &mut errors);
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let (spec, before) = (&new["spec"], &old["spec"]);
-        spec_and_name(new, spec, &mut faults);
+        spec_and_name(new, spec, &mut errors);
         let path = Path::new("spec");
         let mut immutable = |key: &str| {
             if given(spec, key) != given(before, key) {
-                faults.push(invalid(&path.child(key), spec[key].clone(), IMMUTABLE));
+                errors.push(invalid(&path.child(key), spec[key].clone(), IMMUTABLE));
             }
         };
         let is_indexed = spec["completionMode"] == INDEXED;
@@ -116,14 +116,14 @@ impl Strategy for Jobs {
             && size != given(spec, "parallelism")
         {
             let detail = "can only be modified in tandem with spec.parallelism";
-            faults.push(invalid(&path.child("completions"), spec["completions"].clone(), detail));
+            errors.push(invalid(&path.child("completions"), spec["completions"].clone(), detail));
         }
-        template_update(spec, old, &mut faults);
-        faults
+        template_update(spec, old, &mut errors);
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        job_status::faults(new, old)
+        job_status::errors(new, old)
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -235,7 +235,7 @@ fn take_labels(job: &mut Value) {
     }
 }
 
-fn generated_selector(job: &Value, spec: &Value, faults: &mut Vec<Cause>) {
+fn generated_selector(job: &Value, spec: &Value, errors: &mut Vec<Cause>) {
     let Some(selector) = given(spec, "selector") else { return };
     let (name, uid) = (text(job, &["metadata", "name"]), text(job, &["metadata", "uid"]));
     let labels = at(spec, &["template", "metadata", "labels"]).cloned().unwrap_or_default();
@@ -246,9 +246,9 @@ fn generated_selector(job: &Value, spec: &Value, faults: &mut Vec<Cause>) {
         expected.insert(key.to_owned(), value.into());
         let detail = format!("must be '{value}'");
         match labels.get(key) {
-            None => faults.push(required(&path.key(key), &detail)),
+            None => errors.push(required(&path.key(key), &detail)),
             Some(found) if found != value => {
-                faults.push(invalid(&path.key(key), labels.clone(), &detail));
+                errors.push(invalid(&path.key(key), labels.clone(), &detail));
             }
             Some(_) => {}
         }
@@ -256,23 +256,23 @@ fn generated_selector(job: &Value, spec: &Value, faults: &mut Vec<Cause>) {
     let matches = |s: &Selector| s.matches_value(&Value::Object(expected.clone()));
     if Selector::from_label_selector(selector).is_ok_and(|selector| !matches(&selector)) {
         let at = Path::new("spec").child("selector");
-        faults.push(invalid(&at, selector.clone(), "`selector` not auto-generated"));
+        errors.push(invalid(&at, selector.clone(), "`selector` not auto-generated"));
     }
 }
 
-fn spec_and_name(job: &Value, spec: &Value, faults: &mut Vec<Cause>) {
+fn spec_and_name(job: &Value, spec: &Value, errors: &mut Vec<Cause>) {
     let path = Path::new("spec");
-    faults.extend(job_spec(spec, &path));
+    errors.extend(job_spec(spec, &path));
     let selector = given(spec, "selector");
     match selector {
-        Some(selector) => label_selector(selector, &path.child("selector"), faults),
-        None => faults.push(required(&path.child("selector"), "")),
+        Some(selector) => label_selector(selector, &path.child("selector"), errors),
+        None => errors.push(required(&path.child("selector"), "")),
     }
     let labels = at(spec, &["template", "metadata", "labels"]).unwrap_or(&Value::Null);
     let parsed = Selector::from_label_selector(selector.unwrap_or(&Value::Null));
     if parsed.is_ok_and(|selector| !selector.matches_value(labels)) {
         let at = path.child("template").child("metadata").child("labels");
-        faults.push(invalid(&at, labels.clone(), "`selector` does not match template `labels`"));
+        errors.push(invalid(&at, labels.clone(), "`selector` does not match template `labels`"));
     }
     let completions = number(spec, &["completions"]);
     if text(spec, &["completionMode"]) == INDEXED && completions > 0 {
@@ -280,13 +280,13 @@ fn spec_and_name(job: &Value, spec: &Value, faults: &mut Vec<Cause>) {
         let last = format!("{name}-{}", completions - 1);
         if !names::dns1123_label(&last).is_empty() {
             let detail = format!("will not able to create pod with invalid DNS label: {last}");
-            faults.push(invalid(&Path::new("metadata").child("name"), name, &detail));
+            errors.push(invalid(&Path::new("metadata").child("name"), name, &detail));
         }
     }
 }
 
 /// The template stays as it is, but where its pods may go and what they ask for, as long as none of them runs.
-fn template_update(spec: &Value, old: &Value, faults: &mut Vec<Cause>) {
+fn template_update(spec: &Value, old: &Value, errors: &mut Vec<Cause>) {
     let mut allowed = at(old, &["spec", "template"]).cloned().unwrap_or_default();
     let template = spec.get("template").unwrap_or(&Value::Null);
     let path = Path::new("spec").child("template");
@@ -295,7 +295,7 @@ fn template_update(spec: &Value, old: &Value, faults: &mut Vec<Cause>) {
         && number(old, &["status", "active"]) == 0;
     if !is_idle {
         if template != &allowed {
-            faults.push(invalid(&path, template.clone(), IMMUTABLE));
+            errors.push(invalid(&path, template.clone(), IMMUTABLE));
         }
         return;
     }
@@ -324,7 +324,7 @@ fn template_update(spec: &Value, old: &Value, faults: &mut Vec<Cause>) {
         }
     }
     if new != &*allowed {
-        faults.push(invalid(&path.child("spec"), new.clone(), IMMUTABLE));
+        errors.push(invalid(&path.child("spec"), new.clone(), IMMUTABLE));
     }
 }
 

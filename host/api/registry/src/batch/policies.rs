@@ -24,140 +24,140 @@ pub(super) fn wrong(path: &Path, detail: &str) -> Cause {
 }
 
 /// A choice that must be made: what it may be is listed as Go prints a list.
-fn choice(value: &str, supported: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+fn choice(value: &str, supported: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if value.is_empty() {
         let listed: Vec<String> = supported.iter().map(|s| format!("{s:?}")).collect();
-        faults.push(required(path, &format!("valid values: [{}]", listed.join(" "))));
+        errors.push(required(path, &format!("valid values: [{}]", listed.join(" "))));
     } else if !supported.contains(&value) {
-        faults.push(not_supported(path, value, supported));
+        errors.push(not_supported(path, value, supported));
     }
 }
 
 /// Faults of `spec.podFailurePolicy`.
-pub(super) fn pod_failure_policy(policy: &Value, spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn pod_failure_policy(policy: &Value, spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("rules");
     let rules = items(policy, &["rules"]);
     if rules.len() > RULES_MAX {
-        faults.push(too_many(&path, rules.len(), RULES_MAX));
+        errors.push(too_many(&path, rules.len(), RULES_MAX));
     }
     for (i, rule) in rules.iter().enumerate() {
         let at = path.index(i);
         let action = text(rule, &["action"]);
         if action == "FailIndex" && given(spec, "backoffLimitPerIndex").is_none() {
             let detail = "requires the backoffLimitPerIndex to be set";
-            faults.push(invalid(&at.child("action"), action, detail));
+            errors.push(invalid(&at.child("action"), action, detail));
         } else {
-            choice(action, &ACTIONS, &at.child("action"), faults);
+            choice(action, &ACTIONS, &at.child("action"), errors);
         }
         let codes = given(rule, "onExitCodes");
         if let Some(codes) = codes {
-            on_exit_codes(codes, spec, &at.child("onExitCodes"), faults);
+            on_exit_codes(codes, spec, &at.child("onExitCodes"), errors);
         }
         let patterns = items(rule, &["onPodConditions"]);
-        on_pod_conditions(patterns, &at.child("onPodConditions"), faults);
+        on_pod_conditions(patterns, &at.child("onPodConditions"), errors);
         match (codes.is_some(), !patterns.is_empty()) {
             (true, true) => {
-                faults.push(wrong(&at, "specifying both OnExitCodes and OnPodConditions is not supported"));
+                errors.push(wrong(&at, "specifying both OnExitCodes and OnPodConditions is not supported"));
             }
             (false, false) => {
-                faults.push(wrong(&at, "specifying one of OnExitCodes and OnPodConditions is required"));
+                errors.push(wrong(&at, "specifying one of OnExitCodes and OnPodConditions is required"));
             }
             _ => {}
         }
     }
 }
 
-fn on_exit_codes(rule: &Value, spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn on_exit_codes(rule: &Value, spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let operator = text(rule, &["operator"]);
-    choice(operator, &OPERATORS, &path.child("operator"), faults);
+    choice(operator, &OPERATORS, &path.child("operator"), errors);
     if let Some(container) = given(rule, "containerName").and_then(Value::as_str) {
         let containers = |list: &str| items(spec, &["template", "spec", list]).iter();
         let mut all = containers("containers").chain(containers("initContainers"));
         if !all.any(|c| text(c, &["name"]) == container) {
             let detail = "must be one of the container or initContainer names in the pod template";
-            faults.push(invalid(&path.child("containerName"), container, detail));
+            errors.push(invalid(&path.child("containerName"), container, detail));
         }
     }
     let at = path.child("values");
     let values: Vec<i64> = items(rule, &["values"]).iter().filter_map(Value::as_i64).collect();
     if values.is_empty() {
-        faults.push(invalid(&at, rule["values"].clone(), "at least one value is required"));
+        errors.push(invalid(&at, rule["values"].clone(), "at least one value is required"));
     } else if values.len() > EXIT_CODES_MAX {
-        faults.push(too_many(&at, values.len(), EXIT_CODES_MAX));
+        errors.push(too_many(&at, values.len(), EXIT_CODES_MAX));
     }
     let mut seen = BTreeSet::new();
     for (i, value) in values.iter().enumerate() {
         if operator == "In" && *value == 0 {
-            faults.push(invalid(&at.index(i), *value, "must not be 0 for the In operator"));
+            errors.push(invalid(&at.index(i), *value, "must not be 0 for the In operator"));
         }
         if !seen.insert(value) {
-            faults.push(duplicate(&at.index(i), *value));
+            errors.push(duplicate(&at.index(i), *value));
         }
     }
     if !values.is_sorted() {
-        faults.push(invalid(&at, rule["values"].clone(), "must be ordered"));
+        errors.push(invalid(&at, rule["values"].clone(), "must be ordered"));
     }
 }
 
-fn on_pod_conditions(patterns: &[Value], path: &Path, faults: &mut Vec<Cause>) {
+fn on_pod_conditions(patterns: &[Value], path: &Path, errors: &mut Vec<Cause>) {
     if patterns.len() > PATTERNS_MAX {
-        faults.push(too_many(path, patterns.len(), PATTERNS_MAX));
+        errors.push(too_many(path, patterns.len(), PATTERNS_MAX));
     }
     for (i, pattern) in patterns.iter().enumerate() {
         let (at, kind) = (path.index(i), text(pattern, &["type"]));
-        faults.extend(names::qualified_name(kind).iter().map(|why| invalid(&at.child("type"), kind, why)));
-        choice(text(pattern, &["status"]), &STATUSES, &at.child("status"), faults);
+        errors.extend(names::qualified_name(kind).iter().map(|why| invalid(&at.child("type"), kind, why)));
+        choice(text(pattern, &["status"]), &STATUSES, &at.child("status"), errors);
     }
 }
 
 /// Faults of `spec.successPolicy` of an indexed Job.
-pub(super) fn success_policy(policy: &Value, completions: i64, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn success_policy(policy: &Value, completions: i64, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("rules");
     let rules = items(policy, &["rules"]);
     if rules.is_empty() {
         let detail = "at least one rules must be specified when the successPolicy is specified";
-        faults.push(required(&path, detail));
+        errors.push(required(&path, detail));
     }
     if rules.len() > RULES_MAX {
-        faults.push(too_many(&path, rules.len(), RULES_MAX));
+        errors.push(too_many(&path, rules.len(), RULES_MAX));
     }
     for (i, rule) in rules.iter().enumerate() {
-        success_rule(rule, completions, &path.index(i), faults);
+        success_rule(rule, completions, &path.index(i), errors);
     }
 }
 
-fn success_rule(rule: &Value, completions: i64, path: &Path, faults: &mut Vec<Cause>) {
+fn success_rule(rule: &Value, completions: i64, path: &Path, errors: &mut Vec<Cause>) {
     let wanted = given(rule, "succeededIndexes").and_then(Value::as_str);
     let count = given(rule, "succeededCount").map(|_| number(rule, &["succeededCount"]));
     if wanted.is_none() && count.is_none() {
         let detail = "at least one of succeededCount or succeededIndexes must be specified";
-        faults.push(required(path, detail));
+        errors.push(required(path, detail));
     }
     let mut total = 0;
     if let Some(wanted) = wanted {
         let at = path.child("succeededIndexes");
         if wanted.len() > INDEXES_MAX {
-            faults.push(too_long(&at, INDEXES_MAX));
+            errors.push(too_long(&at, INDEXES_MAX));
         }
         match indexes::count(wanted, completions) {
             Ok(count) => total = count,
             Err(why) => {
-                faults.push(invalid(&at, wanted, &format!("error parsing succeededIndexes: {why}")));
+                errors.push(invalid(&at, wanted, &format!("error parsing succeededIndexes: {why}")));
             }
         }
     }
     let Some(count) = count else { return };
     let at = path.child("succeededCount");
-    not_negative(rule, &["succeededCount"], path, faults);
+    not_negative(rule, &["succeededCount"], path, errors);
     if count > completions {
         let detail =
             format!("must be less than or equal to {completions} (the number of specified completions)");
-        faults.push(invalid(&at, count, &detail));
+        errors.push(invalid(&at, count, &detail));
     }
     if wanted.is_some() && count > total {
         let detail = format!(
             "must be less than or equal to {total} (the number of indexes in the specified succeededIndexes field)"
         );
-        faults.push(invalid(&at, count, &detail));
+        errors.push(invalid(&at, count, &detail));
     }
 }

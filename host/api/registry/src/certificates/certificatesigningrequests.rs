@@ -26,10 +26,10 @@ const DENIED: &str = "Denied";
 const FAILED: &str = "Failed";
 
 const LEGACY_UNKNOWN: &str = "kubernetes.io/legacy-unknown";
-const SHORTEST_LIFE: i64 = 600;
-const LONGEST_DOMAIN: usize = 253;
+const MIN_LIFE: i64 = 600;
+const MAX_DOMAIN: usize = 253;
 /// Of a domain, `/`, a namespace, `.` and the name of an object.
-const LONGEST_SIGNER: usize = LONGEST_DOMAIN + 1 + 63 + 1 + 253;
+const MAX_SIGNER: usize = MAX_DOMAIN + 1 + 63 + 1 + 253;
 
 const USAGES: [&str; 23] = [
     "any",
@@ -127,28 +127,28 @@ impl Strategy for CertificateSigningRequests {
     }
 
     fn validate(&self, _cx: &Context<'_>, request: &Value) -> Vec<Cause> {
-        faults(request)
+        errors(request)
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = changed_faults(new, old);
+        let mut errors = changed_errors(new, old);
         let path = Path::new("status").child("conditions");
         for kind in [APPROVED, DENIED] {
             let (before, now): (Vec<_>, Vec<_>) =
                 (conditions(old, kind).collect(), conditions(new, kind).collect());
             if now.len() > before.len() {
-                faults.push(forbidden(&path, &format!("updates may not add a condition of type {kind:?}")));
+                errors.push(forbidden(&path, &format!("updates may not add a condition of type {kind:?}")));
             } else if now.len() == before.len() && now != before {
-                faults
+                errors
                     .push(forbidden(&path, &format!("updates may not modify a condition of type {kind:?}")));
             }
         }
         let certificate = |request| text(request, &["status", "certificate"]);
         if !certificate(old).is_empty() && certificate(old) != certificate(new) {
             let path = Path::new("status").child("certificate");
-            faults.push(forbidden(&path, "updates may not modify existing certificate content"));
+            errors.push(forbidden(&path, "updates may not modify existing certificate content"));
         }
-        faults
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {
@@ -187,7 +187,7 @@ impl Strategy for Approval {
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        changed_faults(new, old)
+        changed_errors(new, old)
     }
 }
 
@@ -234,71 +234,71 @@ fn set_times(cx: &Context<'_>, new: &mut Value, old: &Value) {
 }
 
 /// Faults that a write to `status` or `approval` brings. What was wrong before does not keep the rest from changing.
-fn changed_faults(new: &Value, old: &Value) -> Vec<Cause> {
-    let mut faults = faults(new);
-    if !faults.is_empty() {
-        let before = self::faults(old);
-        faults.retain(|fault| !before.contains(fault));
+fn changed_errors(new: &Value, old: &Value) -> Vec<Cause> {
+    let mut errors = errors(new);
+    if !errors.is_empty() {
+        let before = self::errors(old);
+        errors.retain(|fault| !before.contains(fault));
     }
     for kind in [APPROVED, DENIED, FAILED] {
         if conditions(new, kind).count() < conditions(old, kind).count() {
             let path = Path::new("status").child("conditions");
-            faults.push(forbidden(&path, &format!("updates may not remove a condition of type {kind:?}")));
+            errors.push(forbidden(&path, &format!("updates may not remove a condition of type {kind:?}")));
         }
     }
-    faults
+    errors
 }
 
-fn faults(request: &Value) -> Vec<Cause> {
-    let mut faults = Vec::new();
+fn errors(request: &Value) -> Vec<Cause> {
+    let mut errors = Vec::new();
     let path = Path::new("spec");
     let usages = items(request, &["spec", "usages"]);
     if usages.is_empty() {
-        faults.push(required(&path.child("usages"), "usages must be provided"));
+        errors.push(required(&path.child("usages"), "usages must be provided"));
     }
     for (i, usage) in usages.iter().enumerate() {
         let path = path.child("usages").index(i);
         if !usage.as_str().is_some_and(|usage| USAGES.contains(&usage)) {
-            faults.push(not_supported(&path, usage.clone(), &USAGES));
+            errors.push(not_supported(&path, usage.clone(), &USAGES));
         }
         if usages.iter().take(i).any(|before| before == usage) {
-            faults.push(duplicate(&path, usage.clone()));
+            errors.push(duplicate(&path, usage.clone()));
         }
     }
-    signer_faults(text(request, &["spec", "signerName"]), &path.child("signerName"), &mut faults);
+    signer_errors(text(request, &["spec", "signerName"]), &path.child("signerName"), &mut errors);
     if let Some(life) = at(request, &["spec", "expirationSeconds"]).and_then(Value::as_i64)
-        && life < SHORTEST_LIFE
+        && life < MIN_LIFE
     {
         let why = "may not specify a duration less than 600 seconds (10 minutes)";
-        faults.push(invalid(&path.child("expirationSeconds"), life, why));
+        errors.push(invalid(&path.child("expirationSeconds"), life, why));
     }
-    condition_faults(items(request, &["status", "conditions"]), &mut faults);
-    faults
+    condition_errors(items(request, &["status", "conditions"]), &mut errors);
+    errors
 }
 
 /// `example.com/signer-name`
-fn signer_faults(signer: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn signer_errors(signer: &str, path: &Path, errors: &mut Vec<Cause>) {
     if signer.is_empty() {
-        faults.push(required(path, "signerName must be provided"));
+        errors.push(required(path, "signerName must be provided"));
         return;
     }
     if signer == LEGACY_UNKNOWN {
-        faults.push(invalid(path, signer, "the legacy signerName is not allowed via this API version"));
+        errors.push(invalid(path, signer, "the legacy signerName is not allowed via this API version"));
         return;
     }
     let parts = signer.split_once('/').filter(|(_, name)| !name.contains('/'));
     let Some((domain, name)) = parts else {
         let why = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
-        faults.push(invalid(path, signer, why));
+        errors.push(invalid(path, signer, why));
         return;
     };
-    if domain.len() > LONGEST_DOMAIN {
-        faults.push(too_long(path, LONGEST_DOMAIN));
+    if domain.len() > MAX_DOMAIN {
+        errors.push(too_long(path, MAX_DOMAIN));
     }
     let mut check = |part: &str, rule: fn(&str) -> Vec<String>| {
         let wrong = part.split('.').map(|label| (label, rule(label))).find(|(_, found)| !found.is_empty());
         let (label, found) = wrong.unwrap_or_default();
-        faults.extend(
+        errors.extend(
             found.iter().map(|why| invalid(path, part, &format!("validating label {label:?}: {why}"))),
         );
     };
@@ -306,21 +306,21 @@ fn signer_faults(signer: &str, path: &Path, faults: &mut Vec<Cause>) {
     check(name, names::dns1123_subdomain);
     if !domain.contains('.') {
         let why = "should be a domain with at least two segments separated by dots";
-        faults.push(invalid(path, domain, why));
+        errors.push(invalid(path, domain, why));
     }
-    if signer.len() > LONGEST_SIGNER {
-        faults.push(too_long(path, LONGEST_SIGNER));
+    if signer.len() > MAX_SIGNER {
+        errors.push(too_long(path, MAX_SIGNER));
     }
 }
 
-fn condition_faults(conditions: &[Value], faults: &mut Vec<Cause>) {
+fn condition_errors(conditions: &[Value], errors: &mut Vec<Cause>) {
     let path = Path::new("status").child("conditions");
     let kind = |condition| text(condition, &["type"]);
     for (i, condition) in conditions.iter().enumerate() {
         let (path, before) = (path.index(i), conditions.get(..i).unwrap_or_default());
         let (kind_here, status) = (kind(condition), text(condition, &["status"]));
         if kind_here.is_empty() {
-            faults.push(required(&path.child("type"), ""));
+            errors.push(required(&path.child("type"), ""));
         }
         // Nobody takes a decision back.
         let allowed: &[&str] = if [APPROVED, DENIED, FAILED].contains(&kind_here) {
@@ -329,9 +329,9 @@ fn condition_faults(conditions: &[Value], faults: &mut Vec<Cause>) {
             &["False", "True", "Unknown"]
         };
         if status.is_empty() {
-            faults.push(required(&path.child("status"), ""));
+            errors.push(required(&path.child("status"), ""));
         } else if !allowed.contains(&status) {
-            faults.push(not_supported(&path.child("status"), status, allowed));
+            errors.push(not_supported(&path.child("status"), status, allowed));
         }
         let opposite = match kind_here {
             APPROVED => DENIED,
@@ -340,10 +340,10 @@ fn condition_faults(conditions: &[Value], faults: &mut Vec<Cause>) {
         };
         if !opposite.is_empty() && before.iter().any(|c| kind(c) == opposite) {
             let why = "Approved and Denied conditions are mutually exclusive";
-            faults.push(invalid(&path.child("type"), kind_here, why));
+            errors.push(invalid(&path.child("type"), kind_here, why));
         }
         if before.iter().any(|c| kind(c) == kind_here) {
-            faults.push(duplicate(&path.child("type"), kind_here));
+            errors.push(duplicate(&path.child("type"), kind_here));
         }
     }
 }

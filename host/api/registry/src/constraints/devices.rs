@@ -46,31 +46,31 @@ pub(super) const TABLE: Table = &[
     ("resource.ResourceSliceSpec resource.Device", "nodeName", &[SUBDOMAIN]),
 ];
 
-fn one_value(attribute: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn one_value(attribute: &Value, path: &Path, errors: &mut Vec<Cause>) {
     const WHY: &str = "exactly one value must be specified";
     match attribute.as_object().map_or(0, |values| values.len()) {
-        0 => faults.push(required(path, WHY)),
+        0 => errors.push(required(path, WHY)),
         1 => {}
-        _ => faults.push(invalid(path, attribute.clone(), WHY)),
+        _ => errors.push(invalid(path, attribute.clone(), WHY)),
     }
 }
 
-fn one_attribute(constraint: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn one_attribute(constraint: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if constraint.get("distinctAttribute").is_none() {
-        Required.check(&constraint["matchAttribute"], &path.child("matchAttribute"), faults);
+        Required.check(&constraint["matchAttribute"], &path.child("matchAttribute"), errors);
     }
 }
 
-fn pool(name: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    AtMost(names::SUBDOMAIN_MAX).check(name, path, faults);
-    text(name, &[]).split('/').for_each(|part| SUBDOMAIN.check(&part.into(), path, faults));
+fn pool(name: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    AtMost(names::SUBDOMAIN_MAX).check(name, path, errors);
+    text(name, &[]).split('/').for_each(|part| SUBDOMAIN.check(&part.into(), path, errors));
 }
 
 /// A driver reports once on each device that the claim has.
-fn allocated(status: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn allocated(status: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let id = |device| ["driver", "pool", "device", "shareID"].map(|key| text(device, &[key]));
     let mut left: BTreeSet<_> = items(status, &["allocation", "devices", "results"]).iter().map(id).collect();
     for (device, path) in each(status, "devices", path).filter(|(device, _)| !left.remove(&id(device))) {
-        faults.push(invalid(&path, text(device, &["device"]), "must be an allocated device in the claim"));
+        errors.push(invalid(&path, text(device, &["device"]), "must be an allocated device in the claim"));
     }
 }

@@ -48,24 +48,24 @@ fn not_special(address: &str) -> Vec<String> {
     }
 }
 
-fn ingress(point: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn ingress(point: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (key, rule) in [("ip", Format(names::ip)), ("hostname", SUBDOMAIN)] {
         if point[key] != "" {
-            rule.check(&point[key], &path.child(key), faults);
+            rule.check(&point[key], &path.child(key), errors);
         }
     }
 }
 
-fn one_range_of_each_family(ranges: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn one_range_of_each_family(ranges: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut seen = BTreeSet::new();
     if !items(ranges, &[]).iter().all(|range| seen.insert(text(range, &[]).contains(':'))) {
-        faults.push(invalid(path, ranges.clone(), "may specify no more than one CIDR for each IP family"));
+        errors.push(invalid(path, ranges.clone(), "may specify no more than one CIDR for each IP family"));
     }
 }
 
-fn fields_of_other_types(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn fields_of_other_types(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut refuse = |keys: [&str; 3], why| {
-        faults.extend(
+        errors.extend(
             keys.iter().filter(|key| spec.get(key).is_some()).map(|key| forbidden(&path.child(key), why)),
         );
     };
@@ -83,13 +83,13 @@ fn fields_of_other_types(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         spec.get("healthCheckNodePort").filter(|_| !balances || spec["externalTrafficPolicy"] != "Local")
     {
         let why = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
-        faults.push(invalid(&path.child("healthCheckNodePort"), port.clone(), why));
+        errors.push(invalid(&path.child("healthCheckNodePort"), port.clone(), why));
     }
 }
 
-fn cluster_addresses(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn cluster_addresses(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if spec.get("clusterIP").zip(spec["clusterIPs"].get(0)).is_some_and(|(one, first)| one != first) {
-        faults.push(invalid(
+        errors.push(invalid(
             &path.child("clusterIPs"),
             spec["clusterIPs"].clone(),
             "first value must match `clusterIP`",
@@ -97,12 +97,12 @@ fn cluster_addresses(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
     }
 }
 
-fn family_of_endpoints(slice: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn family_of_endpoints(slice: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let family @ ("IPv4" | "IPv6") = text(slice, &["addressType"]) else { return };
     for (endpoint, path) in each(slice, "endpoints", path) {
         for address in items(endpoint, &["addresses"]).iter().filter_map(Value::as_str) {
             if address.parse::<IpAddr>().is_ok_and(|ip| ip.is_ipv4() != (family == "IPv4")) {
-                faults.push(invalid(
+                errors.push(invalid(
                     &path.child("addresses"),
                     address,
                     &format!("must be an {family} address"),

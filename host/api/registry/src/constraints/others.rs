@@ -38,15 +38,15 @@ pub(super) const TABLE: Table = &[
     ("apiextensions.CustomResourceDefinitionVersion", "selectableFields", &[Unique(Some("jsonPath"))]),
 ];
 
-fn counts(status: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn counts(status: &Value, path: &Path, errors: &mut Vec<Cause>) {
     status
         .as_object()
         .into_iter()
         .flatten()
-        .for_each(|(key, count)| NotNegative.check(count, &path.child(key), faults));
+        .for_each(|(key, count)| NotNegative.check(count, &path.child(key), errors));
 }
 
-fn replicas(status: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn replicas(status: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let parts = ["updatedReplicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas"];
     for (part, whole) in parts
         .map(|part| (part, "status.replicas"))
@@ -55,20 +55,20 @@ fn replicas(status: &Value, path: &Path, faults: &mut Vec<Cause>) {
     {
         let count = number(status, &[part]);
         if count > number(status, &[whole.trim_start_matches("status.")]) {
-            faults.push(invalid(&path.child(part), count, &format!("cannot be greater than {whole}")));
+            errors.push(invalid(&path.child(part), count, &format!("cannot be greater than {whole}")));
         }
     }
 }
 
-fn named_as_a_volume(claim: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn named_as_a_volume(claim: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let name = &claim["metadata"]["name"];
     let rule = if name.is_null() { Required } else { LABEL };
-    rule.check(name, &path.child("metadata.name"), faults);
+    rule.check(name, &path.child("metadata.name"), errors);
 }
 
 /// Other types have the same struct, and take whatever it says.
-fn conditions(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    Unique(Some("type")).check(list, path, faults);
+fn conditions(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    Unique(Some("type")).check(list, path, errors);
     let rules = [
         ("type", Required),
         ("type", QUALIFIED),
@@ -82,7 +82,7 @@ fn conditions(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
         ("message", AtMost(32 << 10)),
     ];
     for (i, condition) in items(list, &[]).iter().enumerate() {
-        rules.iter().for_each(|(key, rule)| rule.check(&condition[key], &path.index(i).child(key), faults));
+        rules.iter().for_each(|(key, rule)| rule.check(&condition[key], &path.index(i).child(key), errors));
     }
 }
 
@@ -95,13 +95,13 @@ fn reason(word: &str) -> Vec<String> {
     unless(is_one, why)
 }
 
-fn phase(namespace: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn phase(namespace: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let (due, when) = match namespace["metadata"]["deletionTimestamp"] {
         Value::Null => ("Active", "empty"),
         _ => ("Terminating", "not empty"),
     };
     if let Some(other) = namespace["status"]["phase"].as_str().filter(|phase| !["", due].contains(phase)) {
-        faults.push(invalid(
+        errors.push(invalid(
             &path.child("status.Phase"),
             other,
             &format!("may only be '{due}' if `deletionTimestamp` is {when}"),
@@ -114,24 +114,24 @@ fn finalizer(name: &str) -> Vec<String> {
     unless(is_known, "name is neither a standard finalizer name nor is it fully qualified")
 }
 
-fn amounts(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn amounts(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (name, amount) in list.as_object().into_iter().flatten() {
         let amount = text(amount, &[]);
         let is_counted = name == "pods" || name.contains('/') && !name.contains("kubernetes.io/");
         if amount.starts_with('-') {
-            faults.push(invalid(&path.child(name), amount, "must be greater than or equal to 0"));
+            errors.push(invalid(&path.child(name), amount, "must be greater than or equal to 0"));
         } else if is_counted && amount.ends_with(['m', 'u', 'n']) {
-            faults.push(invalid(&path.child(name), amount, "must be an integer"));
+            errors.push(invalid(&path.child(name), amount, "must be an integer"));
         }
     }
 }
 
-fn limited(item: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn limited(item: &Value, path: &Path, errors: &mut Vec<Cause>) {
     match text(item, &["type"]) {
         "Pod" | "Container" => {}
         other if other == "PersistentVolumeClaim" || other.contains('/') => return,
         other => {
-            return faults.push(invalid(
+            return errors.push(invalid(
                 &path.child("type"),
                 other,
                 "must be a standard limit type or fully qualified",
@@ -145,7 +145,7 @@ fn limited(item: &Value, path: &Path, faults: &mut Vec<Cause>) {
     };
     for (bound, amounts) in item.as_object().into_iter().flatten() {
         for (name, _) in amounts.as_object().into_iter().flatten().filter(|(name, _)| !is_known(name)) {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.child(bound).key(name),
                 name.as_str(),
                 "must be a standard resource for containers",
@@ -154,9 +154,9 @@ fn limited(item: &Value, path: &Path, faults: &mut Vec<Cause>) {
     }
 }
 
-fn version(version: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn version(version: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(warning) = version.get("deprecationWarning").filter(|_| version["deprecated"] != true) {
-        faults.push(invalid(
+        errors.push(invalid(
             &path.child("deprecationWarning"),
             warning.clone(),
             "can only be set for deprecated versions",
@@ -164,7 +164,7 @@ fn version(version: &Value, path: &Path, faults: &mut Vec<Cause>) {
     }
     let root = &version["schema"]["openAPIV3Schema"];
     if root["nullable"] == true {
-        faults.push(forbidden(
+        errors.push(forbidden(
             &path.child("schema.openAPIV3Schema.nullable"),
             "nullable cannot be true at the root",
         ));
@@ -176,7 +176,7 @@ fn version(version: &Value, path: &Path, faults: &mut Vec<Cause>) {
             .skip(1)
             .fold(root, |at, step| at["properties"].get(step).unwrap_or(&at["additionalProperties"]));
         if found.is_null() {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.child("jsonPath"),
                 steps,
                 "is an invalid path: does not refer to a valid field",

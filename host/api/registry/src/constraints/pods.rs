@@ -49,40 +49,40 @@ pub(super) const TABLE: Table = &[
     ("WindowsSecurityContextOptions", "gmsaCredentialSpecName", &[SUBDOMAIN]),
 ];
 
-fn sources_of_variables(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn sources_of_variables(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for source in items(list, &[]) {
         match (source.get("configMapRef"), source.get("secretRef")) {
             (None, None) => {
-                faults.push(invalid(path, "", "must specify one of: `configMapRef` or `secretRef`"))
+                errors.push(invalid(path, "", "must specify one of: `configMapRef` or `secretRef`"))
             }
             (Some(_), Some(_)) => {
-                faults.push(invalid(path, "", "may not have more than one field specified at a time"))
+                errors.push(invalid(path, "", "may not have more than one field specified at a time"))
             }
             _ => {}
         }
     }
 }
 
-fn resize_policy(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn resize_policy(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut seen = BTreeSet::new();
     for (i, policy) in items(list, &[]).iter().enumerate() {
         if let Some(twice) = seen.replace(text(policy, &["resourceName"])) {
-            faults.push(duplicate(&path.index(i), twice));
+            errors.push(duplicate(&path.index(i), twice));
         }
         for (key, known) in
             [("resourceName", ["cpu", "memory"]), ("restartPolicy", ["NotRequired", "RestartContainer"])]
         {
-            crate::core::pod_spec::validation::one_of(text(policy, &[key]), &known, path, faults);
+            crate::core::pod_spec::validation::one_of(text(policy, &[key]), &known, path, errors);
         }
     }
 }
 
-fn recursive_read_only(mounts: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn recursive_read_only(mounts: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for mount in items(mounts, &[]).iter().filter(|mount| mount.get("recursiveReadOnly").is_some()) {
         OneOf(&["Disabled", "Enabled", "IfPossible"]).check(
             &mount["recursiveReadOnly"],
             &path.child("recursiveReadOnly"),
-            faults,
+            errors,
         );
         let why = match mount["mountPropagation"].as_str() {
             _ if mount["recursiveReadOnly"] == "Disabled" => continue,
@@ -90,36 +90,36 @@ fn recursive_read_only(mounts: &Value, path: &Path, faults: &mut Vec<Cause>) {
             None | Some("None") => continue,
             Some(_) => "may only be specified when mountPropagation is None or not specified",
         };
-        faults.push(forbidden(&path.child("recursiveReadOnly"), why));
+        errors.push(forbidden(&path.child("recursiveReadOnly"), why));
     }
 }
 
-fn secret_name(reference: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    SUBDOMAIN.check(&reference["name"], &path.child("name"), faults);
+fn secret_name(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    SUBDOMAIN.check(&reference["name"], &path.child("name"), errors);
 }
 
-fn headers(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn headers(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     const WHY: &str = "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', regex used for \
                        validation is '[-A-Za-z0-9]+')";
     for name in items(list, &[]).iter().map(|header| text(header, &["name"])) {
         if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
-            faults.push(invalid(path, name, WHY));
+            errors.push(invalid(path, name, WHY));
         }
     }
 }
 
-fn node_names(requirement: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    each(requirement, "values", path).for_each(|(name, path)| SUBDOMAIN.check(name, &path, faults));
+fn node_names(requirement: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    each(requirement, "values", path).for_each(|(name, path)| SUBDOMAIN.check(name, &path, errors));
 }
 
-fn field_version(selector: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn field_version(selector: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(version) = selector["apiVersion"].as_str().filter(|version| *version != "v1") {
         let why = format!("error converting fieldPath: unsupported pod version: {version}");
-        faults.push(invalid(&path.child("fieldPath"), text(selector, &["fieldPath"]), &why));
+        errors.push(invalid(&path.child("fieldPath"), text(selector, &["fieldPath"]), &why));
     }
 }
 
-fn source_of_claim(claim: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn source_of_claim(claim: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let why = match (claim.get("resourceClaimName"), claim.get("resourceClaimTemplateName")) {
         (None, None) => "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`",
         (Some(_), Some(_)) => {
@@ -127,10 +127,10 @@ fn source_of_claim(claim: &Value, path: &Path, faults: &mut Vec<Cause>) {
         }
         _ => return,
     };
-    faults.push(invalid(path, claim.clone(), why));
+    errors.push(invalid(path, claim.clone(), why));
 }
 
-fn containers_in_their_pod(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn containers_in_their_pod(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let claims: BTreeSet<&str> =
         items(spec, &["resourceClaims"]).iter().map(|claim| text(claim, &["name"])).collect();
     let grace = number(spec, &["terminationGracePeriodSeconds"]);
@@ -139,14 +139,14 @@ fn containers_in_their_pod(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         let mut seen = BTreeSet::new();
         for (claim, path) in each(&container["resources"], "claims", &path.child("resources")) {
             match text(claim, &["name"]) {
-                "" => faults.push(required(&path, "")),
+                "" => errors.push(required(&path, "")),
                 name if !seen.insert((name, text(claim, &["request"]))) => {
-                    faults.push(duplicate(&path, name))
+                    errors.push(duplicate(&path, name))
                 }
                 name if !claims.contains(name) => {
                     let mut fault = not_found(&path, name);
                     fault.message.push_str(": must be one of the names in pod.spec.resourceClaims");
-                    faults.push(fault);
+                    errors.push(fault);
                 }
                 _ => {}
             }
@@ -156,11 +156,11 @@ fn containers_in_their_pod(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
             if let Some(seconds) = seconds.filter(|seconds| !(0..=grace).contains(seconds)) {
                 let why =
                     format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
-                faults.push(invalid(&path.child("lifecycle").child(hook).child("sleep"), seconds, &why));
+                errors.push(invalid(&path.child("lifecycle").child(hook).child("sleep"), seconds, &why));
             }
         }
         if container["securityContext"]["procMount"] == "Unmasked" && spec["hostUsers"] != false {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.child("securityContext.procMount"),
                 "Unmasked",
                 "`hostUsers` must be false to use `Unmasked`",
@@ -168,7 +168,7 @@ fn containers_in_their_pod(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         }
     }
     if spec["os"]["name"] == "linux" && spec["securityContext"].get("windowsOptions").is_some() {
-        faults.push(forbidden(
+        errors.push(forbidden(
             &path.child("securityContext.windowsOptions"),
             "windows options cannot be set for a linux pod",
         ));
@@ -176,13 +176,13 @@ fn containers_in_their_pod(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
 }
 
 /// Not how many of a family there are: a patch that merges a new address into the list leaves the old one behind it.
-fn addresses(list: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn addresses(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, one) in items(list, &[]).iter().enumerate() {
-        Format(names::ip).check(&text(one, &["ip"]).into(), &path.index(i), faults);
+        Format(names::ip).check(&text(one, &["ip"]).into(), &path.index(i), errors);
     }
 }
 
-fn divisor(selector: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn divisor(selector: &Value, path: &Path, errors: &mut Vec<Cause>) {
     const BYTES: &str = "1, 1k, 1M, 1G, 1T, 1P, 1E, 1Ki, 1Mi, 1Gi, 1Ti, 1Pi, 1Ei";
     let (resource, divisor) = (text(selector, &["resource"]), text(selector, &["divisor"]));
     let (known, of) = match resource.split_once('.').unwrap_or_default().1 {
@@ -193,11 +193,11 @@ fn divisor(selector: &Value, path: &Path, faults: &mut Vec<Cause>) {
     };
     if !matches!(divisor, "" | "0") && !known.split([' ', ',']).any(|one| one == divisor) {
         let why = format!("only divisor's values {known} are supported with the {of} resource");
-        faults.push(invalid(&path.child("divisor"), resource, &why));
+        errors.push(invalid(&path.child("divisor"), resource, &why));
     }
 }
 
-fn huge_pages(amounts: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn huge_pages(amounts: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let bytes = |amount: &str| Quantity::parse(amount).map_or(0, Quantity::value);
     for (name, amount) in amounts.as_object().into_iter().flatten() {
         let amount = text(amount, &[]);
@@ -205,7 +205,7 @@ fn huge_pages(amounts: &Value, path: &Path, faults: &mut Vec<Cause>) {
             .strip_prefix("hugepages-")
             .is_some_and(|page| bytes(amount).checked_rem(bytes(page)) != Some(0))
         {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.key(name),
                 amount,
                 &format!("{amount} is not positive integer multiple of {name}"),

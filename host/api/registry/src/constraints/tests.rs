@@ -2,9 +2,9 @@ use super::*;
 use serde_json::json;
 
 fn places(name: &str, new: &Value, old: Option<&Value>) -> String {
-    let mut faults = Vec::new();
-    check(type_of(name).unwrap(), new, old, &mut faults);
-    faults.iter().map(|fault| fault.field.as_str()).collect::<Vec<_>>().join(" ")
+    let mut errors = Vec::new();
+    check(type_of(name).unwrap(), new, old, &mut errors);
+    errors.iter().map(|fault| fault.field.as_str()).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -20,7 +20,7 @@ fn the_tables_name_what_there_is() {
 }
 
 #[test]
-fn faults_are_found_where_they_are() {
+fn errors_are_found_where_they_are() {
     for (name, value, expected) in [
         (
             "Container",

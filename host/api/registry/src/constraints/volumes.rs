@@ -18,7 +18,7 @@ pub(super) const TABLE: Table = &[
     (
         "CSIVolumeSource",
         "nodePublishSecretRef",
-        &[With(|to, path, faults| Required.check(&to["name"], &path.child("name"), faults))],
+        &[With(|to, path, errors| Required.check(&to["name"], &path.child("name"), errors))],
     ),
     ("CSIPersistentVolumeSource", "controllerExpandSecretRef controllerPublishSecretRef", &[With(secret)]),
     ("CSIPersistentVolumeSource", "nodeExpandSecretRef nodePublishSecretRef", &[With(secret)]),
@@ -63,38 +63,38 @@ pub(super) const TABLE: Table = &[
     ("VsphereVirtualDiskVolumeSource", "volumePath", &[Required]),
 ];
 
-pub(super) fn relative(target: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    crate::core::pod_spec::surroundings::relative_path(text(target, &[]), path, faults);
+pub(super) fn relative(target: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    crate::core::pod_spec::surroundings::relative_path(text(target, &[]), path, errors);
 }
 
-fn secret(reference: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn secret(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (key, rule) in [("name", SUBDOMAIN), ("namespace", LABEL)] {
         let rule = if text(reference, &[key]).is_empty() { Required } else { rule };
-        rule.check(&reference[key], &path.child(key), faults);
+        rule.check(&reference[key], &path.child(key), errors);
     }
 }
 
-fn fibre_channel(source: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn fibre_channel(source: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let at = path.child("targetWWNs");
     match (source.get("targetWWNs"), source.get("wwids")) {
-        (None, None) => faults.push(required(&at, "must specify either targetWWNs or wwids, but not both")),
-        (Some(targets), Some(_)) => faults.push(invalid(
+        (None, None) => errors.push(required(&at, "must specify either targetWWNs or wwids, but not both")),
+        (Some(targets), Some(_)) => errors.push(invalid(
             &at,
             targets.clone(),
             "targetWWNs and wwids can not be specified simultaneously",
         )),
         (Some(_), None) if source["lun"].is_null() => {
-            faults.push(required(&path.child("lun"), "lun is required if targetWWNs is specified"))
+            errors.push(required(&path.child("lun"), "lun is required if targetWWNs is specified"))
         }
         _ => {}
     }
 }
 
-fn iscsi(source: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn iscsi(source: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for key in ["iqn", "initiatorName"] {
         let name = text(source, &[key]);
         if !name.is_empty() && !["iqn", "eui", "naa"].iter().any(|kind| name.starts_with(kind)) {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.child(key),
                 name,
                 "must be valid format starting with iqn, eui, or naa",
@@ -102,22 +102,22 @@ fn iscsi(source: &Value, path: &Path, faults: &mut Vec<Cause>) {
         }
     }
     if source["chapAuthDiscovery"] == true || source["chapAuthSession"] == true {
-        Required.check(&source["secretRef"], &path.child("secretRef"), faults);
+        Required.check(&source["secretRef"], &path.child("secretRef"), errors);
     }
 }
 
-fn attributes(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn attributes(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if spec.get("volumeAttributesClassName").is_some() && spec.get("csi").is_none() {
-        faults.push(required(&path.child("csi"), "has to be specified when using volumeAttributesClassName"));
+        errors.push(required(&path.child("csi"), "has to be specified when using volumeAttributesClassName"));
     }
 }
 
-fn projected(volume: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn projected(volume: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let sources =
         items(volume, &["sources"]).iter().filter_map(Value::as_object).flat_map(|source| source.values());
     let files = sources.flat_map(|source| items(source, &["items"])).map(|item| text(item, &["path"]));
     let mut seen = BTreeSet::new();
-    faults.extend(
+    errors.extend(
         files
             .filter(|file| !seen.insert(*file))
             .map(|file| invalid(path, file, "conflicting duplicate paths")),

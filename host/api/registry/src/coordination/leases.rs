@@ -24,20 +24,20 @@ impl Strategy for Leases {
     }
 
     fn validate(&self, _cx: &Context<'_>, lease: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let spec = Path::new("spec");
         if let Some(seconds) = at(lease, &["spec", "leaseDurationSeconds"]).and_then(Value::as_i64)
             && seconds <= 0
         {
-            faults.push(invalid(&spec.child("leaseDurationSeconds"), seconds, "must be greater than 0"));
+            errors.push(invalid(&spec.child("leaseDurationSeconds"), seconds, "must be greater than 0"));
         }
         if let Some(transitions) = at(lease, &["spec", "leaseTransitions"]).and_then(Value::as_i64)
             && transitions < 0
         {
             let detail = "must be greater than or equal to 0";
-            faults.push(invalid(&spec.child("leaseTransitions"), transitions, detail));
+            errors.push(invalid(&spec.child("leaseTransitions"), transitions, detail));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

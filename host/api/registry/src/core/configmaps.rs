@@ -26,45 +26,45 @@ pub(crate) fn count(object: &Value, keys: &[&str]) -> usize {
 }
 
 /// What `immutable: true` fixed must stay as it is.
-pub(crate) fn frozen(new: &Value, old: &Value, keys: &[&str], faults: &mut Vec<Cause>) {
+pub(crate) fn frozen(new: &Value, old: &Value, keys: &[&str], errors: &mut Vec<Cause>) {
     if old.get("immutable").and_then(Value::as_bool) != Some(true) {
         return;
     }
     if new.get("immutable").and_then(Value::as_bool) != Some(true) {
-        faults.push(forbidden(&Path::new("immutable"), "field is immutable when `immutable` is set"));
+        errors.push(forbidden(&Path::new("immutable"), "field is immutable when `immutable` is set"));
     }
     for key in keys {
         if new.get(key) != old.get(key) {
-            faults.push(forbidden(&Path::new(key), "field is immutable when `immutable` is set"));
+            errors.push(forbidden(&Path::new(key), "field is immutable when `immutable` is set"));
         }
     }
 }
 
 impl Strategy for ConfigMaps {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let mut size = 0;
         for key in ["data", "binaryData"] {
             for (name, value) in entries(object, key) {
                 let at = Path::new(key).key(name);
-                faults.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+                errors.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
                 let text = value.as_str().unwrap_or_default();
                 size += if key == "data" { text.len() } else { text.trim_end_matches('=').len() * 3 / 4 };
                 if key == "binaryData" && object.get("data").is_some_and(|d| d.get(name).is_some()) {
-                    faults.push(invalid(&at, name.as_str(), "duplicate of key present in data"));
+                    errors.push(invalid(&at, name.as_str(), "duplicate of key present in data"));
                 }
             }
         }
         if size > MAX_SIZE {
-            faults.push(orlop_apimachinery::field::too_long(&Path::new("[]"), MAX_SIZE));
+            errors.push(orlop_apimachinery::field::too_long(&Path::new("[]"), MAX_SIZE));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
-        frozen(new, old, &["data", "binaryData"], &mut faults);
-        faults
+        let mut errors = self.validate(cx, new);
+        frozen(new, old, &["data", "binaryData"], &mut errors);
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

@@ -29,25 +29,25 @@ impl Strategy for Endpoints {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for (i, subset) in items(object, &["subsets"]).iter().enumerate() {
             let path = Path::new("subsets").index(i);
             if items(subset, &["addresses"]).is_empty() && items(subset, &["notReadyAddresses"]).is_empty() {
-                faults.push(required(&path, "must specify `addresses` or `notReadyAddresses`"));
+                errors.push(required(&path, "must specify `addresses` or `notReadyAddresses`"));
             }
             for key in ["addresses", "notReadyAddresses"] {
                 for (j, address) in items(subset, &[key]).iter().enumerate() {
                     let ip = text(address, &["ip"]);
                     let at = path.child(key).index(j).child("ip");
-                    faults.extend(names::ip(ip).iter().map(|why| invalid(&at, ip, why)));
+                    errors.extend(names::ip(ip).iter().map(|why| invalid(&at, ip, why)));
                 }
             }
             let ports = items(subset, &["ports"]);
             for (j, port) in ports.iter().enumerate() {
-                port_faults(port, ports.len() > 1, &path.child("ports").index(j), &mut faults);
+                port_errors(port, ports.len() > 1, &path.child("ports").index(j), &mut errors);
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -76,21 +76,21 @@ impl Strategy for Endpoints {
     }
 }
 
-pub(crate) fn port_faults(port: &Value, needs_name: bool, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn port_errors(port: &Value, needs_name: bool, path: &Path, errors: &mut Vec<Cause>) {
     let name = text(port, &["name"]);
     if name.is_empty() {
         if needs_name {
-            faults.push(required(&path.child("name"), ""));
+            errors.push(required(&path.child("name"), ""));
         }
     } else {
-        faults.extend(names::dns1123_label(name).iter().map(|why| invalid(&path.child("name"), name, why)));
+        errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&path.child("name"), name, why)));
     }
     if let Some(value) = at(port, &["port"]).and_then(Value::as_i64) {
-        faults.extend(names::port_number(value).iter().map(|why| invalid(&path.child("port"), value, why)));
+        errors.extend(names::port_number(value).iter().map(|why| invalid(&path.child("port"), value, why)));
     }
     let protocol = text(port, &["protocol"]);
     if !PROTOCOLS.contains(&protocol) {
-        faults.push(not_supported(&path.child("protocol"), protocol, PROTOCOLS));
+        errors.push(not_supported(&path.child("protocol"), protocol, PROTOCOLS));
     }
 }
 

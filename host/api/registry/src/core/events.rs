@@ -43,7 +43,7 @@ const FIELDS: &[SelectableField] = &[
 ];
 
 /// A namespaced object's events are in its namespace, a cluster-scoped one's in `default`.
-pub(crate) fn namespace_faults(object: &Value, regarding: &str) -> Vec<Cause> {
+pub(crate) fn namespace_errors(object: &Value, regarding: &str) -> Vec<Cause> {
     let own = text(object, &["metadata", "namespace"]);
     let of_object = text(object, &[regarding, "namespace"]);
     let fits = if of_object.is_empty() {
@@ -106,7 +106,7 @@ impl Strategy for Events {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        namespace_faults(object, "involvedObject")
+        namespace_errors(object, "involvedObject")
     }
 
     fn allow_create_on_update(&self) -> bool {

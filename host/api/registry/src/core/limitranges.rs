@@ -31,20 +31,20 @@ impl Strategy for LimitRanges {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let mut kinds = BTreeSet::new();
         for (i, limit) in items(object, &["spec", "limits"]).iter().enumerate() {
             let path = Path::new("spec").child("limits").index(i);
             let kind = text(limit, &["type"]);
             for why in names::qualified_name(kind) {
-                faults.push(invalid(&path.child("type"), kind, &why));
+                errors.push(invalid(&path.child("type"), kind, &why));
             }
             if !kinds.insert(kind) {
-                faults.push(duplicate(&path.child("type"), kind));
+                errors.push(duplicate(&path.child("type"), kind));
             }
-            limit_faults(limit, kind, &path, &mut faults);
+            limit_errors(limit, kind, &path, &mut errors);
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -74,11 +74,11 @@ fn fill(limit: &mut Map<String, Value>, key: &str, from: &[&str]) {
     }
 }
 
-fn limit_faults(limit: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn limit_errors(limit: &Value, kind: &str, path: &Path, errors: &mut Vec<Cause>) {
     if kind == "Pod" {
         for key in ["default", "defaultRequest"] {
             if at(limit, &[key]).and_then(Value::as_object).is_some_and(|m| !m.is_empty()) {
-                faults.push(forbidden(&path.child(key), "may not be specified when `type` is 'Pod'"));
+                errors.push(forbidden(&path.child(key), "may not be specified when `type` is 'Pod'"));
             }
         }
     }
@@ -90,7 +90,7 @@ fn limit_faults(limit: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>)
             resources.insert(name.as_str());
             let at = path.child(key).key(name);
             for why in names::qualified_name(name) {
-                faults.push(invalid(&at, name.as_str(), &why));
+                errors.push(invalid(&at, name.as_str(), &why));
             }
             if let Some(quantity) = value.as_str().and_then(|t| Quantity::parse(t).ok()) {
                 map.insert(name, quantity);
@@ -110,7 +110,7 @@ fn limit_faults(limit: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>)
                 && small > large
             {
                 let detail = format!("{} value {small} is greater than {} value {large}", words[0], words[1]);
-                faults.push(invalid(&path.child(key).key(name), value.to_string(), &detail));
+                errors.push(invalid(&path.child(key).key(name), value.to_string(), &detail));
             }
         };
         order(min, max, "min", min, ["min", "max"]);
@@ -123,7 +123,7 @@ fn limit_faults(limit: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>)
             let at = path.child("maxLimitRequestRatio").key(name);
             let one = Quantity::new(1, ratio.format());
             if ratio < one {
-                faults.push(invalid(&at, ratio.to_string(), &format!("ratio {ratio} is less than 1")));
+                errors.push(invalid(&at, ratio.to_string(), &format!("ratio {ratio} is less than 1")));
             }
             if let (Some(min), Some(max)) = (min, max)
                 && min.signum() > 0
@@ -133,7 +133,7 @@ fn limit_faults(limit: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>)
                     "ratio {ratio} is greater than max/min = {:.6}",
                     max.approximate() / min.approximate()
                 );
-                faults.push(invalid(&at, ratio.to_string(), &detail));
+                errors.push(invalid(&at, ratio.to_string(), &detail));
             }
         }
     }
@@ -145,21 +145,21 @@ mod tests {
     use serde_json::json;
 
     fn check(limit: Value) -> Vec<String> {
-        let faults = limit_faults_of(&json!({"spec": {"limits": [limit]}}));
-        faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+        let errors = limit_errors_of(&json!({"spec": {"limits": [limit]}}));
+        errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
     }
 
-    fn limit_faults_of(object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+    fn limit_errors_of(object: &Value) -> Vec<Cause> {
+        let mut errors = Vec::new();
         for (i, limit) in items(object, &["spec", "limits"]).iter().enumerate() {
-            limit_faults(
+            limit_errors(
                 limit,
                 text(limit, &["type"]),
                 &Path::new("spec").child("limits").index(i),
-                &mut faults,
+                &mut errors,
             );
         }
-        faults
+        errors
     }
 
     #[test]

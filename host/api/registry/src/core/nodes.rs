@@ -67,42 +67,42 @@ impl Strategy for Nodes {
     }
 
     fn validate(&self, _cx: &Context<'_>, node: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("spec").child("taints");
         let mut known = BTreeSet::new();
         for (i, taint) in items(node, &["spec", "taints"]).iter().enumerate() {
             let at = path.index(i);
             let (key, effect) = (text(taint, &["key"]), text(taint, &["effect"]));
-            faults.extend(names::qualified_name(key).iter().map(|why| invalid(&at.child("key"), key, why)));
+            errors.extend(names::qualified_name(key).iter().map(|why| invalid(&at.child("key"), key, why)));
             let value = text(taint, &["value"]);
-            faults
+            errors
                 .extend(names::label_value(value).iter().map(|why| invalid(&at.child("value"), value, why)));
             let effects = ["NoExecute", "NoSchedule", "PreferNoSchedule"];
             if !effects.contains(&effect) {
-                faults.push(not_supported(&at.child("effect"), effect, &effects));
+                errors.push(not_supported(&at.child("effect"), effect, &effects));
             }
             if !known.insert((key, effect)) {
-                faults.push(duplicate(&at, taint.clone()));
+                errors.push(duplicate(&at, taint.clone()));
             }
         }
         for (i, range) in items(node, &["spec", "podCIDRs"]).iter().enumerate() {
             let range = range.as_str().unwrap_or_default();
             let at = Path::new("spec").child("podCIDRs").index(i);
-            faults.extend(names::cidr(range).iter().map(|why| invalid(&at, range, why)));
+            errors.extend(names::cidr(range).iter().map(|why| invalid(&at, range, why)));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         for key in ["podCIDR", "providerID"] {
             let (now, before) = (text(new, &["spec", key]), text(old, &["spec", key]));
             if !before.is_empty() && now != before {
                 let detail = &format!("node updates may not change {key} except from \"\" to valid");
-                faults.push(forbidden(&Path::new("spec").child(key), detail));
+                errors.push(forbidden(&Path::new("spec").child(key), detail));
             }
         }
-        faults
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {

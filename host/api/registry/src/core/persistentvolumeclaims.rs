@@ -53,39 +53,39 @@ pub(crate) fn default_claim(claim: &mut Map<String, Value>) {
 
 /// Faults of the spec of a claim.
 pub(crate) fn claim_spec(spec: &Value, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if items(spec, &["accessModes"]).is_empty() {
-        faults.push(required(&path.child("accessModes"), "at least 1 access mode is required"));
+        errors.push(required(&path.child("accessModes"), "at least 1 access mode is required"));
     }
-    access_modes(spec, path, &mut faults);
+    access_modes(spec, path, &mut errors);
     if let Some(selector) = spec.get("selector").filter(|s| !s.is_null()) {
-        label_selector(selector, &path.child("selector"), &mut faults);
+        label_selector(selector, &path.child("selector"), &mut errors);
     }
     let storage = path.child("resources");
     match at(spec, STORAGE).and_then(Value::as_str) {
-        None => faults.push(required(&storage.key("storage"), "")),
-        Some(size) => positive(size, &storage.child("requests").key("storage"), &mut faults),
+        None => errors.push(required(&storage.key("storage"), "")),
+        Some(size) => positive(size, &storage.child("requests").key("storage"), &mut errors),
     }
-    storage_class(spec, path, &mut faults);
-    one_of(spec, "volumeMode", &["Block", "Filesystem"], path, &mut faults);
+    storage_class(spec, path, &mut errors);
+    one_of(spec, "volumeMode", &["Block", "Filesystem"], path, &mut errors);
     for key in ["dataSource", "dataSourceRef"] {
         let Some(source) = spec.get(key).filter(|s| s.is_object()) else { continue };
         let path = path.child(key);
         for part in ["name", "kind"] {
             if text(source, &[part]).is_empty() {
-                faults.push(required(&path.child(part), ""));
+                errors.push(required(&path.child(part), ""));
             }
         }
         if text(source, &["apiGroup"]).is_empty() && text(source, &["kind"]) != "PersistentVolumeClaim" {
             let kind = text(source, &["kind"]);
-            faults.push(invalid(
+            errors.push(invalid(
                 &path,
                 kind,
                 "must be 'PersistentVolumeClaim' when referencing the default apiGroup",
             ));
         }
     }
-    faults
+    errors
 }
 
 impl Strategy for Claims {
@@ -121,7 +121,7 @@ impl Strategy for Claims {
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let none = Value::Null;
         let (spec, before) = (new.get("spec").unwrap_or(&none), old.get("spec").unwrap_or(&none));
         let path = Path::new("spec");
@@ -141,8 +141,8 @@ impl Strategy for Claims {
         }
         if &allowed != spec {
             let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
-            faults.push(forbidden(&path, detail));
-            return faults;
+            errors.push(forbidden(&path, detail));
+            return errors;
         }
         let size = |spec| at(spec, STORAGE).and_then(Value::as_str).and_then(|s| Quantity::parse(s).ok());
         if let (Some(new_size), Some(old_size)) = (size(spec), size(before))
@@ -153,27 +153,27 @@ impl Strategy for Claims {
             let least = Quantity::parse(actual).unwrap_or(old_size);
             if !bound {
                 let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
-                faults.push(forbidden(&path, detail));
+                errors.push(forbidden(&path, detail));
             } else if new_size.nanos() < least.nanos() {
-                faults.push(forbidden(&at_size, "field can not be less than status.capacity"));
+                errors.push(forbidden(&at_size, "field can not be less than status.capacity"));
             }
         }
-        faults
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("status");
         let status = new.get("status").unwrap_or(&Value::Null);
         for (name, size) in status.get("capacity").and_then(Value::as_object).into_iter().flatten() {
             let path = path.child("capacity").key(name);
-            faults.extend(names::qualified_name(name).iter().map(|why| invalid(&path, name.as_str(), why)));
+            errors.extend(names::qualified_name(name).iter().map(|why| invalid(&path, name.as_str(), why)));
             let size = size.as_str().unwrap_or_default();
             if Quantity::parse(size).is_ok_and(|q| q.signum() < 0) {
-                faults.push(invalid(&path, size, "must be greater than or equal to 0"));
+                errors.push(invalid(&path, size, "must be greater than or equal to 0"));
             }
         }
-        faults
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {
@@ -239,8 +239,8 @@ mod tests {
         json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}})
     }
 
-    fn words(faults: &[Cause]) -> Vec<String> {
-        faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+    fn words(errors: &[Cause]) -> Vec<String> {
+        errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
     }
 
     #[test]

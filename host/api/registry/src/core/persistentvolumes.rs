@@ -57,41 +57,41 @@ pub(crate) fn mode_letters(modes: &[Value]) -> String {
     short.into_iter().filter(|(mode, _)| has(mode)).map(|(_, s)| s).collect::<Vec<_>>().join(",")
 }
 
-pub(crate) fn access_modes(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn access_modes(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("accessModes");
     let modes = items(spec, &["accessModes"]);
     for mode in modes {
         if !mode.as_str().is_some_and(|m| MODES.contains(&m)) {
-            faults.push(not_supported(&path, mode.clone(), &MODES));
+            errors.push(not_supported(&path, mode.clone(), &MODES));
         }
     }
     if modes.len() > 1 && modes.iter().any(|m| m == "ReadWriteOncePod") {
-        faults.push(forbidden(&path, "may not use ReadWriteOncePod with other access modes"));
+        errors.push(forbidden(&path, "may not use ReadWriteOncePod with other access modes"));
     }
 }
 
-pub(crate) fn storage_class(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn storage_class(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for key in ["storageClassName", "volumeAttributesClassName"] {
         let class = text(spec, &[key]);
         if !class.is_empty() {
             let why = names::dns1123_subdomain(class);
-            faults.extend(why.iter().map(|why| invalid(&path.child(key), class, why)));
+            errors.extend(why.iter().map(|why| invalid(&path.child(key), class, why)));
         }
     }
 }
 
 /// The text at `key`, where there is one, must be among `allowed`.
-pub(crate) fn one_of(spec: &Value, key: &str, allowed: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn one_of(spec: &Value, key: &str, allowed: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     let value = text(spec, &[key]);
     if !value.is_empty() && !allowed.contains(&value) {
-        faults.push(not_supported(&path.child(key), value, allowed));
+        errors.push(not_supported(&path.child(key), value, allowed));
     }
 }
 
 /// A quantity above zero.
-pub(crate) fn positive(value: &str, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn positive(value: &str, path: &Path, errors: &mut Vec<Cause>) {
     if Quantity::parse(value).is_ok_and(|q| q.signum() <= 0) {
-        faults.push(invalid(path, value, "must be greater than zero"));
+        errors.push(invalid(path, value, "must be greater than zero"));
     }
 }
 
@@ -103,62 +103,62 @@ fn sources(spec: &Value) -> Vec<&str> {
 
 /// Faults of a volume's spec; `inline` is the spec inside a VolumeAttachment.
 pub(crate) fn volume_spec(spec: &Value, inline: bool, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if items(spec, &["accessModes"]).is_empty() {
-        faults.push(required(&path.child("accessModes"), ""));
+        errors.push(required(&path.child("accessModes"), ""));
     }
-    access_modes(spec, path, &mut faults);
+    access_modes(spec, path, &mut errors);
     if !inline {
         let capacity = spec.get("capacity").and_then(Value::as_object);
         let at_capacity = path.child("capacity");
         match capacity.filter(|c| !c.is_empty()) {
-            None => faults.push(required(&at_capacity, "")),
+            None => errors.push(required(&at_capacity, "")),
             Some(capacity) if capacity.len() > 1 || !capacity.contains_key("storage") => {
-                faults.push(not_supported(&at_capacity, Value::Object(capacity.clone()), &["storage"]));
+                errors.push(not_supported(&at_capacity, Value::Object(capacity.clone()), &["storage"]));
             }
             Some(_) => {
-                positive(text(spec, &["capacity", "storage"]), &at_capacity.key("storage"), &mut faults);
+                positive(text(spec, &["capacity", "storage"]), &at_capacity.key("storage"), &mut errors);
             }
         }
-        one_of(spec, "persistentVolumeReclaimPolicy", &["Delete", "Recycle", "Retain"], path, &mut faults);
+        one_of(spec, "persistentVolumeReclaimPolicy", &["Delete", "Recycle", "Retain"], path, &mut errors);
     }
     let sources = sources(spec);
     match sources.as_slice() {
-        [] => faults.push(required(path, "must specify a volume type")),
+        [] => errors.push(required(path, "must specify a volume type")),
         [_] => {}
         [_, others @ ..] => {
             let more =
                 others.iter().map(|o| forbidden(&path.child(o), "may not specify more than 1 volume type"));
-            faults.extend(more);
+            errors.extend(more);
         }
     }
-    source_faults(spec, path, &mut faults);
+    source_errors(spec, path, &mut errors);
     let affinity = at(spec, &["nodeAffinity", "required"]);
     let at_affinity = path.child("nodeAffinity");
     match affinity {
-        Some(selector) => node_selector(selector, &at_affinity.child("required"), &mut faults),
+        Some(selector) => node_selector(selector, &at_affinity.child("required"), &mut errors),
         None if spec.get("nodeAffinity").is_some_and(Value::is_object) => {
-            faults.push(required(&at_affinity.child("required"), "must specify required node constraints"));
+            errors.push(required(&at_affinity.child("required"), "must specify required node constraints"));
         }
         None if sources.contains(&"local") => {
             let at = Path::new("metadata").child("annotations");
-            faults.push(required(&at, "Local volume requires node affinity"));
+            errors.push(required(&at, "Local volume requires node affinity"));
         }
         None => {}
     }
-    storage_class(spec, path, &mut faults);
-    one_of(spec, "volumeMode", &["Block", "Filesystem"], path, &mut faults);
-    faults
+    storage_class(spec, path, &mut errors);
+    one_of(spec, "volumeMode", &["Block", "Filesystem"], path, &mut errors);
+    errors
 }
 
 /// The sources that this cluster can mount are looked at closely.
-fn source_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn source_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut needs = |source: &str, keys: &[&str]| {
         if spec.get(source).is_none_or(Value::is_null) {
             return;
         }
         for key in keys.iter().filter(|key| text(spec, &[source, key]).is_empty()) {
-            faults.push(required(&path.child(source).child(key), ""));
+            errors.push(required(&path.child(source).child(key), ""));
         }
     };
     needs("hostPath", &["path"]);
@@ -168,13 +168,13 @@ fn source_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
     for source in ["hostPath", "local"] {
         let value = text(spec, &[source, "path"]);
         if value.split('/').any(|part| part == "..") {
-            faults.push(invalid(&path.child(source).child("path"), value, "must not contain '..'"));
+            errors.push(invalid(&path.child(source).child("path"), value, "must not contain '..'"));
         }
     }
     if text(spec, &["hostPath", "path"]) == "/" && text(spec, &["persistentVolumeReclaimPolicy"]) == "Recycle"
     {
         let at = path.child("persistentVolumeReclaimPolicy");
-        faults.push(forbidden(&at, "may not be 'recycle' for a hostPath mount of '/'"));
+        errors.push(forbidden(&at, "may not be 'recycle' for a hostPath mount of '/'"));
     }
 }
 
@@ -214,7 +214,7 @@ impl Strategy for Volumes {
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let none = Value::Null;
         let (spec, before) = (new.get("spec").unwrap_or(&none), old.get("spec").unwrap_or(&none));
         let source =
@@ -222,10 +222,10 @@ impl Strategy for Volumes {
         let path = Path::new("spec");
         if source(spec) != source(before) {
             let detail = "spec.persistentvolumesource is immutable after creation";
-            faults.push(forbidden(&path.child("persistentvolumesource"), detail));
+            errors.push(forbidden(&path.child("persistentvolumesource"), detail));
         }
         if spec.get("volumeMode") != before.get("volumeMode") {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.child("volumeMode"),
                 text(spec, &["volumeMode"]),
                 "field is immutable",
@@ -234,9 +234,9 @@ impl Strategy for Volumes {
         let affinity = before.get("nodeAffinity").filter(|a| !a.is_null());
         if affinity.is_some() && spec.get("nodeAffinity") != affinity {
             let value = spec.get("nodeAffinity").cloned().unwrap_or_default();
-            faults.push(invalid(&path.child("nodeAffinity"), value, "field is immutable"));
+            errors.push(invalid(&path.child("nodeAffinity"), value, "field is immutable"));
         }
-        faults
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {
@@ -277,11 +277,11 @@ impl Strategy for Volumes {
 }
 
 /// Whole numbers that may not be below zero.
-pub(crate) fn not_negative(object: &Value, keys: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn not_negative(object: &Value, keys: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     for key in keys {
         let value = number(object, &[key]);
         if value < 0 {
-            faults.push(invalid(&path.child(key), value, "must be greater than or equal to 0"));
+            errors.push(invalid(&path.child(key), value, "must be greater than or equal to 0"));
         }
     }
 }

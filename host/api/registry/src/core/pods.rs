@@ -107,7 +107,7 @@ impl Strategy for Pods {
     }
 
     fn validate_status_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut errors = reports::faults(cx.user, new, old);
+        let mut errors = reports::errors(cx.user, new, old);
         errors.extend(annotations::update_errors(new, old));
         errors
     }
@@ -119,13 +119,13 @@ impl Strategy for Pods {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = pod_spec(spec, Of::Pod, &path);
+        let mut errors = pod_spec(spec, Of::Pod, &path);
         if !items(spec, &["ephemeralContainers"]).is_empty() {
-            faults.push(forbidden(&path.child("ephemeralContainers"), "cannot be set on create"));
+            errors.push(forbidden(&path.child("ephemeralContainers"), "cannot be set on create"));
         }
-        faults.extend(app_armor::faults(object));
-        faults.extend(annotations::errors(object));
-        faults
+        errors.extend(app_armor::errors(object));
+        errors.extend(annotations::errors(object));
+        errors
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -136,16 +136,16 @@ impl Strategy for Pods {
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = annotations::update_errors(new, old);
+        let mut errors = annotations::update_errors(new, old);
         // A spec that was valid once stays so when the rules get stricter: labels and finalizers can still be changed.
         if new.get("spec") == old.get("spec") {
-            return faults;
+            return errors;
         }
         let spec = |pod: &'_ Value| pod.get("spec").cloned().unwrap_or_default();
         let (new, old) = (spec(new), spec(old));
-        faults.extend(pod_spec(&new, Of::Pod, &Path::new("spec")));
-        faults.extend(updates::faults(&new, &old));
-        faults
+        errors.extend(pod_spec(&new, Of::Pod, &Path::new("spec")));
+        errors.extend(updates::errors(&new, &old));
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {

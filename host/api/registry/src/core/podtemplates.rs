@@ -45,7 +45,7 @@ impl Strategy for PodTemplates {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("template");
         let Some(template) = object.get("template") else { return vec![required(&path, "")] };
-        faults_of_template(template, &path)
+        errors_of_template(template, &path)
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -96,29 +96,29 @@ pub(crate) fn default_template(object: &mut Value) {
     }
 }
 
-pub(crate) fn not_negative(spec: &Value, keys: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn not_negative(spec: &Value, keys: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     for key in keys {
         let value = number(spec, &[key]);
         if value < 0 {
-            faults.push(invalid(&path.child(key), value, NOT_NEGATIVE));
+            errors.push(invalid(&path.child(key), value, NOT_NEGATIVE));
         }
     }
 }
 
-pub(crate) fn selector_faults(spec: &Value, what: &str, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn selector_errors(spec: &Value, what: &str, path: &Path, errors: &mut Vec<Cause>) {
     let at_selector = path.child("selector");
     let Some(selector) = spec.get("selector").filter(|s| !s.is_null()) else {
-        faults.push(required(&at_selector, ""));
+        errors.push(required(&at_selector, ""));
         return;
     };
     if selector.as_object().is_some_and(Map::is_empty) {
         let detail = format!("empty selector is invalid for {what}");
-        faults.push(invalid(&at_selector, selector.clone(), &detail));
+        errors.push(invalid(&at_selector, selector.clone(), &detail));
         return;
     }
-    let before = faults.len();
-    label_selector(selector, &at_selector, faults);
-    if faults.len() > before {
+    let before = errors.len();
+    label_selector(selector, &at_selector, errors);
+    if errors.len() > before {
         return;
     }
     match Selector::from_label_selector(selector) {
@@ -126,59 +126,59 @@ pub(crate) fn selector_faults(spec: &Value, what: &str, path: &Path, faults: &mu
             let labels = at(spec, &["template", "metadata", "labels"]).unwrap_or(&Value::Null);
             if !parsed.matches_value(labels) {
                 let at = path.child("template").child("metadata").child("labels");
-                faults.push(invalid(&at, labels.clone(), "`selector` does not match template `labels`"));
+                errors.push(invalid(&at, labels.clone(), "`selector` does not match template `labels`"));
             }
         }
-        Err(error) => faults.push(invalid(&at_selector, selector.clone(), &error.to_string())),
+        Err(error) => errors.push(invalid(&at_selector, selector.clone(), &error.to_string())),
     }
 }
 
-pub(crate) fn template_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn template_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let at_template = path.child("template");
     let Some(template) = spec.get("template").filter(|t| !t.is_null()) else {
-        faults.push(required(&at_template, ""));
+        errors.push(required(&at_template, ""));
         return;
     };
-    faults.extend(metadata_faults(template, &at_template));
+    errors.extend(metadata_errors(template, &at_template));
     let pod = template.get("spec").unwrap_or(&Value::Null);
     let at_spec = at_template.child("spec");
     let claims = items(spec, &["volumeClaimTemplates"]);
-    faults.extend(pod_spec(pod, Of::KeptTemplate(claims), &at_spec));
+    errors.extend(pod_spec(pod, Of::KeptTemplate(claims), &at_spec));
     if pod.get("activeDeadlineSeconds").is_some_and(|d| !d.is_null()) {
         let detail = "activeDeadlineSeconds in ReplicaSet is not Supported";
-        faults.push(forbidden(&at_spec.child("activeDeadlineSeconds"), detail));
+        errors.push(forbidden(&at_spec.child("activeDeadlineSeconds"), detail));
     }
 }
 
 /// Faults of a template whose pods may end.
-pub(crate) fn faults_of_template(template: &Value, path: &Path) -> Vec<Cause> {
-    let mut faults = metadata_faults(template, path);
+pub(crate) fn errors_of_template(template: &Value, path: &Path) -> Vec<Cause> {
+    let mut errors = metadata_errors(template, path);
     let pod = template.get("spec").unwrap_or(&Value::Null);
-    faults.extend(pod_spec(pod, Of::Template, &path.child("spec")));
-    faults
+    errors.extend(pod_spec(pod, Of::Template, &path.child("spec")));
+    errors
 }
 
-fn metadata_faults(template: &Value, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+fn metadata_errors(template: &Value, path: &Path) -> Vec<Cause> {
+    let mut errors = Vec::new();
     let path = path.child("metadata");
     if let Some(labels) = at(template, &["metadata", "labels"]).and_then(Value::as_object) {
-        names::check_labels(labels, &path.child("labels"), &mut faults);
+        names::check_labels(labels, &path.child("labels"), &mut errors);
     }
     if let Some(annotations) = at(template, &["metadata", "annotations"]).and_then(Value::as_object) {
-        names::check_annotations(annotations, &path.child("annotations"), &mut faults);
-        faults.extend(super::pods::app_armor::faults(template).into_iter().map(|fault| {
+        names::check_annotations(annotations, &path.child("annotations"), &mut errors);
+        errors.extend(super::pods::app_armor::errors(template).into_iter().map(|fault| {
             let field = fault.field.replacen("metadata", path.as_str(), 1);
             Cause { field, ..fault }
         }));
     }
-    faults
+    errors
 }
 
-pub(crate) fn immutable_selector(new: &Value, old: &Value, faults: &mut Vec<Cause>) {
+pub(crate) fn immutable_selector(new: &Value, old: &Value, errors: &mut Vec<Cause>) {
     let (new, old) = (at(new, &["spec", "selector"]), at(old, &["spec", "selector"]));
     if new != old {
         let value = new.cloned().unwrap_or_default();
-        faults.push(invalid(&Path::new("spec").child("selector"), value, "field is immutable"));
+        errors.push(invalid(&Path::new("spec").child("selector"), value, "field is immutable"));
     }
 }
 

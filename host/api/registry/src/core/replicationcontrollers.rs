@@ -1,7 +1,7 @@
 //! ReplicationControllers, and what ReplicaSets have in common with them.
 
 use super::podtemplates::{
-    CONTAINERS, IMAGES, SELECTOR, default_template, not_negative, template_cells, template_faults,
+    CONTAINERS, IMAGES, SELECTOR, default_template, not_negative, template_cells, template_errors,
     template_warnings, workload_name_warning,
 };
 use crate::json::{number, set_default};
@@ -63,20 +63,20 @@ impl Strategy for ReplicationControllers {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
-        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut faults);
+        let mut errors = Vec::new();
+        not_negative(spec, &["replicas", "minReadySeconds"], &path, &mut errors);
         let selector = spec.get("selector").and_then(Value::as_object);
         if selector.is_none_or(Map::is_empty) {
-            faults.push(required(&path.child("selector"), ""));
+            errors.push(required(&path.child("selector"), ""));
         } else if let (Some(selector), Some(template)) = (selector, spec.get("template")) {
             let labels = at(template, &["metadata", "labels"]).unwrap_or(&Value::Null);
             if selector.iter().any(|(key, value)| labels.get(key) != Some(value)) {
                 let at = path.child("template").child("metadata").child("labels");
-                faults.push(invalid(&at, labels.clone(), "`selector` does not match template `labels`"));
+                errors.push(invalid(&at, labels.clone(), "`selector` does not match template `labels`"));
             }
         }
-        template_faults(spec, &path, &mut faults);
-        faults
+        template_errors(spec, &path, &mut errors);
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {

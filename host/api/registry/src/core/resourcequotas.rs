@@ -90,28 +90,28 @@ impl Strategy for ResourceQuotas {
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let (spec, path) = (object.get("spec").unwrap_or(&Value::Null), Path::new("spec"));
-        let mut faults = Vec::new();
-        list_faults(spec.get("hard"), &path.child("hard"), &mut faults);
-        scopes::faults(spec, &path, &mut faults);
-        faults
+        let mut errors = Vec::new();
+        list_errors(spec.get("hard"), &path.child("hard"), &mut errors);
+        scopes::errors(spec, &path, &mut errors);
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let scopes = |quota| items(quota, &["spec", "scopes"]).iter().filter_map(Value::as_str);
         if scopes(new).collect::<BTreeSet<_>>() != scopes(old).collect() {
             let now = at(new, &["spec", "scopes"]).cloned().unwrap_or_default();
-            faults.push(invalid(&Path::new("spec").child("scopes"), now, "field is immutable"));
+            errors.push(invalid(&Path::new("spec").child("scopes"), now, "field is immutable"));
         }
-        faults
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
-        let (path, mut faults) = (Path::new("status"), Vec::new());
+        let (path, mut errors) = (Path::new("status"), Vec::new());
         for key in ["hard", "used"] {
-            list_faults(at(new, &["status", key]), &path.child(key), &mut faults);
+            list_errors(at(new, &["status", key]), &path.child(key), &mut errors);
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -145,20 +145,20 @@ impl Strategy for ResourceQuotas {
     }
 }
 
-fn list_faults(list: Option<&Value>, path: &Path, faults: &mut Vec<Cause>) {
+fn list_errors(list: Option<&Value>, path: &Path, errors: &mut Vec<Cause>) {
     for (name, value) in list.and_then(Value::as_object).unwrap_or(&Map::new()) {
         let path = path.key(name);
         let wrong = names::qualified_name(name);
-        faults.extend(wrong.iter().map(|why| invalid(&path, name.as_str(), why)));
+        errors.extend(wrong.iter().map(|why| invalid(&path, name.as_str(), why)));
         if wrong.is_empty() && !name.contains('/') && !is_standard(name) {
-            faults.push(invalid(&path, name.as_str(), "must be a standard resource for quota"));
+            errors.push(invalid(&path, name.as_str(), "must be a standard resource for quota"));
         }
         let Some(quantity) = value.as_str().and_then(|text| Quantity::parse(text).ok()) else { continue };
         if quantity.signum() < 0 {
-            faults.push(invalid(&path, quantity.to_string(), "must be greater than or equal to 0"));
+            errors.push(invalid(&path, quantity.to_string(), "must be greater than or equal to 0"));
         }
         if is_whole(name) && !quantity.is_integer() {
-            faults.push(invalid(&path, quantity.to_string(), "must be an integer"));
+            errors.push(invalid(&path, quantity.to_string(), "must be an integer"));
         }
     }
 }

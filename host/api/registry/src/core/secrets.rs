@@ -39,18 +39,18 @@ impl Strategy for Secrets {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let mut size = 0;
         for (name, value) in entries(object, "data") {
             let at = Path::new("data").key(name);
-            faults.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+            errors.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
             match STANDARD.decode(value.as_str().unwrap_or_default()) {
                 Ok(bytes) => size += bytes.len(),
-                Err(error) => faults.push(invalid(&at, "<secret contents redacted>", &error.to_string())),
+                Err(error) => errors.push(invalid(&at, "<secret contents redacted>", &error.to_string())),
             }
         }
         if size > MAX_SIZE {
-            faults.push(orlop_apimachinery::field::too_long(&Path::new("data"), MAX_SIZE));
+            errors.push(orlop_apimachinery::field::too_long(&Path::new("data"), MAX_SIZE));
         }
         let data = Path::new("data");
         let needed: &[&str] = match text(object, &["type"]) {
@@ -62,7 +62,7 @@ impl Strategy for Secrets {
                 if at(object, &["metadata", "annotations", "kubernetes.io/service-account.name"]).is_none() {
                     let path =
                         Path::new("metadata").child("annotations").key("kubernetes.io/service-account.name");
-                    faults.push(required(&path, ""));
+                    errors.push(required(&path, ""));
                 }
                 &[]
             }
@@ -80,9 +80,9 @@ impl Strategy for Secrets {
                     .is_ok_and(|value| value.is_object() || value.is_null())
             };
             match object["data"][key].as_str() {
-                None => faults.push(required(&data.key(key), "")),
+                None => errors.push(required(&data.key(key), "")),
                 Some(text) if key.starts_with(".docker") && !is_json(text) => {
-                    faults.push(invalid(
+                    errors.push(invalid(
                         &data.key(key),
                         "<secret contents redacted>",
                         "must be a JSON object",
@@ -91,16 +91,16 @@ impl Strategy for Secrets {
                 Some(_) => {}
             }
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if new.get("type") != old.get("type") {
-            faults.push(invalid(&Path::new("type"), text(new, &["type"]), "field is immutable"));
+            errors.push(invalid(&Path::new("type"), text(new, &["type"]), "field is immutable"));
         }
-        frozen(new, old, &["data"], &mut faults);
-        faults
+        frozen(new, old, &["data"], &mut errors);
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {

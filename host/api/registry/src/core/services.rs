@@ -108,41 +108,41 @@ impl Strategy for Services {
     fn validate(&self, _cx: &Context<'_>, service: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = service.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let kind = text(spec, &["type"]);
         let types = ["ClusterIP", "ExternalName", "LoadBalancer", "NodePort"];
         if !types.contains(&kind) {
-            faults.push(not_supported(&path.child("type"), kind, &types));
+            errors.push(not_supported(&path.child("type"), kind, &types));
         }
         let headless = text(spec, &["clusterIP"]) == "None";
         if items(spec, &["ports"]).is_empty() && !headless && kind != "ExternalName" {
-            faults.push(required(&path.child("ports"), ""));
+            errors.push(required(&path.child("ports"), ""));
         }
         if headless && matches!(kind, "NodePort" | "LoadBalancer") {
             let detail = format!("may not be set to 'None' for {kind} services");
-            faults.push(invalid(&path.child("clusterIPs").index(0), "None", &detail));
+            errors.push(invalid(&path.child("clusterIPs").index(0), "None", &detail));
         }
         if kind == "ExternalName" {
             let name = text(spec, &["externalName"]).trim_end_matches('.');
             if name.is_empty() {
-                faults.push(required(&path.child("externalName"), ""));
+                errors.push(required(&path.child("externalName"), ""));
             } else {
                 let why = names::dns1123_subdomain(&name.to_ascii_lowercase());
-                faults.extend(why.iter().map(|why| invalid(&path.child("externalName"), name, why)));
+                errors.extend(why.iter().map(|why| invalid(&path.child("externalName"), name, why)));
             }
             if !text(spec, &["clusterIP"]).is_empty() {
-                faults.push(forbidden(&path.child("clusterIPs"), "may not be set for ExternalName services"));
+                errors.push(forbidden(&path.child("clusterIPs"), "may not be set for ExternalName services"));
             }
         }
         if let Some(selector) = spec.get("selector").and_then(Value::as_object) {
-            names::check_labels(selector, &path.child("selector"), &mut faults);
+            names::check_labels(selector, &path.child("selector"), &mut errors);
         }
-        affinity_faults(spec, &path, &mut faults);
-        port_faults(spec, kind, &path, &mut faults);
+        affinity_errors(spec, &path, &mut errors);
+        port_errors(spec, kind, &path, &mut errors);
         for (i, address) in items(spec, &["externalIPs"]).iter().enumerate() {
             let address = address.as_str().unwrap_or_default();
             let at = path.child("externalIPs").index(i);
-            faults.extend(names::ip(address).iter().map(|why| invalid(&at, address, why)));
+            errors.extend(names::ip(address).iter().map(|why| invalid(&at, address, why)));
         }
         for (key, applies) in [
             ("internalTrafficPolicy", true),
@@ -150,30 +150,30 @@ impl Strategy for Services {
         ] {
             let policy = text(spec, &[key]);
             if !applies && !policy.is_empty() && items(spec, &["externalIPs"]).is_empty() {
-                faults.push(invalid(
+                errors.push(invalid(
                     &path.child(key),
                     policy,
                     "may only be set for externally-accessible services",
                 ));
             } else if !policy.is_empty() && !["Cluster", "Local"].contains(&policy) {
-                faults.push(not_supported(&path.child(key), policy, &["Cluster", "Local"]));
+                errors.push(not_supported(&path.child(key), policy, &["Cluster", "Local"]));
             }
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let (now, before) = (text(new, &["spec", "clusterIP"]), text(old, &["spec", "clusterIP"]));
         let external = |s: &Value| text(s, &["spec", "type"]) == "ExternalName";
         if now != before && !before.is_empty() && !external(new) && !external(old) {
             let at = Path::new("spec").child("clusterIPs").index(0);
-            faults.push(invalid(&at, now, "may not change once set"));
+            errors.push(invalid(&at, now, "may not change once set"));
         }
         let (now, before) = (&new["spec"], &old["spec"]);
         if now["type"] == "LoadBalancer" && before["type"] == "LoadBalancer" {
             if now["loadBalancerClass"] != before["loadBalancerClass"] {
-                faults.push(invalid(
+                errors.push(invalid(
                     &Path::new("spec.loadBalancerClass"),
                     now["loadBalancerClass"].clone(),
                     "may not change once set",
@@ -184,10 +184,10 @@ impl Strategy for Services {
                 .zip(before.get("healthCheckNodePort"))
                 .is_some_and(|(a, b)| a != b)
             {
-                faults.push(forbidden(&Path::new("spec.healthCheckNodePort"), "field is immutable"));
+                errors.push(forbidden(&Path::new("spec.healthCheckNodePort"), "field is immutable"));
             }
         }
-        faults
+        errors
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, _old: Option<&Value>) -> Vec<String> {
@@ -351,21 +351,21 @@ fn forget_what_has_no_use(new: &mut Value, old: &Value) {
     }
 }
 
-fn affinity_faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn affinity_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let affinity = text(spec, &["sessionAffinity"]);
     if !["None", "ClientIP"].contains(&affinity) {
-        faults.push(not_supported(&path.child("sessionAffinity"), affinity, &["ClientIP", "None"]));
+        errors.push(not_supported(&path.child("sessionAffinity"), affinity, &["ClientIP", "None"]));
     }
     if affinity == "ClientIP" {
         let seconds = number(spec, &["sessionAffinityConfig", "clientIP", "timeoutSeconds"]);
         if !(1..=86_400).contains(&seconds) {
             let at = path.child("sessionAffinityConfig").child("clientIP").child("timeoutSeconds");
-            faults.push(invalid(&at, seconds, "must be greater than 0 and less than 86400"));
+            errors.push(invalid(&at, seconds, "must be greater than 0 and less than 86400"));
         }
     }
 }
 
-fn port_faults(spec: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn port_errors(spec: &Value, kind: &str, path: &Path, errors: &mut Vec<Cause>) {
     let ports = items(spec, &["ports"]);
     let mut known_names = BTreeSet::new();
     let mut known = BTreeSet::new();
@@ -375,29 +375,29 @@ fn port_faults(spec: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>) {
         let name = text(port, &["name"]);
         if name.is_empty() {
             if ports.len() > 1 {
-                faults.push(required(&at.child("name"), ""));
+                errors.push(required(&at.child("name"), ""));
             }
         } else {
-            faults.extend(names::dns1123_label(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+            errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&at.child("name"), name, why)));
             if !known_names.insert(name) {
-                faults.push(duplicate(&at.child("name"), name));
+                errors.push(duplicate(&at.child("name"), name));
             }
         }
         let value = number(port, &["port"]);
-        faults.extend(names::port_number(value).iter().map(|why| invalid(&at.child("port"), value, why)));
+        errors.extend(names::port_number(value).iter().map(|why| invalid(&at.child("port"), value, why)));
         let protocol = text(port, &["protocol"]);
         if !["TCP", "UDP", "SCTP"].contains(&protocol) {
-            faults.push(not_supported(&at.child("protocol"), protocol, &["SCTP", "TCP", "UDP"]));
+            errors.push(not_supported(&at.child("protocol"), protocol, &["SCTP", "TCP", "UDP"]));
         }
         match port.get("targetPort") {
             Some(Value::String(target)) => {
                 let why = names::port_name(target);
-                faults.extend(why.iter().map(|why| invalid(&at.child("targetPort"), target.as_str(), why)));
+                errors.extend(why.iter().map(|why| invalid(&at.child("targetPort"), target.as_str(), why)));
             }
             Some(Value::Number(target)) => {
                 let target = target.as_i64().unwrap_or_default();
                 let why = names::port_number(target);
-                faults.extend(why.iter().map(|why| invalid(&at.child("targetPort"), target, why)));
+                errors.extend(why.iter().map(|why| invalid(&at.child("targetPort"), target, why)));
             }
             _ => {}
         }
@@ -405,15 +405,15 @@ fn port_faults(spec: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>) {
             let mut key = Map::new();
             key.insert("port".into(), value.into());
             key.insert("protocol".into(), protocol.into());
-            faults.push(duplicate(&at, Value::Object(key)));
+            errors.push(duplicate(&at, Value::Object(key)));
         }
         let node_port = number(port, &["nodePort"]);
         if node_port != 0 {
             if matches!(kind, "ClusterIP" | "ExternalName") {
                 let detail = format!("may not be used when `type` is '{kind}'");
-                faults.push(forbidden(&at.child("nodePort"), &detail));
+                errors.push(forbidden(&at.child("nodePort"), &detail));
             } else if !node_ports.insert((protocol, node_port)) {
-                faults.push(duplicate(&at.child("nodePort"), node_port));
+                errors.push(duplicate(&at.child("nodePort"), node_port));
             }
         }
     }

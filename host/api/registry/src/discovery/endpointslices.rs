@@ -2,7 +2,7 @@
 //!
 //! Source: `ValidateEndpointSlice`, `printEndpointSlice`.
 
-use crate::core::endpoints::{port_faults, shortened};
+use crate::core::endpoints::{port_errors, shortened};
 use crate::json::{items, objects, set_default, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, at, name_cell};
 use orlop_apimachinery::field::{Path, invalid, not_supported, required, too_many};
@@ -14,8 +14,8 @@ use serde_json::Value;
 #[derive(Debug)]
 pub(crate) struct EndpointSlices;
 
-const MOST_ENDPOINTS: usize = 1000;
-const MOST_PORTS: usize = 20_000;
+const MAX_ENDPOINTS: usize = 1000;
+const MAX_PORTS: usize = 20_000;
 
 impl Strategy for EndpointSlices {
     fn generation_rule(&self) -> GenerationRule {
@@ -31,50 +31,50 @@ impl Strategy for EndpointSlices {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let kind = text(object, &["addressType"]);
         let kinds = ["FQDN", "IPv4", "IPv6"];
         if kind.is_empty() {
-            faults.push(required(&Path::new("addressType"), ""));
+            errors.push(required(&Path::new("addressType"), ""));
         } else if !kinds.contains(&kind) {
-            faults.push(not_supported(&Path::new("addressType"), kind, &kinds));
+            errors.push(not_supported(&Path::new("addressType"), kind, &kinds));
         }
         let endpoints = items(object, &["endpoints"]);
-        if endpoints.len() > MOST_ENDPOINTS {
-            faults.push(too_many(&Path::new("endpoints"), endpoints.len(), MOST_ENDPOINTS));
+        if endpoints.len() > MAX_ENDPOINTS {
+            errors.push(too_many(&Path::new("endpoints"), endpoints.len(), MAX_ENDPOINTS));
         }
         for (i, endpoint) in endpoints.iter().enumerate() {
             let path = Path::new("endpoints").index(i).child("addresses");
             let addresses = items(endpoint, &["addresses"]);
             if addresses.is_empty() {
-                faults.push(required(&path, "must contain at least 1 address"));
+                errors.push(required(&path, "must contain at least 1 address"));
             }
             for (j, address) in addresses.iter().enumerate() {
                 let address = address.as_str().unwrap_or_default();
                 let why = if kind == "FQDN" { names::dns1123_subdomain(address) } else { names::ip(address) };
-                faults.extend(why.iter().map(|why| invalid(&path.index(j), address, why)));
+                errors.extend(why.iter().map(|why| invalid(&path.index(j), address, why)));
             }
         }
         let ports = items(object, &["ports"]);
-        if ports.len() > MOST_PORTS {
-            faults.push(too_many(&Path::new("ports"), ports.len(), MOST_PORTS));
+        if ports.len() > MAX_PORTS {
+            errors.push(too_many(&Path::new("ports"), ports.len(), MAX_PORTS));
         }
         for (i, port) in ports.iter().enumerate() {
-            port_faults(port, false, &Path::new("ports").index(i), &mut faults);
+            port_errors(port, false, &Path::new("ports").index(i), &mut errors);
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if new.get("addressType") != old.get("addressType") {
-            faults.push(invalid(
+            errors.push(invalid(
                 &Path::new("addressType"),
                 text(new, &["addressType"]),
                 "field is immutable",
             ));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

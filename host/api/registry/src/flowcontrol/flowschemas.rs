@@ -1,6 +1,6 @@
 //! `flowschemas`: which level a request is of, and which flow.
 
-use super::{condition_faults, flow_schemas};
+use super::{condition_errors, flow_schemas};
 use crate::json::{items, object, set_default, text};
 use crate::{
     AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, at, keep_all_but_status,
@@ -43,11 +43,11 @@ impl Strategy for FlowSchemas {
     }
 
     fn validate(&self, _cx: &Context<'_>, schema: &Value) -> Vec<Cause> {
-        faults(schema)
+        errors(schema)
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
-        condition_faults(new)
+        condition_errors(new)
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -87,7 +87,7 @@ impl Strategy for FlowSchemas {
     }
 }
 
-pub(super) fn faults(schema: &Value) -> Vec<Cause> {
+pub(super) fn errors(schema: &Value) -> Vec<Cause> {
     let mut out = Vec::new();
     let (name, path) = (text(schema, &["metadata", "name"]), Path::new("spec"));
     let precedence = at(schema, &["spec", "matchingPrecedence"]).and_then(Value::as_i64).unwrap_or(0);
@@ -116,7 +116,7 @@ pub(super) fn faults(schema: &Value) -> Vec<Cause> {
         out.extend(names::dns1123_subdomain(level).iter().map(|why| invalid(&here, level, why)));
     }
     for (i, rule) in items(schema, &["spec", "rules"]).iter().enumerate() {
-        rule_faults(rule, &path.child("rules").index(i), &mut out);
+        rule_errors(rule, &path.child("rules").index(i), &mut out);
     }
     let fixed = flow_schemas().into_iter().take(2).find(|fixed| text(fixed, &["metadata", "name"]) == name);
     if fixed.is_some_and(|fixed| fixed.get("spec") != schema.get("spec")) {
@@ -126,13 +126,13 @@ pub(super) fn faults(schema: &Value) -> Vec<Cause> {
     out
 }
 
-fn rule_faults(rule: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn rule_errors(rule: &Value, path: &Path, out: &mut Vec<Cause>) {
     let subjects = items(rule, &["subjects"]);
     if subjects.is_empty() {
         out.push(required(&path.child("subjects"), "subjects must contain at least one value"));
     }
     for (i, subject) in subjects.iter().enumerate() {
-        subject_faults(subject, &path.child("subjects").index(i), out);
+        subject_errors(subject, &path.child("subjects").index(i), out);
     }
     let (resources, others) = (items(rule, &["resourceRules"]), items(rule, &["nonResourceRules"]));
     if resources.is_empty() && others.is_empty() {
@@ -166,7 +166,7 @@ fn rule_faults(rule: &Value, path: &Path, out: &mut Vec<Cause>) {
         let missing = Some("nonResourceURLs must contain at least one value");
         if list(rule, "nonResourceURLs", &here, missing, "other non-resource URLs", out) {
             for (i, url) in items(rule, &["nonResourceURLs"]).iter().enumerate() {
-                url_faults(url.as_str().unwrap_or_default(), &here.child("nonResourceURLs").index(i), out);
+                url_errors(url.as_str().unwrap_or_default(), &here.child("nonResourceURLs").index(i), out);
             }
         }
     }
@@ -204,7 +204,7 @@ fn list(
     false
 }
 
-fn url_faults(url: &str, path: &Path, out: &mut Vec<Cause>) {
+fn url_errors(url: &str, path: &Path, out: &mut Vec<Cause>) {
     let why = match url {
         "" => "must not be empty",
         "/" => return,
@@ -220,7 +220,7 @@ fn url_faults(url: &str, path: &Path, out: &mut Vec<Cause>) {
     out.push(invalid(path, url, why));
 }
 
-fn subject_faults(subject: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn subject_errors(subject: &Value, path: &Path, out: &mut Vec<Cause>) {
     let kinds = [("Group", "group"), ("ServiceAccount", "serviceAccount"), ("User", "user")];
     let kind = text(subject, &["kind"]);
     let Some((_, own)) = kinds.iter().find(|(known, _)| *known == kind) else {

@@ -1,6 +1,6 @@
 //! `prioritylevelconfigurations`: how much of the server a level has, and what becomes of those who want more.
 
-use super::{condition_faults, priority_levels};
+use super::{condition_errors, priority_levels};
 use crate::json::{object, set_default, text};
 use crate::{
     AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, at, keep_all_but_status,
@@ -10,7 +10,7 @@ use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported, require
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value};
 
-const MOST_QUEUES: i64 = 10_000_000;
+const MAX_QUEUES: i64 = 10_000_000;
 /// Bits of the hash by which a flow gets its hand.
 const HASH_BITS: i64 = 60;
 
@@ -56,11 +56,11 @@ impl Strategy for PriorityLevelConfigurations {
     }
 
     fn validate(&self, _cx: &Context<'_>, level: &Value) -> Vec<Cause> {
-        faults(level)
+        errors(level)
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
-        condition_faults(new)
+        condition_errors(new)
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -108,7 +108,7 @@ fn number(value: &Value, key: &str) -> i64 {
     value.get(key).and_then(Value::as_i64).unwrap_or(0)
 }
 
-pub(super) fn faults(level: &Value) -> Vec<Cause> {
+pub(super) fn errors(level: &Value) -> Vec<Cause> {
     let mut out = Vec::new();
     let (name, path) = (text(level, &["metadata", "name"]), Path::new("spec"));
     let kind = text(level, &["spec", "type"]);
@@ -130,7 +130,7 @@ pub(super) fn faults(level: &Value) -> Vec<Cause> {
             }
             match limited {
                 None => out.push(required(&path.child("limited"), "must not be empty when type is Limited")),
-                Some(limited) => limited_faults(limited, &path.child("limited"), &mut out),
+                Some(limited) => limited_errors(limited, &path.child("limited"), &mut out),
             }
         }
         (other, ..) => out.push(not_supported(&path.child("type"), other, &["Exempt", "Limited"])),
@@ -155,7 +155,7 @@ fn shares(part: &Value, path: &Path, out: &mut Vec<Cause>) {
     }
 }
 
-fn limited_faults(limited: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn limited_errors(limited: &Value, path: &Path, out: &mut Vec<Cause>) {
     shares(limited, path, out);
     let borrowing = number(limited, "borrowingLimitPercent");
     if borrowing < 0 {
@@ -174,12 +174,12 @@ fn limited_faults(limited: &Value, path: &Path, out: &mut Vec<Cause>) {
             let why = "must not be empty if limited.limitResponse.type is Limited";
             out.push(required(&here.child("queuing"), why));
         }
-        ("Queue", Some(queuing)) => queuing_faults(queuing, &here.child("queuing"), out),
+        ("Queue", Some(queuing)) => queuing_errors(queuing, &here.child("queuing"), out),
         (other, _) => out.push(not_supported(&here.child("type"), other, &["Queue", "Reject"])),
     }
 }
 
-fn queuing_faults(queuing: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn queuing_errors(queuing: &Value, path: &Path, out: &mut Vec<Cause>) {
     let mut fault = |key: &str, value: i64, why: &str| out.push(invalid(&path.child(key), value, why));
     let [length, queues, hand] = ["queueLengthLimit", "queues", "handSize"].map(|key| number(queuing, key));
     if length <= 0 {
@@ -187,8 +187,8 @@ fn queuing_faults(queuing: &Value, path: &Path, out: &mut Vec<Cause>) {
     }
     if queues <= 0 {
         fault("queues", queues, "must be positive");
-    } else if queues > MOST_QUEUES {
-        fault("queues", queues, &format!("must not be greater than {MOST_QUEUES}"));
+    } else if queues > MAX_QUEUES {
+        fault("queues", queues, &format!("must not be greater than {MAX_QUEUES}"));
     }
     if hand <= 0 {
         fault("handSize", hand, "must be positive");

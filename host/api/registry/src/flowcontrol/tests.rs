@@ -2,8 +2,8 @@ use super::{flow_schemas, flowschemas, priority_levels, prioritylevelconfigurati
 use crate::{Strategy, at};
 use serde_json::{Value, json};
 
-fn found(faults: Vec<orlop_apimachinery::status::Cause>) -> Vec<String> {
-    faults.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
+fn found(errors: Vec<orlop_apimachinery::status::Cause>) -> Vec<String> {
+    errors.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
 }
 
 #[test]
@@ -12,7 +12,7 @@ fn what_every_cluster_has_is_valid_and_complete() {
         let before = schema.clone();
         flowschemas::FlowSchemas.default(&mut schema);
         assert_eq!(schema, before);
-        assert_eq!(found(flowschemas::faults(&schema)), [""; 0]);
+        assert_eq!(found(flowschemas::errors(&schema)), [""; 0]);
         let level = at(&schema, &["spec", "priorityLevelConfiguration", "name"]).unwrap();
         assert!(priority_levels().iter().any(|known| known["metadata"]["name"] == *level), "{level}");
     }
@@ -20,33 +20,33 @@ fn what_every_cluster_has_is_valid_and_complete() {
         let before = level.clone();
         prioritylevelconfigurations::PriorityLevelConfigurations.default(&mut level);
         assert_eq!(level, before);
-        assert_eq!(found(prioritylevelconfigurations::faults(&level)), [""; 0]);
+        assert_eq!(found(prioritylevelconfigurations::errors(&level)), [""; 0]);
     }
 }
 
 #[test]
 fn schemas_are_refused_in_upstreams_words() {
-    let faults = |change: fn(&mut Value)| {
+    let errors = |change: fn(&mut Value)| {
         let mut schema = flow_schemas().remove(2);
         schema["metadata"]["name"] = "mine".into();
         change(&mut schema["spec"]);
-        found(flowschemas::faults(&schema))
+        found(flowschemas::errors(&schema))
     };
     assert_eq!(
-        faults(|spec| spec["matchingPrecedence"] = 1.into()),
+        errors(|spec| spec["matchingPrecedence"] = 1.into()),
         [
             "spec.matchingPrecedence: Invalid value: 1: only the schema named 'exempt' may have matchingPrecedence 1"
         ]
     );
     assert_eq!(
-        faults(|spec| spec["rules"][0]["subjects"] = json!([{"kind": "User", "group": {"name": "g"}}])),
+        errors(|spec| spec["rules"][0]["subjects"] = json!([{"kind": "User", "group": {"name": "g"}}])),
         [
             "spec.rules[0].subjects[0].user: Required value: user is required when subject kind is 'User'",
             "spec.rules[0].subjects[0].group: Forbidden: group is forbidden when subject kind is not 'Group'",
         ]
     );
     assert_eq!(
-        faults(
+        errors(
             |spec| spec["rules"][0]["nonResourceRules"][0]["nonResourceURLs"] = json!(["a", "/b/*", "/c*"])
         ),
         [
@@ -56,25 +56,25 @@ fn schemas_are_refused_in_upstreams_words() {
     );
     let mut fixed = flow_schemas().remove(0);
     fixed["spec"]["rules"][0]["subjects"][0]["group"]["name"] = "others".into();
-    let why = found(flowschemas::faults(&fixed));
+    let why = found(flowschemas::errors(&fixed));
     assert!(why[0].ends_with("spec of 'exempt' must equal the fixed value"), "{why:?}");
 }
 
 #[test]
 fn a_hand_must_fit_into_the_hash() {
-    let faults = |queues: i64, hand: i64| {
+    let errors = |queues: i64, hand: i64| {
         let mut level = priority_levels().remove(2);
         level["spec"]["limited"]["limitResponse"]["queuing"] =
             json!({"queues": queues, "handSize": hand, "queueLengthLimit": 50});
-        found(prioritylevelconfigurations::faults(&level))
+        found(prioritylevelconfigurations::errors(&level))
     };
-    assert_eq!(faults(512, 6), [""; 0]);
+    assert_eq!(errors(512, 6), [""; 0]);
     let path = "spec.limited.limitResponse.queuing.handSize: Invalid value";
     assert_eq!(
-        faults(512, 8),
+        errors(512, 8),
         [format!(
             "{path}: 8: required entropy bits of deckSize 512 and handSize 8 should not be greater than 60"
         )]
     );
-    assert_eq!(faults(4, 5), [format!("{path}: 5: should not be greater than queues (4)")]);
+    assert_eq!(errors(4, 5), [format!("{path}: 5: should not be greater than queues (4)")]);
 }

@@ -68,7 +68,7 @@ fn without_zeros(address: &str) -> Option<String> {
 }
 
 /// Why a new field may not hold this text.
-pub(super) fn faults(text: &str) -> Option<&'static str> {
+pub(super) fn errors(text: &str) -> Option<&'static str> {
     let Some(network) = parse(text) else { return Some(INVALID) };
     let (address, bits) = text.split_once('/')?;
     if address.parse::<Ipv6Addr>().is_ok_and(|ip| ip.to_ipv4_mapped().is_some()) {
@@ -102,7 +102,7 @@ mod tests {
             ("10.9.8.7/24", Some("must not have bits set beyond the prefix length")),
             ("2001:db8::1/64", Some("must not have bits set beyond the prefix length")),
         ] {
-            assert_eq!(faults(text), expected, "{text}");
+            assert_eq!(errors(text), expected, "{text}");
         }
     }
 

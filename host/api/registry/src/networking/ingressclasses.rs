@@ -32,22 +32,22 @@ impl Strategy for IngressClasses {
 
     fn validate(&self, _cx: &Context<'_>, class: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
-        let mut faults = Vec::new();
-        controller(text(class, &["spec", "controller"]), &path.child("controller"), &mut faults);
+        let mut errors = Vec::new();
+        controller(text(class, &["spec", "controller"]), &path.child("controller"), &mut errors);
         if let Some(given) = at(class, &["spec", "parameters"]).filter(|given| given.is_object()) {
-            parameters(given, &path.child("parameters"), &mut faults);
+            parameters(given, &path.child("parameters"), &mut errors);
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
         const CONTROLLER: &[&str] = &["spec", "controller"];
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if text(new, CONTROLLER) != text(old, CONTROLLER) {
             let path = Path::new("spec").child("controller");
-            faults.insert(0, invalid(&path, text(new, CONTROLLER), "field is immutable"));
+            errors.insert(0, invalid(&path, text(new, CONTROLLER), "field is immutable"));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -80,48 +80,48 @@ impl Strategy for IngressClasses {
 }
 
 /// `example.com/ingress-controller`
-fn controller(name: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn controller(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     if name.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
         return;
     }
     if name.len() > CONTROLLER_MAX {
-        faults.push(too_long(path, CONTROLLER_MAX));
+        errors.push(too_long(path, CONTROLLER_MAX));
     }
     let is_http = |c: u8| c.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&c);
     match name.split_once('/') {
         Some((host, rest)) if !host.is_empty() && !rest.is_empty() => {
-            faults.extend(names::dns1123_subdomain(host).iter().map(|why| invalid(path, host, why)));
+            errors.extend(names::dns1123_subdomain(host).iter().map(|why| invalid(path, host, why)));
             if !rest.bytes().all(is_http) {
                 let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                faults.push(invalid(path, rest, detail));
+                errors.push(invalid(path, rest, detail));
             }
         }
         _ => {
             let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-            faults.push(invalid(path, name, detail));
+            errors.push(invalid(path, name, detail));
         }
     }
 }
 
-fn parameters(given: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    reference(given, path, faults);
+fn parameters(given: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    reference(given, path, errors);
     let part = |key: &str| given.get(key).and_then(Value::as_str);
     let at = path.child("namespace");
     match (part("scope"), part("namespace")) {
-        (None, _) => faults.push(required(&path.child("scope"), "")),
+        (None, _) => errors.push(required(&path.child("scope"), "")),
         (Some("Namespace"), None) => {
-            faults.push(required(&at, "`parameters.scope` is set to 'Namespace'"));
+            errors.push(required(&at, "`parameters.scope` is set to 'Namespace'"));
         }
         (Some("Namespace"), Some(namespace)) => {
-            faults.extend(names::dns1123_label(namespace).iter().map(|why| invalid(&at, namespace, why)));
+            errors.extend(names::dns1123_label(namespace).iter().map(|why| invalid(&at, namespace, why)));
         }
         (Some("Cluster"), Some(_)) => {
-            faults.push(forbidden(&at, "`parameters.scope` is set to 'Cluster'"));
+            errors.push(forbidden(&at, "`parameters.scope` is set to 'Cluster'"));
         }
         (Some("Cluster"), None) => {}
         (Some(other), _) => {
-            faults.push(not_supported(&path.child("scope"), other, &["Cluster", "Namespace"]));
+            errors.push(not_supported(&path.child("scope"), other, &["Cluster", "Namespace"]));
         }
     }
 }
@@ -144,8 +144,8 @@ mod tests {
         class
     }
 
-    fn said(faults: Vec<Cause>) -> Vec<String> {
-        faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+    fn said(errors: Vec<Cause>) -> Vec<String> {
+        errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
     }
 
     #[test]

@@ -45,15 +45,15 @@ impl Strategy for Ingresses {
     }
 
     fn validate(&self, _cx: &Context<'_>, ingress: &Value) -> Vec<Cause> {
-        validation::faults(ingress, None)
+        validation::errors(ingress, None)
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        validation::faults(new, Some(old))
+        validation::errors(new, Some(old))
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        validation::status_faults(new, old)
+        validation::status_errors(new, old)
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {

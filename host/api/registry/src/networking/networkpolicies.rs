@@ -49,32 +49,32 @@ impl Strategy for NetworkPolicies {
     fn validate(&self, _cx: &Context<'_>, policy: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = policy.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if let Some(selector) = at(spec, &["podSelector"]) {
-            label_selector(selector, &path.child("podSelector"), &mut faults);
+            label_selector(selector, &path.child("podSelector"), &mut errors);
         }
         for (rules, peers) in RULES {
             for (i, rule) in items(spec, &[rules]).iter().enumerate() {
                 let path = path.child(rules).index(i);
                 for (j, one) in items(rule, &["ports"]).iter().enumerate() {
-                    port(one, &path.child("ports").index(j), &mut faults);
+                    port(one, &path.child("ports").index(j), &mut errors);
                 }
                 for (j, one) in items(rule, &[peers]).iter().enumerate() {
-                    peer(one, &path.child(peers).index(j), &mut faults);
+                    peer(one, &path.child(peers).index(j), &mut errors);
                 }
             }
         }
         let (types, path) = (items(spec, &["policyTypes"]), path.child("policyTypes"));
         if types.len() > TYPES.len() {
-            faults.push(invalid(&path, types.to_vec(), "may not specify more than two policyTypes"));
-            return faults;
+            errors.push(invalid(&path, types.to_vec(), "may not specify more than two policyTypes"));
+            return errors;
         }
         for (i, one) in types.iter().enumerate() {
             if !one.as_str().is_some_and(|one| TYPES.contains(&one)) {
-                faults.push(not_supported(&path.index(i), one.clone(), &TYPES));
+                errors.push(not_supported(&path.index(i), one.clone(), &TYPES));
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -93,72 +93,72 @@ impl Strategy for NetworkPolicies {
     }
 }
 
-fn port(port: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn port(port: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let protocol = text(port, &["protocol"]);
     if !PROTOCOLS.contains(&protocol) {
-        faults.push(not_supported(&path.child("protocol"), protocol, &PROTOCOLS));
+        errors.push(not_supported(&path.child("protocol"), protocol, &PROTOCOLS));
     }
     let (at, end_at) = (path.child("port"), path.child("endPort"));
     let end = port.get("endPort").and_then(Value::as_i64);
     match port.get("port").filter(|port| !port.is_null()) {
         Some(Value::String(name)) => {
             if let Some(end) = end {
-                faults.push(invalid(&end_at, end, "may not be specified when `port` is non-numeric"));
+                errors.push(invalid(&end_at, end, "may not be specified when `port` is non-numeric"));
             }
-            faults.extend(names::port_name(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+            errors.extend(names::port_name(name).iter().map(|why| invalid(&at, name.as_str(), why)));
         }
         Some(number) => {
             let number = number.as_i64().unwrap_or_default();
-            faults.extend(names::port_number(number).iter().map(|why| invalid(&at, number, why)));
+            errors.extend(names::port_number(number).iter().map(|why| invalid(&at, number, why)));
             if let Some(end) = end {
                 if end < number {
-                    faults.push(invalid(&end_at, number, "must be greater than or equal to `port`"));
+                    errors.push(invalid(&end_at, number, "must be greater than or equal to `port`"));
                 }
-                faults.extend(names::port_number(end).iter().map(|why| invalid(&end_at, end, why)));
+                errors.extend(names::port_number(end).iter().map(|why| invalid(&end_at, end, why)));
             }
         }
         None => {
             if let Some(end) = end {
-                faults.push(invalid(&end_at, end, "may not be specified when `port` is not specified"));
+                errors.push(invalid(&end_at, end, "may not be specified when `port` is not specified"));
             }
         }
     }
 }
 
-fn peer(peer: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn peer(peer: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let given = |key: &str| peer.get(key).filter(|value| !value.is_null());
     let mut selectors = 0;
     for key in ["podSelector", "namespaceSelector"] {
         if let Some(selector) = given(key) {
             selectors += 1;
-            label_selector(selector, &path.child(key), faults);
+            label_selector(selector, &path.child(key), errors);
         }
     }
     match given("ipBlock") {
-        None if selectors == 0 => faults.push(required(path, "must specify a peer")),
+        None if selectors == 0 => errors.push(required(path, "must specify a peer")),
         None => {}
         Some(block) => {
-            ip_block(block, &path.child("ipBlock"), faults);
+            ip_block(block, &path.child("ipBlock"), errors);
             if selectors > 0 {
-                faults.push(forbidden(path, "may not specify both ipBlock and another peer"));
+                errors.push(forbidden(path, "may not specify both ipBlock and another peer"));
             }
         }
     }
 }
 
-fn ip_block(block: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn ip_block(block: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let (range, at) = (text(block, &["cidr"]), path.child("cidr"));
     if range.is_empty() {
-        faults.push(required(&at, ""));
+        errors.push(required(&at, ""));
         return;
     }
-    faults.extend(cidr::faults(range).map(|why| invalid(&at, range, why)));
+    errors.extend(cidr::errors(range).map(|why| invalid(&at, range, why)));
     let Some(range) = cidr::parse(range) else { return };
     for (i, except) in items(block, &["except"]).iter().enumerate() {
         let (except, at) = (except.as_str().unwrap_or_default(), path.child("except").index(i));
-        faults.extend(cidr::faults(except).map(|why| invalid(&at, except, why)));
+        errors.extend(cidr::errors(except).map(|why| invalid(&at, except, why)));
         if cidr::parse(except).is_some_and(|except| !range.contains_strictly(except)) {
-            faults.push(invalid(&at, except, "must be a strict subset of `cidr`"));
+            errors.push(invalid(&at, except, "must be a strict subset of `cidr`"));
         }
     }
 }
@@ -180,8 +180,8 @@ mod tests {
     }
 
     fn said(spec: Value) -> Vec<String> {
-        let faults = with(|cx| NetworkPolicies.validate(cx, &policy(spec)));
-        faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+        let errors = with(|cx| NetworkPolicies.validate(cx, &policy(spec)));
+        errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
     }
 
     #[test]

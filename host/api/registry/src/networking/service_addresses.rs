@@ -43,7 +43,7 @@ impl Strategy for ServiceCidrs {
     }
 
     fn validate(&self, _cx: &Context<'_>, range: &Value) -> Vec<Cause> {
-        range_faults(range)
+        range_errors(range)
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
@@ -55,12 +55,12 @@ impl Strategy for ServiceCidrs {
             return vec![invalid(&path, now.to_vec(), IMMUTABLE)];
         }
         let pairs = now.iter().zip(before).enumerate().filter(|(_, (now, before))| now != before);
-        let mut faults: Vec<Cause> =
+        let mut errors: Vec<Cause> =
             pairs.map(|(i, (now, _))| invalid(&path.index(i), now.clone(), IMMUTABLE)).collect();
         if grows {
-            faults.extend(range_faults(new));
+            errors.extend(range_errors(new));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -82,7 +82,7 @@ impl Strategy for ServiceCidrs {
     }
 }
 
-fn range_faults(range: &Value) -> Vec<Cause> {
+fn range_errors(range: &Value) -> Vec<Cause> {
     let path = Path::new("spec").child("cidrs");
     let ranges = items(range, &["spec", "cidrs"]);
     if ranges.is_empty() {
@@ -92,17 +92,17 @@ fn range_faults(range: &Value) -> Vec<Cause> {
         return vec![invalid(&path, ranges.to_vec(), "may only hold up to 2 values")];
     }
     let texts: Vec<&str> = ranges.iter().map(|range| range.as_str().unwrap_or_default()).collect();
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for (i, text) in texts.iter().enumerate() {
-        faults.extend(names::cidr(text).iter().map(|why| invalid(&path.index(i), *text, why)));
+        errors.extend(names::cidr(text).iter().map(|why| invalid(&path.index(i), *text, why)));
     }
-    if let ([one, other], true) = (texts.as_slice(), faults.is_empty())
+    if let ([one, other], true) = (texts.as_slice(), errors.is_empty())
         && one.contains(':') == other.contains(':')
     {
         let why = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
-        faults.push(invalid(&path, ranges.to_vec(), why));
+        errors.push(invalid(&path, ranges.to_vec(), why));
     }
-    faults
+    errors
 }
 
 impl Strategy for IpAddresses {
@@ -115,40 +115,40 @@ impl Strategy for IpAddresses {
     }
 
     fn validate(&self, _cx: &Context<'_>, address: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let name = text(address, &["metadata", "name"]);
         if name.parse::<IpAddr>().ok().is_none_or(|ip| ip.to_string() != name) {
             let path = Path::new("metadata").child("name");
-            faults.push(invalid(&path, name, "must be an IP address in canonical form"));
+            errors.push(invalid(&path, name, "must be an IP address in canonical form"));
         }
         let path = Path::new("spec").child("parentRef");
         let parent = address.pointer("/spec/parentRef").unwrap_or(&Value::Null);
         if !parent.is_object() {
-            faults.push(required(&path, ""));
-            return faults;
+            errors.push(required(&path, ""));
+            return errors;
         }
         let group = text(parent, &["group"]);
         if !group.is_empty() {
             let found = names::dns1123_subdomain(group);
-            faults.extend(found.iter().map(|why| invalid(&path.child("group"), group, why)));
+            errors.extend(found.iter().map(|why| invalid(&path.child("group"), group, why)));
         }
         for (key, is_required) in [("resource", true), ("name", true), ("namespace", false)] {
             let (value, path) = (text(parent, &[key]), path.child(key));
             if value.is_empty() && is_required {
-                faults.push(required(&path, ""));
+                errors.push(required(&path, ""));
             }
-            faults.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
+            errors.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let parent = |address: &Value| address.pointer("/spec/parentRef").cloned().unwrap_or_default();
         if parent(new) != parent(old) {
-            faults.push(invalid(&Path::new("spec").child("parentRef"), parent(new), IMMUTABLE));
+            errors.push(invalid(&Path::new("spec").child("parentRef"), parent(new), IMMUTABLE));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

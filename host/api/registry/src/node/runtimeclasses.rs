@@ -18,28 +18,28 @@ impl Strategy for RuntimeClasses {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let handler = text(object, &["handler"]);
         let why = names::dns1123_label(handler);
-        let mut faults: Vec<Cause> =
+        let mut errors: Vec<Cause> =
             why.iter().map(|why| invalid(&Path::new("handler"), handler, why)).collect();
         if let Some(fixed) = at(object, &["overhead", "podFixed"]) {
             let overhead = json!({"resources": {"limits": fixed}});
-            resources(&overhead, &Path::new("overhead"), &mut faults);
+            resources(&overhead, &Path::new("overhead"), &mut errors);
         }
         if let Some(scheduling) = object.get("scheduling").filter(|s| s.is_object()) {
             let path = Path::new("scheduling");
             if let Some(selector) = scheduling.get("nodeSelector").and_then(Value::as_object) {
-                names::check_labels(selector, &path.child("nodeSelector"), &mut faults);
+                names::check_labels(selector, &path.child("nodeSelector"), &mut errors);
             }
-            tolerations(scheduling, &path, &mut faults);
+            tolerations(scheduling, &path, &mut errors);
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if new.get("handler") != old.get("handler") {
-            faults.push(invalid(&Path::new("handler"), text(new, &["handler"]), "field is immutable"));
+            errors.push(invalid(&Path::new("handler"), text(new, &["handler"]), "field is immutable"));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

@@ -16,37 +16,37 @@ const MAX_SIZE: i64 = 1000;
 /// A dash and five letters follow it in the names of its machines.
 const MAX_GROUP_NAME: usize = names::LABEL_MAX - 6;
 
-fn each(path: &Path, value: &str, why: &[String], faults: &mut Vec<Cause>) {
-    faults.extend(why.iter().map(|why| invalid(path, value, why)));
+fn each(path: &Path, value: &str, why: &[String], errors: &mut Vec<Cause>) {
+    errors.extend(why.iter().map(|why| invalid(path, value, why)));
 }
 
 /// The name becomes that of a host.
 fn check(object: &Value, spec: &Value, path: &Path) -> Vec<Cause> {
-    let (mut faults, name) = (Vec::new(), text(object, &["metadata", "name"]));
-    each(&Path::new("metadata").child("name"), name, &names::dns1123_label(name), &mut faults);
+    let (mut errors, name) = (Vec::new(), text(object, &["metadata", "name"]));
+    each(&Path::new("metadata").child("name"), name, &names::dns1123_label(name), &mut errors);
     match text(spec, &["cloud"]) {
-        "" => faults.push(required(&path.child("cloud"), "the name of a Plugin of the kind cloud")),
-        cloud => each(&path.child("cloud"), cloud, &names::dns1123_label(cloud), &mut faults),
+        "" => errors.push(required(&path.child("cloud"), "the name of a Plugin of the kind cloud")),
+        cloud => each(&path.child("cloud"), cloud, &names::dns1123_label(cloud), &mut errors),
     }
     if spec.get("parameters").is_some_and(|it| !it.is_object()) {
-        faults.push(invalid(&path.child("parameters"), "<value>", "must be an object"));
+        errors.push(invalid(&path.child("parameters"), "<value>", "must be an object"));
     }
     if text(spec, &["userData"]).len() > MAX_USER_DATA {
-        faults.push(too_long(&path.child("userData"), MAX_USER_DATA));
+        errors.push(too_long(&path.child("userData"), MAX_USER_DATA));
     }
     if let Some(labels) = spec["labels"].as_object() {
-        names::check_labels(labels, &path.child("labels"), &mut faults);
+        names::check_labels(labels, &path.child("labels"), &mut errors);
     }
     for (i, taint) in items(spec, &["taints"]).iter().enumerate() {
         let at = path.child("taints").index(i);
         let [key, value, effect] = ["key", "value", "effect"].map(|field| text(taint, &[field]));
-        names::check_label_name(key, &at.child("key"), &mut faults);
-        each(&at.child("value"), value, &names::label_value(value), &mut faults);
+        names::check_label_name(key, &at.child("key"), &mut errors);
+        each(&at.child("value"), value, &names::label_value(value), &mut errors);
         if !EFFECTS.contains(&effect) {
-            faults.push(not_supported(&at.child("effect"), effect, &EFFECTS));
+            errors.push(not_supported(&at.child("effect"), effect, &EFFECTS));
         }
     }
-    faults
+    errors
 }
 
 /// The strategy of instances.
@@ -122,12 +122,12 @@ impl Strategy for NodeGroups {
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let (spec, path) = (&object["spec"], Path::new("spec"));
-        let mut faults = check(object, &spec["template"], &path.child("template"));
+        let mut errors = check(object, &spec["template"], &path.child("template"));
         if text(object, &["metadata", "name"]).len() > MAX_GROUP_NAME {
-            faults.push(too_long(&Path::new("metadata").child("name"), MAX_GROUP_NAME));
+            errors.push(too_long(&Path::new("metadata").child("name"), MAX_GROUP_NAME));
         }
         if spec["maxSize"].is_null() {
-            faults.push(required(&path.child("maxSize"), "how many machines it may have at most"));
+            errors.push(required(&path.child("maxSize"), "how many machines it may have at most"));
         }
         for (field, least, most) in [
             ("minSize", 0, MAX_SIZE),
@@ -137,7 +137,7 @@ impl Strategy for NodeGroups {
             ("maxNodeProvisionSeconds", 1, 86_400),
         ] {
             if let Some(value) = spec[field].as_i64().filter(|value| !(least..=most).contains(value)) {
-                faults.push(invalid(
+                errors.push(invalid(
                     &path.child(field),
                     value,
                     &format!("must be between {least} and {most}"),
@@ -146,15 +146,15 @@ impl Strategy for NodeGroups {
         }
         let (allocatable, at) = (&spec["allocatable"], path.child("allocatable"));
         for resource in ["cpu", "memory"].into_iter().filter(|resource| allocatable[resource].is_null()) {
-            faults.push(required(&at.key(resource), "what one machine has for pods"));
+            errors.push(required(&at.key(resource), "what one machine has for pods"));
         }
         for (resource, amount) in allocatable.as_object().into_iter().flatten() {
             let written = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
             if !Quantity::parse(&written).is_ok_and(|amount| amount.signum() >= 0) {
-                faults.push(invalid(&at.key(resource), written, "must be a quantity, such as 2 or 4Gi"));
+                errors.push(invalid(&at.key(resource), written, "must be a quantity, such as 2 or 4Gi"));
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

@@ -39,37 +39,37 @@ impl Strategy for PluginRevisions {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
         let plugin = text(spec, &["plugin"]);
         if plugin.is_empty() {
-            faults.push(required(&path.child("plugin"), "the name of the Plugin"));
+            errors.push(required(&path.child("plugin"), "the name of the Plugin"));
         } else {
             let why = names::dns1123_subdomain(plugin);
-            faults.extend(why.iter().map(|why| invalid(&path.child("plugin"), plugin, why)));
+            errors.extend(why.iter().map(|why| invalid(&path.child("plugin"), plugin, why)));
         }
         let revision = number(spec, &["revision"]);
         if revision < 1 {
-            faults.push(invalid(&path.child("revision"), revision, "must be greater than 0"));
+            errors.push(invalid(&path.child("revision"), revision, "must be greater than 0"));
         }
         for (key, allowed) in [("kind", &KINDS[..]), ("failurePolicy", &POLICIES)] {
             let value = text(spec, &[key]);
             if !value.is_empty() && !allowed.contains(&value) {
-                faults.push(not_supported(&path.child(key), value, allowed));
+                errors.push(not_supported(&path.child(key), value, allowed));
             }
         }
         let digest = text(spec, &["digest"]);
         let hex = digest.strip_prefix("sha256:").unwrap_or_default();
         if !digest.is_empty() && (hex.len() != 64 || !hex.bytes().all(|b| b.is_ascii_hexdigit())) {
             let detail = "must be \"sha256:\" and 64 hexadecimal digits";
-            faults.push(invalid(&path.child("digest"), digest, detail));
+            errors.push(invalid(&path.child("digest"), digest, detail));
         }
         if !is_gzip(text(spec, &["module"])) {
             let at = path.child("module");
-            faults.push(invalid(&at, "<bytes>", "must be a module compressed by gzip, in base64"));
+            errors.push(invalid(&at, "<bytes>", "must be a module compressed by gzip, in base64"));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
@@ -143,8 +143,8 @@ mod tests {
         f(&Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 })
     }
 
-    fn words(faults: &[Cause]) -> Vec<String> {
-        faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+    fn words(errors: &[Cause]) -> Vec<String> {
+        errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
     }
 
     #[test]

@@ -36,27 +36,27 @@ impl Strategy for Budgets {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let spec = object.get("spec").unwrap_or(&Value::Null);
         let path = Path::new("spec");
         let set = |key: &str| spec.get(key).filter(|v| !v.is_null());
         if set("minAvailable").is_some() && set("maxUnavailable").is_some() {
-            faults.push(invalid(&path, spec.clone(), "minAvailable and maxUnavailable cannot be both set"));
+            errors.push(invalid(&path, spec.clone(), "minAvailable and maxUnavailable cannot be both set"));
         }
         for key in ["minAvailable", "maxUnavailable"] {
             if let Some(value) = set(key) {
-                int_or_percent(value, &path.child(key), &mut faults);
+                int_or_percent(value, &path.child(key), &mut errors);
             }
         }
         if let Some(selector) = set("selector") {
-            label_selector(selector, &path.child("selector"), &mut faults);
+            label_selector(selector, &path.child("selector"), &mut errors);
         }
         let policy = text(spec, &["unhealthyPodEvictionPolicy"]);
         let policies = ["AlwaysAllow", "IfHealthyBudget"];
         if !policy.is_empty() && !policies.contains(&policy) {
-            faults.push(not_supported(&path.child("unhealthyPodEvictionPolicy"), policy, &policies));
+            errors.push(not_supported(&path.child("unhealthyPodEvictionPolicy"), policy, &policies));
         }
-        faults
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
@@ -101,15 +101,15 @@ impl Strategy for Budgets {
 }
 
 /// A count that is not negative, or a percentage of at most 100.
-pub(crate) fn int_or_percent(value: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn int_or_percent(value: &Value, path: &Path, errors: &mut Vec<Cause>) {
     match value {
         Value::Number(n) if n.as_i64().is_some_and(|n| n < 0) => {
-            faults.push(invalid(path, value.clone(), NOT_NEGATIVE));
+            errors.push(invalid(path, value.clone(), NOT_NEGATIVE));
         }
         Value::String(percent) => match percent.strip_suffix('%').and_then(|p| p.parse::<u64>().ok()) {
-            None => faults.push(invalid(path, value.clone(), PERCENT)),
+            None => errors.push(invalid(path, value.clone(), PERCENT)),
             Some(percent) if percent > 100 => {
-                faults.push(invalid(path, value.clone(), "must not be greater than 100%"));
+                errors.push(invalid(path, value.clone(), "must not be greater than 100%"));
             }
             Some(_) => {}
         },
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_named_in_upstreams_words() {
+    fn errors_are_named_in_upstreams_words() {
         check(json!({"minAvailable": 1, "selector": {"matchLabels": {"a": "b"}}}), &[]);
         check(json!({"maxUnavailable": "50%"}), &[]);
         check(

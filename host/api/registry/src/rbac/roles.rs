@@ -39,9 +39,9 @@ impl Strategy for Roles {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         for (i, rule) in items(object, &["rules"]).iter().enumerate() {
-            rule_faults(rule, self.namespaced, &Path::new("rules").index(i), &mut faults);
+            rule_errors(rule, self.namespaced, &Path::new("rules").index(i), &mut errors);
         }
         let aggregation = object.get("aggregationRule").filter(|a| !a.is_null());
         if let Some(aggregation) = aggregation {
@@ -49,13 +49,13 @@ impl Strategy for Roles {
             let selectors = items(aggregation, &["clusterRoleSelectors"]);
             if selectors.is_empty() {
                 let detail = "at least one clusterRoleSelector required if aggregationRule is non-nil";
-                faults.push(required(&path, detail));
+                errors.push(required(&path, detail));
             }
             for (i, selector) in selectors.iter().enumerate() {
-                label_selector(selector, &path.index(i), &mut faults);
+                label_selector(selector, &path.index(i), &mut errors);
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -76,18 +76,18 @@ impl Strategy for Roles {
     }
 }
 
-fn rule_faults(rule: &Value, namespaced: bool, path: &Path, faults: &mut Vec<Cause>) {
+fn rule_errors(rule: &Value, namespaced: bool, path: &Path, errors: &mut Vec<Cause>) {
     if items(rule, &["verbs"]).is_empty() {
-        faults.push(required(&path.child("verbs"), "verbs must contain at least one value"));
+        errors.push(required(&path.child("verbs"), "verbs must contain at least one value"));
     }
     let urls = items(rule, &["nonResourceURLs"]);
     if urls.is_empty() {
         if items(rule, &["apiGroups"]).is_empty() {
             let detail = "resource rules must supply at least one api group";
-            faults.push(required(&path.child("apiGroups"), detail));
+            errors.push(required(&path.child("apiGroups"), detail));
         }
         if items(rule, &["resources"]).is_empty() {
-            faults
+            errors
                 .push(required(&path.child("resources"), "resource rules must supply at least one resource"));
         }
         return;
@@ -95,11 +95,11 @@ fn rule_faults(rule: &Value, namespaced: bool, path: &Path, faults: &mut Vec<Cau
     let at_urls = path.child("nonResourceURLs");
     if namespaced {
         let detail = "namespaced rules cannot apply to non-resource URLs";
-        faults.push(invalid(&at_urls, Value::from(urls.to_vec()), detail));
+        errors.push(invalid(&at_urls, Value::from(urls.to_vec()), detail));
     }
     if ["apiGroups", "resources", "resourceNames"].iter().any(|key| !items(rule, &[key]).is_empty()) {
         let detail = "rules cannot apply to both regular resources and non-resource URLs";
-        faults.push(invalid(&at_urls, Value::from(urls.to_vec()), detail));
+        errors.push(invalid(&at_urls, Value::from(urls.to_vec()), detail));
     }
 }
 
@@ -129,38 +129,38 @@ impl Strategy for Bindings {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let role = object.get("roleRef").unwrap_or(&Value::Null);
         let path = Path::new("roleRef");
         let group = text(role, &["apiGroup"]);
         if group != GROUP {
-            faults.push(not_supported(&path.child("apiGroup"), group, &[GROUP]));
+            errors.push(not_supported(&path.child("apiGroup"), group, &[GROUP]));
         }
         let kinds: &[&str] = if self.namespaced { &["ClusterRole", "Role"] } else { &["ClusterRole"] };
         let kind = text(role, &["kind"]);
         if !kinds.contains(&kind) {
-            faults.push(not_supported(&path.child("kind"), kind, kinds));
+            errors.push(not_supported(&path.child("kind"), kind, kinds));
         }
         let name = text(role, &["name"]);
         if name.is_empty() {
-            faults.push(required(&path.child("name"), ""));
+            errors.push(required(&path.child("name"), ""));
         } else {
             let why = names::path_segment(name);
-            faults.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
+            errors.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
         }
         for (i, subject) in items(object, &["subjects"]).iter().enumerate() {
-            subject_faults(subject, self.namespaced, &Path::new("subjects").index(i), &mut faults);
+            subject_errors(subject, self.namespaced, &Path::new("subjects").index(i), &mut errors);
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if new.get("roleRef") != old.get("roleRef") {
             let value = new.get("roleRef").cloned().unwrap_or_default();
-            faults.push(invalid(&Path::new("roleRef"), value, "cannot change roleRef"));
+            errors.push(invalid(&Path::new("roleRef"), value, "cannot change roleRef"));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -197,33 +197,33 @@ impl Strategy for Bindings {
     }
 }
 
-fn subject_faults(subject: &Value, namespaced: bool, path: &Path, faults: &mut Vec<Cause>) {
+fn subject_errors(subject: &Value, namespaced: bool, path: &Path, errors: &mut Vec<Cause>) {
     let name = text(subject, &["name"]);
     if name.is_empty() {
-        faults.push(required(&path.child("name"), ""));
+        errors.push(required(&path.child("name"), ""));
     }
     let group = text(subject, &["apiGroup"]);
     match text(subject, &["kind"]) {
         "ServiceAccount" => {
             if !name.is_empty() {
                 let why = names::dns1123_subdomain(name);
-                faults.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
+                errors.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
             }
             if !group.is_empty() {
-                faults.push(not_supported(&path.child("apiGroup"), group, &[""]));
+                errors.push(not_supported(&path.child("apiGroup"), group, &[""]));
             }
             // In a RoleBinding it defaults to the namespace of the binding.
             if !namespaced && text(subject, &["namespace"]).is_empty() {
-                faults.push(required(&path.child("namespace"), ""));
+                errors.push(required(&path.child("namespace"), ""));
             }
         }
         "User" | "Group" => {
             if group != GROUP {
-                faults.push(not_supported(&path.child("apiGroup"), group, &[GROUP]));
+                errors.push(not_supported(&path.child("apiGroup"), group, &[GROUP]));
             }
         }
         other => {
-            faults.push(not_supported(&path.child("kind"), other, &["ServiceAccount", "User", "Group"]));
+            errors.push(not_supported(&path.child("kind"), other, &["ServiceAccount", "User", "Group"]));
         }
     }
 }

@@ -30,10 +30,10 @@ pub(crate) struct ResourceClaimTemplates;
 #[derive(Debug)]
 pub(crate) struct ResourceSlices;
 
-const MOST_REQUESTS: usize = 32;
-const MOST_SUBREQUESTS: usize = 8;
-const MOST_RESERVED: usize = 256;
-const MOST_DEVICES: usize = 128;
+const MAX_REQUESTS: usize = 32;
+const MAX_SUBREQUESTS: usize = 8;
+const MAX_RESERVED: usize = 256;
+const MAX_DEVICES: usize = 128;
 const MODES: [&str; 2] = ["All", "ExactCount"];
 const IMMUTABLE: &str = "field is immutable";
 
@@ -61,50 +61,50 @@ fn default_claim(spec: &mut Map<String, Value>) {
     }
 }
 
-fn label(value: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn label(value: &str, path: &Path, errors: &mut Vec<Cause>) {
     if value.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
     } else {
-        faults.extend(names::dns1123_label(value).iter().map(|why| invalid(path, value, why)));
+        errors.extend(names::dns1123_label(value).iter().map(|why| invalid(path, value, why)));
     }
 }
 
 fn claim_spec(spec: &Value, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let path = path.child("devices");
     let requests = items(spec, &["devices", "requests"]);
-    if requests.len() > MOST_REQUESTS {
-        faults.push(too_many(&path.child("requests"), requests.len(), MOST_REQUESTS));
+    if requests.len() > MAX_REQUESTS {
+        errors.push(too_many(&path.child("requests"), requests.len(), MAX_REQUESTS));
     }
     let mut known = BTreeSet::new();
     for (i, request) in requests.iter().enumerate() {
         let path = path.child("requests").index(i);
         let name = text(request, &["name"]);
-        label(name, &path.child("name"), &mut faults);
+        label(name, &path.child("name"), &mut errors);
         if !known.insert(name.to_owned()) {
-            faults.push(duplicate(&path.child("name"), name));
+            errors.push(duplicate(&path.child("name"), name));
         }
         let options = items(request, &["firstAvailable"]);
         let exactly = request.get("exactly").filter(|e| !e.is_null());
         match (exactly, options) {
             (None, []) => {
-                faults.push(required(&path, "exactly one of `exactly` or `firstAvailable` is required"))
+                errors.push(required(&path, "exactly one of `exactly` or `firstAvailable` is required"))
             }
             (Some(_), [_, ..]) => {
                 let detail =
                     "exactly one of `exactly` or `firstAvailable` is required, but multiple fields are set";
-                faults.push(invalid(&path, Value::Null, detail));
+                errors.push(invalid(&path, Value::Null, detail));
             }
-            (Some(one), []) => request_faults(one, &path.child("exactly"), &mut faults),
+            (Some(one), []) => request_errors(one, &path.child("exactly"), &mut errors),
             (None, options) => {
-                if options.len() > MOST_SUBREQUESTS {
-                    faults.push(too_many(&path.child("firstAvailable"), options.len(), MOST_SUBREQUESTS));
+                if options.len() > MAX_SUBREQUESTS {
+                    errors.push(too_many(&path.child("firstAvailable"), options.len(), MAX_SUBREQUESTS));
                 }
                 for (j, one) in options.iter().enumerate() {
                     let path = path.child("firstAvailable").index(j);
-                    label(text(one, &["name"]), &path.child("name"), &mut faults);
+                    label(text(one, &["name"]), &path.child("name"), &mut errors);
                     known.insert(format!("{name}/{}", text(one, &["name"])));
-                    request_faults(one, &path, &mut faults);
+                    request_errors(one, &path, &mut errors);
                 }
             }
         }
@@ -115,41 +115,41 @@ fn claim_spec(spec: &Value, path: &Path) -> Vec<Cause> {
             for (j, name) in items(one, &["requests"]).iter().filter_map(Value::as_str).enumerate() {
                 if !known.contains(name) {
                     let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
-                    faults.push(invalid(&path.index(j), name, detail));
+                    errors.push(invalid(&path.index(j), name, detail));
                 }
             }
         }
     }
-    faults
+    errors
 }
 
-fn request_faults(request: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn request_errors(request: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let class = text(request, &["deviceClassName"]);
     if class.is_empty() {
-        faults.push(required(&path.child("deviceClassName"), ""));
+        errors.push(required(&path.child("deviceClassName"), ""));
     } else {
         let why = names::dns1123_subdomain(class);
-        faults.extend(why.iter().map(|why| invalid(&path.child("deviceClassName"), class, why)));
+        errors.extend(why.iter().map(|why| invalid(&path.child("deviceClassName"), class, why)));
     }
     let count = request.get("count").and_then(Value::as_i64).unwrap_or(0);
     match text(request, &["allocationMode"]) {
         "All" if count != 0 => {
             let detail = "must not be specified when allocationMode is 'All'";
-            faults.push(invalid(&path.child("count"), count, detail));
+            errors.push(invalid(&path.child("count"), count, detail));
         }
         "ExactCount" if count <= 0 => {
-            faults.push(invalid(&path.child("count"), count, "must be greater than zero"));
+            errors.push(invalid(&path.child("count"), count, "must be greater than zero"));
         }
         "All" | "ExactCount" => {}
-        other => faults.push(not_supported(&path.child("allocationMode"), other, &MODES)),
+        other => errors.push(not_supported(&path.child("allocationMode"), other, &MODES)),
     }
-    selectors(request, path, faults);
+    selectors(request, path, errors);
 }
 
-fn selectors(holder: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn selectors(holder: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, selector) in items(holder, &["selectors"]).iter().enumerate() {
         if text(selector, &["cel", "expression"]).is_empty() {
-            faults.push(required(&path.child("selectors").index(i).child("cel"), ""));
+            errors.push(required(&path.child("selectors").index(i).child("cel"), ""));
         }
     }
 }
@@ -164,9 +164,9 @@ impl Strategy for DeviceClasses {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
-        selectors(object.get("spec").unwrap_or(&Value::Null), &Path::new("spec"), &mut faults);
-        faults
+        let mut errors = Vec::new();
+        selectors(object.get("spec").unwrap_or(&Value::Null), &Path::new("spec"), &mut errors);
+        errors
     }
 }
 
@@ -205,22 +205,22 @@ impl Strategy for ResourceClaims {
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("status");
         let set = |object, key: &str| at(object, &["status", key]).filter(|v| !v.is_null()).cloned();
         let reserved = items(new, &["status", "reservedFor"]);
         let at_reserved = path.child("reservedFor");
-        if reserved.len() > MOST_RESERVED {
-            faults.push(too_many(&at_reserved, reserved.len(), MOST_RESERVED));
+        if reserved.len() > MAX_RESERVED {
+            errors.push(too_many(&at_reserved, reserved.len(), MAX_RESERVED));
         }
         let allocation = set(new, "allocation");
         if allocation.is_none() && !reserved.is_empty() {
-            faults.push(forbidden(&at_reserved, "may not be specified when `allocated` is not set"));
+            errors.push(forbidden(&at_reserved, "may not be specified when `allocated` is not set"));
         }
         if let (Some(before), Some(after)) = (set(old, "allocation"), &allocation)
             && &before != after
         {
-            faults.push(invalid(&path.child("allocation"), after.clone(), IMMUTABLE));
+            errors.push(invalid(&path.child("allocation"), after.clone(), IMMUTABLE));
         }
         let known: BTreeSet<&str> =
             items(new, &["spec", "devices", "requests"]).iter().map(|r| text(r, &["name"])).collect();
@@ -229,10 +229,10 @@ impl Strategy for ResourceClaims {
             if !known.contains(request.split('/').next().unwrap_or_default()) {
                 let path =
                     path.child("allocation").child("devices").child("results").index(i).child("request");
-                faults.push(not_found(&path, request));
+                errors.push(not_found(&path, request));
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -281,12 +281,12 @@ impl Strategy for ResourceClaimTemplates {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let template = object.get("spec").unwrap_or(&Value::Null);
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if let Some(labels) = at(template, &["metadata", "labels"]).and_then(Value::as_object) {
-            names::check_labels(labels, &path.child("metadata").child("labels"), &mut faults);
+            names::check_labels(labels, &path.child("metadata").child("labels"), &mut errors);
         }
-        faults.extend(claim_spec(template.get("spec").unwrap_or(&Value::Null), &path.child("spec")));
-        faults
+        errors.extend(claim_spec(template.get("spec").unwrap_or(&Value::Null), &path.child("spec")));
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
@@ -313,18 +313,18 @@ impl Strategy for ResourceSlices {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
         if text(spec, &["driver"]).is_empty() {
-            faults.push(required(&path.child("driver"), ""));
+            errors.push(required(&path.child("driver"), ""));
         }
         if text(spec, &["pool", "name"]).is_empty() {
-            faults.push(required(&path.child("pool").child("name"), ""));
+            errors.push(required(&path.child("pool").child("name"), ""));
         }
         if at(spec, &["pool", "resourceSliceCount"]).and_then(Value::as_i64).unwrap_or(0) <= 0 {
             let at = path.child("pool").child("resourceSliceCount");
-            faults.push(invalid(
+            errors.push(invalid(
                 &at,
                 spec["pool"]["resourceSliceCount"].clone(),
                 "must be greater than zero",
@@ -341,37 +341,37 @@ impl Strategy for ResourceSlices {
         if places.into_iter().filter(|p| *p).count() != 1 {
             let detail =
                 "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
-            faults.push(required(&path, detail));
+            errors.push(required(&path, detail));
         }
         if let Some(selector) = selector {
-            node_selector(selector, &path.child("nodeSelector"), &mut faults);
+            node_selector(selector, &path.child("nodeSelector"), &mut errors);
         }
         let devices = items(spec, &["devices"]);
-        if devices.len() > MOST_DEVICES {
-            faults.push(too_many(&path.child("devices"), devices.len(), MOST_DEVICES));
+        if devices.len() > MAX_DEVICES {
+            errors.push(too_many(&path.child("devices"), devices.len(), MAX_DEVICES));
         }
         let mut known = BTreeSet::new();
         for (i, device) in devices.iter().enumerate() {
             let name = text(device, &["name"]);
             let at = path.child("devices").index(i).child("name");
-            label(name, &at, &mut faults);
+            label(name, &at, &mut errors);
             if !known.insert(name) {
-                faults.push(duplicate(&at, name));
+                errors.push(duplicate(&at, name));
             }
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         for key in [&["driver"][..], &["pool", "name"], &["nodeName"]] {
             let path = key.iter().fold(Path::new("spec"), |path, part| path.child(part));
             let whole: Vec<&str> = std::iter::once("spec").chain(key.iter().copied()).collect();
             if at(new, &whole) != at(old, &whole) {
-                faults.push(invalid(&path, text(new, &whole), IMMUTABLE));
+                errors.push(invalid(&path, text(new, &whole), IMMUTABLE));
             }
         }
-        faults
+        errors
     }
 
     fn selectable_fields(&self) -> &'static [SelectableField] {

@@ -66,37 +66,37 @@ impl Strategy for PriorityClasses {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let value = number(object, &["value"]);
         if text(object, &["metadata", "name"]).starts_with(RESERVED) {
             if let Some(why) = not_a_system_class(object) {
                 let detail = format!(
                     "priority class names with '{RESERVED}' prefix are reserved for system use only. error: {why}"
                 );
-                faults.push(forbidden(&Path::new("metadata").child("name"), &detail));
+                errors.push(forbidden(&Path::new("metadata").child("name"), &detail));
             }
         } else if value > HIGHEST_USER {
             let detail = format!("maximum allowed value of a user defined priority is {HIGHEST_USER}");
-            faults.push(forbidden(&Path::new("value"), &detail));
+            errors.push(forbidden(&Path::new("value"), &detail));
         }
         let policy = text(object, &["preemptionPolicy"]);
         let policies = ["Never", "PreemptLowerPriority"];
         if !policies.contains(&policy) {
-            faults.push(not_supported(&Path::new("preemptionPolicy"), policy, &policies));
+            errors.push(not_supported(&Path::new("preemptionPolicy"), policy, &policies));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if number(new, &["value"]) != number(old, &["value"]) {
-            faults.push(forbidden(&Path::new("value"), "may not be changed in an update."));
+            errors.push(forbidden(&Path::new("value"), "may not be changed in an update."));
         }
         if at(new, &["preemptionPolicy"]) != at(old, &["preemptionPolicy"]) {
             let value = text(new, &["preemptionPolicy"]);
-            faults.push(invalid(&Path::new("preemptionPolicy"), value, "field is immutable"));
+            errors.push(invalid(&Path::new("preemptionPolicy"), value, "field is immutable"));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

@@ -2,7 +2,7 @@
 //!
 //! Source: `pkg/registry/storage/{volumeattachment,volumeattributesclass}`, `pkg/apis/storage/validation`.
 
-use super::{IMMUTABLE, LONGEST_PARAMETERS, driver_name, flag, length, parameters, provisioner};
+use super::{IMMUTABLE, MAX_PARAMETERS, driver_name, flag, length, parameters, provisioner};
 use crate::core::persistentvolumes::volume_spec;
 use crate::json::text;
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, Strategy, age_cell, at};
@@ -21,7 +21,7 @@ pub(crate) struct Attachments;
 pub(crate) struct AttributesClasses;
 
 /// What a driver may say of a failure.
-const LONGEST_MESSAGE: usize = 1024;
+const MAX_MESSAGE: usize = 1024;
 
 impl Strategy for Attachments {
     fn return_deleted_object(&self) -> bool {
@@ -37,57 +37,57 @@ impl Strategy for Attachments {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        driver_name(text(spec, &["attacher"]), &path.child("attacher"), &mut faults);
+        driver_name(text(spec, &["attacher"]), &path.child("attacher"), &mut errors);
         let source = path.child("source");
         let inline = at(spec, &["source", "inlineVolumeSpec"]).filter(|v| !v.is_null());
         match (inline, text(spec, &["source", "persistentVolumeName"])) {
             (None, "") => {
-                faults.push(required(
+                errors.push(required(
                     &source,
                     "must specify exactly one of inlineVolumeSpec and persistentVolumeName",
                 ));
             }
             (Some(_), name) if !name.is_empty() => {
-                faults.push(forbidden(
+                errors.push(forbidden(
                     &source,
                     "must specify exactly one of inlineVolumeSpec and persistentVolumeName",
                 ));
             }
-            (Some(volume), _) => faults.extend(volume_spec(volume, true, &source.child("inlineVolumeSpec"))),
+            (Some(volume), _) => errors.extend(volume_spec(volume, true, &source.child("inlineVolumeSpec"))),
             (None, name) => {
                 let path = source.child("persistentVolumeName");
-                faults.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
+                errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
             }
         }
         let (name, path) = (text(spec, &["nodeName"]), path.child("nodeName"));
-        faults.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
-        faults
+        errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         if new.get("spec") != old.get("spec") {
-            faults.push(invalid(&Path::new("spec"), new.get("spec").cloned().unwrap_or_default(), IMMUTABLE));
+            errors.push(invalid(&Path::new("spec"), new.get("spec").cloned().unwrap_or_default(), IMMUTABLE));
         }
-        faults
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("status");
         let metadata = at(new, &["status", "attachmentMetadata"]).and_then(Value::as_object);
-        if metadata.is_some_and(|metadata| length(metadata) > LONGEST_PARAMETERS) {
-            faults.push(too_long(&path.child("attachmentMetadata"), LONGEST_PARAMETERS));
+        if metadata.is_some_and(|metadata| length(metadata) > MAX_PARAMETERS) {
+            errors.push(too_long(&path.child("attachmentMetadata"), MAX_PARAMETERS));
         }
         for key in ["attachError", "detachError"] {
-            if text(new, &["status", key, "message"]).len() > LONGEST_MESSAGE {
-                faults.push(too_long(&path.child(key).child("message"), LONGEST_MESSAGE));
+            if text(new, &["status", key, "message"]).len() > MAX_MESSAGE {
+                errors.push(too_long(&path.child(key).child("message"), MAX_MESSAGE));
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -121,23 +121,23 @@ impl Strategy for AttributesClasses {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
-        provisioner(object, "driverName", &mut faults);
-        parameters(object, &mut faults);
+        let mut errors = Vec::new();
+        provisioner(object, "driverName", &mut errors);
+        parameters(object, &mut errors);
         if object.get("parameters").and_then(Value::as_object).is_none_or(serde_json::Map::is_empty) {
-            faults.push(required(&Path::new("parameters"), "must contain at least one key/value pair"));
+            errors.push(required(&Path::new("parameters"), "must contain at least one key/value pair"));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         for key in ["driverName", "parameters"] {
             if new.get(key) != old.get(key) {
-                faults.push(forbidden(&Path::new(key), &format!("updates to {key} are forbidden.")));
+                errors.push(forbidden(&Path::new(key), &format!("updates to {key} are forbidden.")));
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

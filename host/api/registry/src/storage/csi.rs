@@ -25,8 +25,8 @@ pub(crate) struct CsiNodes;
 #[derive(Debug)]
 pub(crate) struct CsiStorageCapacities;
 
-const LONGEST_NODE_ID: usize = 256;
-const SHORTEST_PERIOD: i64 = 10;
+const MAX_NODE_ID: usize = 256;
+const MIN_PERIOD: i64 = 10;
 
 /// Faults of parts that differ and may not; each part with the path that upstream gives it.
 fn fixed(new: &Value, old: &Value, parts: &[(&str, Path)]) -> Vec<Cause> {
@@ -52,40 +52,39 @@ impl Strategy for CsiDrivers {
     }
 
     fn validate(&self, _cx: &Context<'_>, driver: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("spec");
         let spec = driver.get("spec").unwrap_or(&Value::Null);
-        one_of(spec, "fsGroupPolicy", &["File", "None", "ReadWriteOnceWithFSType"], &path, &mut faults);
+        one_of(spec, "fsGroupPolicy", &["File", "None", "ReadWriteOnceWithFSType"], &path, &mut errors);
         let requests = items(spec, &["tokenRequests"]);
-        token_requests(requests, &path.child("tokenRequests"), &mut faults);
+        token_requests(requests, &path.child("tokenRequests"), &mut errors);
         for mode in items(spec, &["volumeLifecycleModes"]).iter().filter_map(Value::as_str) {
             let modes = ["Ephemeral", "Persistent"];
             if !modes.contains(&mode) {
-                faults.push(not_supported(&path.child("volumeLifecycleModes"), mode, &modes));
+                errors.push(not_supported(&path.child("volumeLifecycleModes"), mode, &modes));
             }
         }
         let key = "nodeAllocatableUpdatePeriodSeconds";
-        if let Some(period) = spec.get(key).and_then(Value::as_i64).filter(|period| *period < SHORTEST_PERIOD)
-        {
-            faults.push(invalid(&path.child(key), period, "must be greater than or equal to 10 seconds"));
+        if let Some(period) = spec.get(key).and_then(Value::as_i64).filter(|period| *period < MIN_PERIOD) {
+            errors.push(invalid(&path.child(key), period, "must be greater than or equal to 10 seconds"));
         }
         let key = "serviceAccountTokenInSecrets";
         if let Some(given) = spec.get(key).filter(|given| given.is_boolean() && requests.is_empty()) {
             let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
-            faults.push(invalid(&path.child(key), given.clone(), detail));
+            errors.push(invalid(&path.child(key), given.clone(), detail));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let path = Path::new("spec");
         let parts = [
             ("attachRequired", path.child("attachedRequired")),
             ("volumeLifecycleModes", path.child("volumeLifecycleModes")),
         ];
-        faults.extend(fixed(&new["spec"], &old["spec"], &parts));
-        faults
+        errors.extend(fixed(&new["spec"], &old["spec"], &parts));
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -133,22 +132,22 @@ impl Strategy for CsiDrivers {
     }
 }
 
-fn token_requests(requests: &[Value], path: &Path, faults: &mut Vec<Cause>) {
+fn token_requests(requests: &[Value], path: &Path, errors: &mut Vec<Cause>) {
     let mut audiences = BTreeSet::new();
     for (i, request) in requests.iter().enumerate() {
         let path = path.index(i);
         let audience = text(request, &["audience"]);
         if !audiences.insert(audience) {
-            faults.push(duplicate(&path.child("audience"), audience));
+            errors.push(duplicate(&path.child("audience"), audience));
             continue;
         }
         let Some(seconds) = request.get("expirationSeconds").and_then(Value::as_i64) else { continue };
         let path = path.child("expirationSeconds");
         if seconds < 600 {
-            faults.push(invalid(&path, seconds, "may not specify a duration less than 10 minutes"));
+            errors.push(invalid(&path, seconds, "may not specify a duration less than 10 minutes"));
         }
         if seconds > 1 << 32 {
-            faults.push(invalid(&path, seconds, "may not specify a duration larger than 2^32 seconds"));
+            errors.push(invalid(&path, seconds, "may not specify a duration larger than 2^32 seconds"));
         }
     }
 }
@@ -163,42 +162,42 @@ impl Strategy for CsiNodes {
     }
 
     fn validate(&self, _cx: &Context<'_>, node: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let mut known = BTreeSet::new();
         for (i, driver) in items(node, &["spec", "drivers"]).iter().enumerate() {
             let path = Path::new("spec").child("drivers").index(i);
             let (name, id) = (text(driver, &["name"]), text(driver, &["nodeID"]));
-            driver_name(name, &path.child("name"), &mut faults);
+            driver_name(name, &path.child("name"), &mut errors);
             if id.is_empty() {
-                faults.push(required(&path.child("nodeID"), ""));
+                errors.push(required(&path.child("nodeID"), ""));
             }
-            if id.len() > LONGEST_NODE_ID {
-                let detail = format!("must be {LONGEST_NODE_ID} characters or less");
-                faults.push(invalid(&path.child("nodeID"), id, &detail));
+            if id.len() > MAX_NODE_ID {
+                let detail = format!("must be {MAX_NODE_ID} characters or less");
+                errors.push(invalid(&path.child("nodeID"), id, &detail));
             }
             if let Some(allocatable) = driver.get("allocatable") {
-                not_negative(allocatable, &["count"], &path.child("allocatable"), &mut faults);
+                not_negative(allocatable, &["count"], &path.child("allocatable"), &mut errors);
             }
             if !known.insert(name) {
-                faults.push(duplicate(&path.child("name"), name));
+                errors.push(duplicate(&path.child("name"), name));
             }
             let mut keys = BTreeSet::new();
             for key in items(driver, &["topologyKeys"]).iter().filter_map(Value::as_str) {
                 if key.is_empty() {
-                    faults.push(required(&path, ""));
+                    errors.push(required(&path, ""));
                 }
                 if !keys.insert(key) {
-                    faults.push(duplicate(&path, key));
+                    errors.push(duplicate(&path, key));
                 }
-                faults.extend(names::qualified_name(key).iter().map(|why| invalid(&path, key, why)));
+                errors.extend(names::qualified_name(key).iter().map(|why| invalid(&path, key, why)));
             }
         }
-        faults
+        errors
     }
 
     /// Of a driver that is there, only the count of volumes may change.
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         let fixed = |driver: &Value| {
             let mut driver = driver.clone();
             if let Some(driver) = driver.as_object_mut() {
@@ -210,10 +209,10 @@ impl Strategy for CsiNodes {
             let now =
                 items(new, &["spec", "drivers"]).iter().find(|now| now.get("name") == before.get("name"));
             if let Some(now) = now.filter(|now| fixed(now) != fixed(before)) {
-                faults.push(invalid(&Path::new("CSINodeDriver"), now.clone(), IMMUTABLE));
+                errors.push(invalid(&Path::new("CSINodeDriver"), now.clone(), IMMUTABLE));
             }
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {
@@ -234,18 +233,18 @@ impl Strategy for CsiNodes {
 
 impl Strategy for CsiStorageCapacities {
     fn validate(&self, _cx: &Context<'_>, capacity: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if let Some(selector) = capacity.get("nodeTopology").filter(|s| !s.is_null()) {
-            label_selector(selector, &Path::new("nodeTopology"), &mut faults);
+            label_selector(selector, &Path::new("nodeTopology"), &mut errors);
         }
         let class = text(capacity, &["storageClassName"]);
         let why = names::dns1123_subdomain(class);
-        faults.extend(why.iter().map(|why| invalid(&Path::new("storageClassName"), class, why)));
+        errors.extend(why.iter().map(|why| invalid(&Path::new("storageClassName"), class, why)));
         let size = text(capacity, &["capacity"]);
         if size.starts_with('-') {
-            faults.push(invalid(&Path::new("capacity"), size, "must be greater than or equal to 0"));
+            errors.push(invalid(&Path::new("capacity"), size, "must be greater than or equal to 0"));
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {

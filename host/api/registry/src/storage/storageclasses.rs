@@ -29,41 +29,41 @@ impl Strategy for StorageClasses {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = Vec::new();
-        provisioner(object, "provisioner", &mut faults);
-        parameters(object, &mut faults);
+        let mut errors = Vec::new();
+        provisioner(object, "provisioner", &mut errors);
+        parameters(object, &mut errors);
         let root = Path::root();
-        one_of(object, "reclaimPolicy", &["Delete", "Retain"], &root, &mut faults);
-        one_of(object, "volumeBindingMode", &["Immediate", "WaitForFirstConsumer"], &root, &mut faults);
+        one_of(object, "reclaimPolicy", &["Delete", "Retain"], &root, &mut errors);
+        one_of(object, "volumeBindingMode", &["Immediate", "WaitForFirstConsumer"], &root, &mut errors);
         let mut terms = BTreeSet::new();
         for (i, term) in items(object, &["allowedTopologies"]).iter().enumerate() {
             let path = Path::new("allowedTopologies").index(i);
             if !terms.insert(term.to_string()) {
-                faults.push(duplicate(&path.child("matchLabelExpressions"), ""));
+                errors.push(duplicate(&path.child("matchLabelExpressions"), ""));
             }
             for (j, one) in items(term, &["matchLabelExpressions"]).iter().enumerate() {
                 let path = path.child("matchLabelExpressions").index(j);
-                names::check_label_name(text(one, &["key"]), &path.child("key"), &mut faults);
+                names::check_label_name(text(one, &["key"]), &path.child("key"), &mut errors);
                 if items(one, &["values"]).is_empty() {
-                    faults.push(required(&path.child("values"), ""));
+                    errors.push(required(&path.child("values"), ""));
                 }
             }
         }
-        faults
+        errors
     }
 
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = self.validate(cx, new);
+        let mut errors = self.validate(cx, new);
         for key in ["parameters", "provisioner", "reclaimPolicy"] {
             if new.get(key) != old.get(key) {
-                faults.push(forbidden(&Path::new(key), &format!("updates to {key} are forbidden.")));
+                errors.push(forbidden(&Path::new(key), &format!("updates to {key} are forbidden.")));
             }
         }
         let mode = "volumeBindingMode";
         if new.get(mode) != old.get(mode) {
-            faults.push(invalid(&Path::new(mode), text(new, &[mode]), IMMUTABLE));
+            errors.push(invalid(&Path::new(mode), text(new, &[mode]), IMMUTABLE));
         }
-        faults
+        errors
     }
 
     fn columns(&self) -> &'static [Column] {

@@ -8,8 +8,8 @@ fn with<T>(f: impl FnOnce(&Context<'_>) -> T) -> T {
     f(&Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 })
 }
 
-fn words(faults: &[Cause]) -> Vec<String> {
-    faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+fn words(errors: &[Cause]) -> Vec<String> {
+    errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn a_driver_keeps_how_its_volumes_live() {
 #[test]
 fn parameters_have_room_to_an_end() {
     let class = |parameters: Value| json!({"driverName": "d", "parameters": parameters});
-    let long = "x".repeat(LONGEST_PARAMETERS);
+    let long = "x".repeat(MAX_PARAMETERS);
     for (parameters, expected) in [
         (json!({"a": "b"}), vec![]),
         (json!({}), vec!["parameters: Required value: must contain at least one key/value pair"]),

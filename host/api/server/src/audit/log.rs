@@ -162,8 +162,8 @@ mod tests {
             full.metrics()
         );
 
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("logs/audit.log");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("logs/audit.log");
         let log = Arc::new(Log::new(Output::open(&path, Limits::default()).unwrap()));
         log.push(b"early\n");
         let cancel = CancellationToken::new();

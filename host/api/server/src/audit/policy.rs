@@ -101,13 +101,13 @@ impl Policy {
         for field in unknown {
             tracing::warn!(field, "the audit policy has a field that nobody knows");
         }
-        let faults = check(&object);
-        let faults = match (faults.is_empty(), object.rules.is_empty()) {
-            (false, _) => configuration::told(&faults),
+        let errors = check(&object);
+        let errors = match (errors.is_empty(), object.rules.is_empty()) {
+            (false, _) => configuration::told(&errors),
             (true, true) => "loaded illegal policy with 0 rules".to_owned(),
             (true, false) => return Ok(Self::new(object)),
         };
-        Err(ConfigurationError::Invalid { path: path.to_owned(), faults })
+        Err(ConfigurationError::Invalid { path: path.to_owned(), errors })
     }
 
     fn new(policy: PolicyBody) -> Self {
@@ -184,28 +184,28 @@ impl GroupResources {
 }
 
 fn check(policy: &PolicyBody) -> Vec<Cause> {
-    let mut faults = Vec::new();
-    check_stages(&policy.omit_stages, &Path::new("omitStages"), &mut faults);
+    let mut errors = Vec::new();
+    check_stages(&policy.omit_stages, &Path::new("omitStages"), &mut errors);
     for (index, rule) in policy.rules.iter().enumerate() {
-        check_rule(rule, &Path::new("rules").index(index), &mut faults);
+        check_rule(rule, &Path::new("rules").index(index), &mut errors);
     }
-    faults
+    errors
 }
 
-fn check_stages(stages: &[String], path: &Path, faults: &mut Vec<Cause>) {
+fn check_stages(stages: &[String], path: &Path, errors: &mut Vec<Cause>) {
     let names = STAGES.map(|(name, _)| name);
     for (index, stage) in stages.iter().enumerate().filter(|(_, stage)| !names.contains(&stage.as_str())) {
         let why = format!("allowed stages are {}", names.join(","));
-        faults.push(invalid(&path.index(index), stage.clone(), &why));
+        errors.push(invalid(&path.index(index), stage.clone(), &why));
     }
 }
 
-fn check_rule(rule: &RuleBody, path: &Path, faults: &mut Vec<Cause>) {
+fn check_rule(rule: &RuleBody, path: &Path, errors: &mut Vec<Cause>) {
     let levels = LEVELS.map(|(name, _)| name);
     match rule.level.as_str() {
-        "" => faults.push(required(&path.child("level"), "")),
+        "" => errors.push(required(&path.child("level"), "")),
         level if !levels.contains(&level) => {
-            faults.push(not_supported(&path.child("level"), level, &levels));
+            errors.push(not_supported(&path.child("level"), level, &levels));
         }
         _ => {}
     }
@@ -213,29 +213,29 @@ fn check_rule(rule: &RuleBody, path: &Path, faults: &mut Vec<Cause>) {
     for (index, url) in rule.non_resource_urls.iter().enumerate().filter(|(_, url)| *url != "*") {
         if !url.starts_with('/') {
             let why = "non-resource URL rules must begin with a '/' character";
-            faults.push(invalid(&urls.index(index), url.clone(), why));
+            errors.push(invalid(&urls.index(index), url.clone(), why));
         }
         if url.find('*').is_some_and(|at| at + 1 < url.len()) {
             let why = "non-resource URL wildcards '*' must be the final character of the rule";
-            faults.push(invalid(&urls.index(index), url.clone(), why));
+            errors.push(invalid(&urls.index(index), url.clone(), why));
         }
     }
     let resources = path.child("resources");
     for group in &rule.resources {
         let why = if group.group.is_empty() { Vec::new() } else { dns1123_subdomain(&group.group) };
         if !why.is_empty() {
-            faults.push(invalid(&resources.child("group"), group.group.clone(), &why.join(",")));
+            errors.push(invalid(&resources.child("group"), group.group.clone(), &why.join(",")));
         }
         if !group.resource_names.is_empty() && group.resources.is_empty() {
             let why = "using resourceNames requires at least one resource";
-            faults.push(invalid(&resources.child("resourceNames"), json!(group.resource_names), why));
+            errors.push(invalid(&resources.child("resourceNames"), json!(group.resource_names), why));
         }
     }
-    check_stages(&rule.omit_stages, &path.child("omitStages"), faults);
+    check_stages(&rule.omit_stages, &path.child("omitStages"), errors);
     let is_of_resources = !rule.resources.is_empty() || !rule.namespaces.is_empty();
     if is_of_resources && !rule.non_resource_urls.is_empty() {
         let why = "rules cannot apply to both regular resources and non-resource URLs";
-        faults.push(invalid(&urls, json!(rule.non_resource_urls), why));
+        errors.push(invalid(&urls, json!(rule.non_resource_urls), why));
     }
 }
 

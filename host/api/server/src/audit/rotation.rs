@@ -48,8 +48,8 @@ impl Output {
         if path == Path::new("-") {
             return Ok(Self::Standard);
         }
-        if let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-            DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
+            DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         }
         let file = append(path)?;
         let size = file.metadata()?.len();
@@ -165,11 +165,11 @@ impl RotatedFile {
             let time = DateTime::strptime("%Y-%m-%dT%H-%M-%S%.f", time).ok()?;
             time.to_zoned(TimeZone::UTC).ok().map(|zoned| zoned.timestamp())
         };
-        let folder = match self.path.parent() {
-            Some(folder) if !folder.as_os_str().is_empty() => folder,
+        let directory = match self.path.parent() {
+            Some(directory) if !directory.as_os_str().is_empty() => directory,
             _ => Path::new("."),
         };
-        let entries = match fs::read_dir(folder) {
+        let entries = match fs::read_dir(directory) {
             Ok(entries) => entries.filter_map(Result::ok),
             Err(error) => return tracing::warn!(%error, "old audit logs cannot be listed"),
         };
@@ -204,23 +204,25 @@ mod tests {
 
     #[test]
     fn large_files_are_begun_anew_between_lines_and_old_ones_go() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("audit.log");
-        fs::write(folder.path().join("audit-2020-01-01T00-00-00.000.log"), "").unwrap();
-        fs::write(folder.path().join("audit-other.log"), "").unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("audit.log");
+        fs::write(directory.path().join("audit-2020-01-01T00-00-00.000.log"), "").unwrap();
+        fs::write(directory.path().join("audit-other.log"), "").unwrap();
         let limits = Limits { max_size: 1, max_backups: 2, max_age: 30 };
         let mut out = Output::open(&path, limits).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let line = [vec![b'x'; 400 << 10], vec![b'\n']].concat();
         out.write(&line.repeat(9)).unwrap();
-        let mut names: Vec<_> =
-            fs::read_dir(&folder).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        let mut names: Vec<_> = fs::read_dir(&directory)
+            .unwrap()
+            .map(|e| e.unwrap().file_name().into_string().unwrap())
+            .collect();
         names.sort();
         // Five files came of it, of which the first two are gone, as is the one of 2020.
         assert_eq!(names.len(), 4, "{names:?}");
         assert_eq!((&*names[2], &*names[3]), ("audit-other.log", "audit.log"));
         for name in &names[..2] {
-            assert_eq!(fs::metadata(folder.path().join(name)).unwrap().len(), 2 * line.len() as u64);
+            assert_eq!(fs::metadata(directory.path().join(name)).unwrap().len(), 2 * line.len() as u64);
         }
         assert_eq!(fs::metadata(&path).unwrap().len(), line.len() as u64);
         // What is larger than a file is whole even so.

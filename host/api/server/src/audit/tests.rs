@@ -5,8 +5,8 @@ use serde_json::Value;
 
 #[tokio::test]
 async fn a_panic_is_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let (policy_file, log_path) = (folder.path().join("policy"), folder.path().join("log"));
+    let directory = tempfile::tempdir().unwrap();
+    let (policy_file, log_path) = (directory.path().join("policy"), directory.path().join("log"));
     std::fs::write(&policy_file, "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
         .unwrap();
     let config = AuditConfig { policy_file, log_path, limits: AuditLogLimits::default() };

@@ -94,10 +94,10 @@ pub enum AuthenticationError {
     #[error("the authentication configuration cannot be used")]
     File(#[source] ConfigurationError),
     /// The flags make no sense.
-    #[error("the flags --oidc-* cannot be used: {faults}")]
+    #[error("the flags --oidc-* cannot be used: {errors}")]
     Oidc {
         /// All that is wrong with them.
-        faults: String,
+        errors: String,
     },
     /// The kubeconfig of the webhook cannot be used.
     #[error("the token webhook cannot be used")]
@@ -208,14 +208,14 @@ impl TokenIssuers {
         match self {
             Self::None => Ok(Issuers::default()),
             Self::Oidc(oidc) => {
-                let fault = |faults| AuthenticationError::Oidc { faults };
+                let fault = |errors| AuthenticationError::Oidc { errors };
                 let algorithms = algorithms(&oidc.signing_algs).map_err(fault)?;
                 let jwt = vec![oidc.to_jwt()];
                 Issuers::new(Body { jwt, ..Body::default() }, &algorithms, own).map_err(fault)
             }
             Self::File { path, .. } => {
-                let invalid = |faults| {
-                    AuthenticationError::File(ConfigurationError::Invalid { path: path.clone(), faults })
+                let invalid = |errors| {
+                    AuthenticationError::File(ConfigurationError::Invalid { path: path.clone(), errors })
                 };
                 let read = configuration::read::<Body>(path, "AuthenticationConfiguration", &VERSIONS);
                 let Configuration { object, unknown } = read.map_err(AuthenticationError::File)?;
@@ -277,29 +277,29 @@ impl OidcConfig {
 
 impl Issuers {
     fn new(body: Body, algorithms: &[Algorithm], own: &str) -> Result<Self, String> {
-        let (root, mut faults, mut all) = (Path::new("jwt"), Vec::new(), Vec::new());
+        let (root, mut errors, mut all) = (Path::new("jwt"), Vec::new(), Vec::new());
         if body.jwt.len() > MOST {
             return Err(configuration::told(&[too_many(&root, body.jwt.len(), MOST)]));
         }
         let mut seen = BTreeSet::new();
         for (index, one) in body.jwt.iter().enumerate() {
             let path = root.index(index);
-            check_issuer(&one.issuer, own, &path.child("issuer"), &mut faults);
+            check_issuer(&one.issuer, own, &path.child("issuer"), &mut errors);
             for (field, url) in [("url", &one.issuer.url), ("discoveryURL", &one.issuer.discovery_url)] {
                 if !url.is_empty() && !seen.insert((field, url)) {
-                    faults.push(duplicate(&path.child("issuer").child(field), url.clone()));
+                    errors.push(duplicate(&path.child("issuer").child(field), url.clone()));
                 }
             }
-            all.extend(Issuer::new(one, algorithms, &path, &mut faults));
+            all.extend(Issuer::new(one, algorithms, &path, &mut errors));
         }
         if let Some(Anonymous { enabled: false, conditions }) = &body.anonymous
             && !conditions.is_empty()
         {
             let path = Path::new("anonymous").child("conditions");
-            faults.push(forbidden(&path, "enabled should be set to true when conditions are defined"));
+            errors.push(forbidden(&path, "enabled should be set to true when conditions are defined"));
         }
         let anonymous = body.anonymous;
-        if faults.is_empty() { Ok(Self { all, anonymous }) } else { Err(configuration::told(&faults)) }
+        if errors.is_empty() { Ok(Self { all, anonymous }) } else { Err(configuration::told(&errors)) }
     }
 
     /// Whether requests for this path need no credentials.
@@ -311,35 +311,35 @@ impl Issuers {
     }
 }
 
-fn check_issuer(issuer: &IssuerBody, own: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn check_issuer(issuer: &IssuerBody, own: &str, path: &Path, errors: &mut Vec<Cause>) {
     let (url, discovery) = (path.child("url"), path.child("discoveryURL"));
     if issuer.url.is_empty() {
-        faults.push(required(&url, ""));
+        errors.push(required(&url, ""));
     } else {
-        check_url(&issuer.url, &url, faults);
+        check_url(&issuer.url, &url, errors);
     }
     if issuer.url == own {
         let why = format!("URL must not overlap with disallowed issuers: [{own}]");
-        faults.push(invalid(&url, own, &why));
+        errors.push(invalid(&url, own, &why));
     }
     if !issuer.discovery_url.is_empty() {
         if issuer.url.trim_end_matches('/') == issuer.discovery_url.trim_end_matches('/') {
             let why = "discoveryURL must be different from URL";
-            faults.push(invalid(&discovery, issuer.discovery_url.clone(), why));
+            errors.push(invalid(&discovery, issuer.discovery_url.clone(), why));
         }
-        check_url(&issuer.discovery_url, &discovery, faults);
+        check_url(&issuer.discovery_url, &discovery, errors);
     }
     let audiences = path.child("audiences");
     if issuer.audiences.is_empty() {
-        faults.push(required(&audiences, &format!("at least one {audiences} is required")));
+        errors.push(required(&audiences, &format!("at least one {audiences} is required")));
     }
     let mut seen = BTreeSet::new();
     for (index, audience) in issuer.audiences.iter().enumerate() {
         if audience.is_empty() {
-            faults.push(required(&audiences.index(index), ""));
+            errors.push(required(&audiences.index(index), ""));
         }
         if !seen.insert(audience) {
-            faults.push(duplicate(&audiences.index(index), audience.clone()));
+            errors.push(duplicate(&audiences.index(index), audience.clone()));
         }
     }
     let policy = issuer.audience_match_policy.as_str();
@@ -348,15 +348,15 @@ fn check_issuer(issuer: &IssuerBody, own: &str, path: &Path, faults: &mut Vec<Ca
         (0 | 1, _) => Some("audienceMatchPolicy must be empty or MatchAny for single audience"),
         _ => Some("audienceMatchPolicy must be MatchAny for multiple audiences"),
     };
-    faults.extend(why.map(|why| invalid(&path.child("audienceMatchPolicy"), policy, why)));
+    errors.extend(why.map(|why| invalid(&path.child("audienceMatchPolicy"), policy, why)));
     if !issuer.egress_selector_type.is_empty() {
         let why = "this server reaches all issuers in the same way";
-        faults.push(forbidden(&path.child("egressSelectorType"), why));
+        errors.push(forbidden(&path.child("egressSelectorType"), why));
     }
 }
 
-fn check_url(url: &str, path: &Path, faults: &mut Vec<Cause>) {
-    let mut fault = |why: &str| faults.push(invalid(path, url, why));
+fn check_url(url: &str, path: &Path, errors: &mut Vec<Cause>) {
+    let mut fault = |why: &str| errors.push(invalid(path, url, why));
     let uri: Uri = match url.parse() {
         Ok(uri) => uri,
         Err(error) => return fault(&error.to_string()),

@@ -50,20 +50,20 @@ fn whole(issuer: &str) -> &str {
 }
 
 impl Issuer {
-    /// One as it is configured at `path`; what is wrong with it goes to `faults`.
+    /// One as it is configured at `path`; what is wrong with it goes to `errors`.
     pub(super) fn new(
         body: &JwtBody,
         algorithms: &[Algorithm],
         path: &Path,
-        faults: &mut Vec<Cause>,
+        errors: &mut Vec<Cause>,
     ) -> Option<Self> {
-        let mappings = Mappings::new(body, path, faults);
+        let mappings = Mappings::new(body, path, errors);
         let issuer = &body.issuer;
         let trust = match Trust::read(issuer.certificate_authority.as_bytes()) {
             Ok(trust) => trust,
             Err(why) => {
                 let path = path.child("issuer").child("certificateAuthority");
-                faults.push(invalid(&path, "<omitted>", &why));
+                errors.push(invalid(&path, "<omitted>", &why));
                 return None;
             }
         };

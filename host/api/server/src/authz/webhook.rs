@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Bytes of what a client names; decisions about more are not remembered.
-const MOST_NAMED: usize = 10_000;
+const MAX_NAMED: usize = 10_000;
 
 /// Where that server is, and how long its answers count.
 #[derive(Clone, Debug)]
@@ -108,7 +108,7 @@ impl Authorizer for AuthorizationWebhook {
             (false, false) => (Decision::NoOpinion(reason), self.unauthorized_ttl),
         };
         let named = [a.namespace, a.verb, a.group, a.version, a.resource, a.subresource, a.name, a.path];
-        if named.iter().map(|text| text.len()).sum::<usize>() < MOST_NAMED {
+        if named.iter().map(|text| text.len()).sum::<usize>() < MAX_NAMED {
             self.reviewer.keep(&question, decision.clone(), ttl);
         }
         decision

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Revisions that are looked through. A watch hears once a minute how far they have come, and 5,000 nodes write a thousand
 /// a second.
 const REACH: u64 = 1 << 18;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// All changes of a type after `floor`, up to the revision at which it was loaded.
 pub(super) struct Past {
@@ -60,7 +60,7 @@ impl WatchCache {
         }
         let mut tried = cacher.recalled.lock().await;
         let Some(loaded) = lacking().filter(|loaded| loaded != &*tried) else { return };
-        let past = tokio::time::timeout(PATIENCE, self.past(cacher, loaded)).await;
+        let past = tokio::time::timeout(TIMEOUT, self.past(cacher, loaded)).await;
         *tried = loaded;
         match past.unwrap_or(Err(StoreError::Unavailable)) {
             Ok(past) => cacher.remember(past, loaded),

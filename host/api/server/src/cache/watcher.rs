@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(30);
 
 /// Different lists of paths that watchers mind. Each is looked at for every change.
-const MOST_NARROWED: usize = 4;
+const MAX_NARROWED: usize = 4;
 
 /// How a change looks to one watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,7 +149,7 @@ impl Watchers {
             .as_ref()
             .filter(|_| filter.labels.is_everything() && filter.fields.is_everything())?;
         self.narrowed.retain(|known| self.slots.contains_key(&Slot::Changed(known.clone())));
-        if !self.narrowed.contains(paths) && self.narrowed.len() < MOST_NARROWED {
+        if !self.narrowed.contains(paths) && self.narrowed.len() < MAX_NARROWED {
             self.narrowed.push(paths.clone());
         }
         self.narrowed.contains(paths).then(|| paths.clone())

@@ -197,13 +197,13 @@ fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<()
             return Err(format!("metadata.{key}[{name}] must be a string in converted object"));
         }
         if restored.get(key) != Some(value) {
-            let mut faults = Vec::new();
+            let mut errors = Vec::new();
             let path = field::Path::new("metadata");
             match key {
-                "labels" => names::check_labels(map, &path.child(key), &mut faults),
-                _ => names::check_annotations(map.iter(), &path.child(key), &mut faults),
+                "labels" => names::check_labels(map, &path.child(key), &mut errors),
+                _ => names::check_annotations(map.iter(), &path.child(key), &mut errors),
             }
-            aggregate(&faults)?;
+            aggregate(&errors)?;
         }
         restored.insert(key.to_owned(), value.clone());
     }
@@ -212,8 +212,8 @@ fn restore_metadata(before: Map<String, Value>, object: &mut Value) -> Result<()
 }
 
 /// Several errors as Go's one.
-fn aggregate(faults: &[Cause]) -> Result<(), String> {
-    let texts: Vec<String> = faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
+fn aggregate(errors: &[Cause]) -> Result<(), String> {
+    let texts: Vec<String> = errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
     match texts.as_slice() {
         [] => Ok(()),
         [one] => Err(one.clone()),

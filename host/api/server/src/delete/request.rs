@@ -22,7 +22,7 @@ impl DeleteRequest {
     /// 400 or 422 with upstream's words.
     pub(crate) fn parse(body: Option<&Value>, query: &Query) -> Result<Self, Status> {
         let mut out = Self::default();
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let policy;
         let orphan;
         match body {
@@ -46,7 +46,7 @@ impl DeleteRequest {
                     .filter_map(Value::as_str)
                     .map(str::to_owned)
                     .collect();
-                out.dry_run = query::dry_run(&dry, &mut faults);
+                out.dry_run = query::dry_run(&dry, &mut errors);
             }
             None => {
                 out.grace = query.number("gracePeriodSeconds")?;
@@ -54,10 +54,10 @@ impl DeleteRequest {
                 orphan = query.optional_flag("orphanDependents");
             }
         }
-        out.dry_run |= query::dry_run(query.all("dryRun"), &mut faults);
+        out.dry_run |= query::dry_run(query.all("dryRun"), &mut errors);
         let at_policy = field::Path::new("propagationPolicy");
         if orphan.is_some() && !policy.is_empty() {
-            faults.push(field::invalid(
+            errors.push(field::invalid(
                 &at_policy,
                 policy.as_str(),
                 "orphanDependents and deletionPropagation cannot be both set",
@@ -70,7 +70,7 @@ impl DeleteRequest {
             ("", Some(false)) => Some(Propagation::Background),
             ("", None) => None,
             (other, _) => {
-                faults.push(field::not_supported(&at_policy, other, &["Background", "Foreground", "Orphan"]));
+                errors.push(field::not_supported(&at_policy, other, &["Background", "Foreground", "Orphan"]));
                 None
             }
         };
@@ -78,10 +78,10 @@ impl DeleteRequest {
             // Upstream turns a negative grace into 1.
             out.grace = Some(1);
         }
-        if faults.is_empty() {
+        if errors.is_empty() {
             Ok(out)
         } else {
-            Err(Status::invalid("meta.k8s.io", "DeleteOptions", "", faults))
+            Err(Status::invalid("meta.k8s.io", "DeleteOptions", "", errors))
         }
     }
 

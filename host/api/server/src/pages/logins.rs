@@ -22,7 +22,7 @@ use std::sync::Arc;
 pub(crate) const SESSION: &str = "orlop-login.";
 /// Seconds within which a code must be redeemed: enough to get past a browser's warning about the certificate.
 const CODE_LIFE: u64 = 300;
-const LONGEST_SESSION: u64 = 12 * 3600;
+const MAX_SESSION: u64 = 12 * 3600;
 const LINK_LIFE: u64 = 3600;
 
 /// Somebody who is known, and by what.
@@ -127,7 +127,7 @@ pub(super) async fn begin(core: &Core, asker: &Asker<'_>, body: &[u8]) -> Result
         seconds: u64,
     }
     let Wish { seconds } = parse(body)?;
-    if !(1..=LONGEST_SESSION).contains(&seconds) {
+    if !(1..=MAX_SESSION).contains(&seconds) {
         return Err(Status::bad_request("a login lasts from 1 second to 12 hours"));
     }
     let login = asker.login(core, seconds)?;

@@ -2,13 +2,13 @@
 //!
 //! A scanner in the sense of the HTML standard's tokenizer, reduced to what tells links from other text: tags with their
 //! attributes, comments, and elements whose content is no markup. It holds back one tag at most, and a tag beyond
-//! [`MOST_TAG`] bytes passes as it is. It works on the bytes of any encoding that contains ASCII. A `<script>` within a
+//! [`MAX_TAG`] bytes passes as it is. It works on the bytes of any encoding that contains ASCII. A `<script>` within a
 //! comment within a script is not told apart.
 
 use std::ops::Range;
 
 /// Longest tag whose links are rewritten.
-const MOST_TAG: usize = 64 * 1024;
+const MAX_TAG: usize = 64 * 1024;
 
 /// The attributes of an element that hold one link.
 fn links_of(element: &[u8]) -> &'static [&'static str] {
@@ -108,7 +108,7 @@ impl<F: Fn(&str) -> Option<String>> Rewriter<F> {
             rest = more;
             self.held.push(byte);
             self.step(byte, out);
-            if matches!(self.state, State::Comment(_) | State::Bogus) || self.held.len() > MOST_TAG {
+            if matches!(self.state, State::Comment(_) | State::Bogus) || self.held.len() > MAX_TAG {
                 self.release(out);
             }
         }
@@ -332,14 +332,14 @@ mod tests {
 
     #[test]
     fn a_tag_without_end_is_not_held_for_ever() {
-        let long = format!("<a title='{}' href='/x'><a href='/y'>", "a".repeat(2 * MOST_TAG));
+        let long = format!("<a title='{}' href='/x'><a href='/y'>", "a".repeat(2 * MAX_TAG));
         let wanted = long.replace("/y", "/p/y");
         assert_eq!(rewritten(&long, 1000), wanted);
         let mut rewriter = Rewriter::new(|_: &str| None);
         let mut out = Vec::new();
-        let endless = "<a href='".to_owned() + &"b".repeat(4 * MOST_TAG);
+        let endless = "<a href='".to_owned() + &"b".repeat(4 * MAX_TAG);
         rewriter.push(endless.as_bytes(), &mut out);
-        assert!(rewriter.held.len() <= MOST_TAG && !out.is_empty());
+        assert!(rewriter.held.len() <= MAX_TAG && !out.is_empty());
     }
 
     /// Whatever a backend sends comes out as it went in where no link changes, however it is cut.

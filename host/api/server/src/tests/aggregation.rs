@@ -112,7 +112,7 @@ async fn available(f: &Fixture, reason: &str) -> String {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, polling).await.expect(reason)
+    tokio::time::timeout(TIMEOUT, polling).await.expect(reason)
 }
 
 #[test]

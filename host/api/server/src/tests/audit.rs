@@ -16,18 +16,18 @@ rules:
 - {level: Metadata, omitStages: [RequestReceived]}
 ";
 
-async fn audited(folder: &Path) -> Fixture {
-    let (policy_file, log_path) = (folder.join("policy.yaml"), folder.join("audit.log"));
+async fn audited(directory: &Path) -> Fixture {
+    let (policy_file, log_path) = (directory.join("policy.yaml"), directory.join("audit.log"));
     std::fs::write(&policy_file, POLICY).unwrap();
     let audit = AuditConfig { policy_file, log_path, limits: AuditLogLimits::default() };
     start_with(|config| config.audit = Some(audit)).await
 }
 
 /// The events of a request, once the one with that stage is there.
-async fn events(folder: &Path, id: &str, last: &str) -> Vec<Value> {
+async fn events(directory: &Path, id: &str, last: &str) -> Vec<Value> {
     let polling = async {
         loop {
-            let text = std::fs::read_to_string(folder.join("audit.log")).unwrap();
+            let text = std::fs::read_to_string(directory.join("audit.log")).unwrap();
             let events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
             let events: Vec<Value> = events.filter(|event| event["auditID"] == id).collect();
             if events.last().is_some_and(|event| event["stage"] == last) {
@@ -36,19 +36,19 @@ async fn events(folder: &Path, id: &str, last: &str) -> Vec<Value> {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, polling).await.expect("the event did not come")
+    tokio::time::timeout(TIMEOUT, polling).await.expect("the event did not come")
 }
 
 #[test]
 fn the_log_tells_who_did_what_and_what_came_of_it() {
     run(async {
-        let folder = tempfile::tempdir().unwrap();
-        let (folder, f) = (folder.path(), audited(folder.path()).await);
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, f) = (directory.path(), audited(directory.path()).await);
         let headers = [("audit-id", "made"), ("content-type", "application/yaml"), ("user-agent", "test/1")];
         let body = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {k: v}\n";
         let made = f.call(Caller::Admin, "POST", &format!("{MAPS}?fieldManager=me"), &headers, body).await;
         assert_eq!((made.code, &made.headers["audit-id"]), (201, &http::HeaderValue::from_static("made")));
-        let told = events(folder, "made", "ResponseComplete").await;
+        let told = events(directory, "made", "ResponseComplete").await;
         assert_eq!(told.len(), 2);
         assert_eq!((&told[0]["stage"], told[0].get("responseStatus")), (&json!("RequestReceived"), None));
         let event = &told[1];
@@ -69,19 +69,19 @@ fn the_log_tells_who_did_what_and_what_came_of_it() {
         let secret = json!({"metadata": {"name": "s"}, "stringData": {"k": "hidden"}}).to_string();
         let headers = [("audit-id", "secret"), ("content-type", "application/json")];
         f.call(Caller::Admin, "POST", "/api/v1/namespaces/default/secrets", &headers, secret).await.ok();
-        let told = events(folder, "secret", "ResponseComplete").await;
+        let told = events(directory, "secret", "ResponseComplete").await;
         assert_eq!((told.len(), &told[0]["objectRef"]["name"]), (1, &json!("s")));
-        assert!(!std::fs::read_to_string(folder.join("audit.log")).unwrap().contains("hidden"));
+        assert!(!std::fs::read_to_string(directory.join("audit.log")).unwrap().contains("hidden"));
 
         let jane = [("audit-id", "jane"), ("impersonate-user", "jane")];
         f.call(Caller::Admin, "GET", PODS, &jane, "").await.refused(403);
-        let told = &events(folder, "jane", "ResponseComplete").await[0];
+        let told = &events(directory, "jane", "ResponseComplete").await[0];
         assert_eq!(told["impersonatedUser"]["username"], "jane");
         assert_eq!(told["responseStatus"]["reason"], "Forbidden");
         assert_eq!(told["annotations"]["authorization.k8s.io/decision"], "forbid");
 
         f.call(Caller::Token("x"), "GET", PODS, &[("audit-id", "who")], "").await.refused(401);
-        let told = events(folder, "who", "ResponseStarted").await;
+        let told = events(directory, "who", "ResponseStarted").await;
         assert_eq!((&told[0]["user"], &told[0]["responseStatus"]["code"]), (&json!({}), &json!(401)));
         assert!(f.get("/metrics").await.text.contains("apiserver_audit_error_total{plugin=\"log\"} 0"));
     });
@@ -90,33 +90,33 @@ fn the_log_tells_who_did_what_and_what_came_of_it() {
 #[test]
 fn streams_are_told_when_they_begin_and_when_they_end() {
     run(async {
-        let folder = tempfile::tempdir().unwrap();
-        let (folder, f) = (folder.path(), audited(folder.path()).await);
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, f) = (directory.path(), audited(directory.path()).await);
         let watch = f.watch(&format!("{PODS}?watch=true"), &[("audit-id", "watch")]).await;
-        assert_eq!(events(folder, "watch", "ResponseStarted").await.len(), 1);
+        assert_eq!(events(directory, "watch", "ResponseStarted").await.len(), 1);
         drop(watch);
-        assert_eq!(events(folder, "watch", "ResponseComplete").await.len(), 2);
+        assert_eq!(events(directory, "watch", "ResponseComplete").await.len(), 2);
         // The parts of the process are told of, too.
         let maps = Gvr::new("", "v1", "configmaps");
         let client = f.server.loopback(UserInfo::master("system:part"));
         client.get(ResourceRef::new(&maps, "default", "none")).await.unwrap_err();
         let own = async {
-            while !std::fs::read_to_string(folder.join("audit.log")).unwrap().lines().any(|line| {
+            while !std::fs::read_to_string(directory.join("audit.log")).unwrap().lines().any(|line| {
                 let event: Value = serde_json::from_str(line).unwrap_or_default();
                 event["user"]["username"] == "system:part" && event["responseStatus"]["code"] == 404
             }) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, own).await.expect("nobody told of it");
+        tokio::time::timeout(TIMEOUT, own).await.expect("nobody told of it");
     });
 }
 
 #[test]
 fn what_policies_note_is_told() {
     run(async {
-        let folder = tempfile::tempdir().unwrap();
-        let (folder, f) = (folder.path(), audited(folder.path()).await);
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, f) = (directory.path(), audited(directory.path()).await);
         let group = "/apis/admissionregistration.k8s.io/v1";
         let rules = json!([{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}]);
         let spec = json!({"matchConstraints": {"resourceRules": rules},
@@ -131,7 +131,7 @@ fn what_policies_note_is_told() {
         let headers = [("audit-id", "noted"), ("content-type", "application/json")];
         let map = config_map("a", json!({}), "1").to_string();
         f.call(Caller::Admin, "POST", MAPS, &headers, map).await.ok();
-        let told = &events(folder, "noted", "ResponseComplete").await[1]["annotations"];
+        let told = &events(directory, "noted", "ResponseComplete").await[1]["annotations"];
         assert_eq!(told["noted/k"], "is 1");
         let failure = told["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
         assert!(failure.contains("\"policy\":\"noted\""), "{failure}");

@@ -191,7 +191,7 @@ fn a_secret_keeps_the_token_of_its_account() {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, used).await.expect("nobody wrote down that it was used");
+        tokio::time::timeout(TIMEOUT, used).await.expect("nobody wrote down that it was used");
         let mark = |since: Value| json!({"metadata": {"labels": {"kubernetes.io/legacy-token-invalid-since": since}}});
         f.patch(&path, "merge-patch+json", &mark(json!("2026-01-01"))).await.ok();
         f.call(Caller::Token(&token), "POST", who, &[], "{}").await.refused(401);

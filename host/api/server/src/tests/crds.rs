@@ -49,7 +49,7 @@ pub(super) async fn until(f: &Fixture, path: &str, code: u16) -> Value {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, polling).await.expect(path)
+    tokio::time::timeout(TIMEOUT, polling).await.expect(path)
 }
 
 async fn defined() -> Fixture {
@@ -308,7 +308,7 @@ fn names_that_are_taken_are_not_accepted() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let condition = tokio::time::timeout(PATIENCE, settled).await.unwrap();
+        let condition = tokio::time::timeout(TIMEOUT, settled).await.unwrap();
         assert_eq!((&condition["status"], &condition["reason"]), (&json!("False"), &json!("KindConflict")));
         assert_eq!(f.get("/apis/example.com/v1/gadgets").await.code, 404);
     });

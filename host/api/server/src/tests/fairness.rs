@@ -41,7 +41,7 @@ fn answers_say_of_which_schema_and_level_they_are() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, polling).await.unwrap();
+        tokio::time::timeout(TIMEOUT, polling).await.unwrap();
         let fixed = json!({"spec": {"matchingPrecedence": 7}});
         let refusal =
             f.patch(&format!("{FLOW}/flowschemas/catch-all"), "merge-patch+json", &fixed).await.refused(422);

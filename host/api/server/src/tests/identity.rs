@@ -20,7 +20,7 @@ async fn user(f: &Fixture, token: &str, is_meant: impl Fn(&Value) -> bool) -> Va
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, polling).await.expect("nobody knows the token")
+    tokio::time::timeout(TIMEOUT, polling).await.expect("nobody knows the token")
 }
 
 fn configure(path: &Path, issuer: &Fixture, prefix: &str) {
@@ -58,8 +58,8 @@ fn tokens_of_another_issuer_are_believed_as_they_are_configured() {
         };
         let good = token("other").await;
 
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("authentication.yaml");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("authentication.yaml");
         configure(&path, &issuer, "a:");
         let period = Duration::from_millis(20);
         let issuers = TokenIssuers::File { path: path.clone(), period };
@@ -82,14 +82,14 @@ fn tokens_of_another_issuer_are_believed_as_they_are_configured() {
 }
 
 /// A kubeconfig that names a review of a server.
-fn kubeconfig(folder: &Path, of: &Fixture, review: &str) -> PathBuf {
+fn kubeconfig(directory: &Path, of: &Fixture, review: &str) -> PathBuf {
     let (ca, admin) = (&of.pki.ca.certificate, &of.pki.leaves.admin);
     let settings = json!({"current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "a", "user": "a"}}],
         "clusters": [{"name": "a", "cluster": {"certificate-authority-data": STANDARD.encode(ca),
             "server": format!("https://{}/apis/{review}", of.address)}}],
         "users": [{"name": "a", "user": {"client-certificate-data": STANDARD.encode(&admin.certificate),
             "client-key-data": STANDARD.encode(&admin.key)}}]});
-    let path = folder.join(review.replace('/', "-"));
+    let path = directory.join(review.replace('/', "-"));
     std::fs::write(&path, settings.to_string()).unwrap();
     path
 }
@@ -97,8 +97,8 @@ fn kubeconfig(folder: &Path, of: &Fixture, review: &str) -> PathBuf {
 #[test]
 fn another_server_is_asked_who_somebody_is_and_what_he_may_do() {
     run(async {
-        let folder = tempfile::tempdir().unwrap();
-        let tokens = folder.path().join("tokens.csv");
+        let directory = tempfile::tempdir().unwrap();
+        let tokens = directory.path().join("tokens.csv");
         std::fs::write(&tokens, "known,jane,42,\"devs,ops\"\n").unwrap();
         let asked = start_with(|config| config.token_file = Some(tokens)).await;
         let rbac = "/apis/rbac.authorization.k8s.io/v1";
@@ -111,11 +111,11 @@ fn another_server_is_asked_who_somebody_is_and_what_he_may_do() {
 
         let ttl = Duration::from_secs(120);
         let webhook = TokenWebhookConfig {
-            kubeconfig: kubeconfig(folder.path(), &asked, "authentication.k8s.io/v1/tokenreviews"),
+            kubeconfig: kubeconfig(directory.path(), &asked, "authentication.k8s.io/v1/tokenreviews"),
             cache_ttl: ttl,
         };
         let authorization = AuthorizationWebhookConfig {
-            kubeconfig: kubeconfig(folder.path(), &asked, "authorization.k8s.io/v1/subjectaccessreviews"),
+            kubeconfig: kubeconfig(directory.path(), &asked, "authorization.k8s.io/v1/subjectaccessreviews"),
             authorized_ttl: ttl,
             unauthorized_ttl: ttl,
         };

@@ -63,7 +63,7 @@ fn an_informer_follows() {
         assert!(cache.synced().await);
         let made = f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
         let revision = made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
-        assert!(tokio::time::timeout(PATIENCE, cache.reached(revision)).await.unwrap());
+        assert!(tokio::time::timeout(TIMEOUT, cache.reached(revision)).await.unwrap());
         assert!(cache.get("default", "a").is_some());
     });
 }

@@ -171,7 +171,7 @@ fn the_status_says_where_expressions_do_not_fit_their_types() {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let policy = tokio::time::timeout(PATIENCE, polling).await.unwrap();
+        let policy = tokio::time::timeout(TIMEOUT, polling).await.unwrap();
         let warnings = policy["status"]["typeChecking"]["expressionWarnings"].as_array().unwrap();
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert_eq!(warnings[0]["fieldRef"], "spec.validations[1].expression");

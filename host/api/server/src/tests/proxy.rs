@@ -156,11 +156,11 @@ async fn ask(
         request = request.header(*name, *value);
     }
     let request = request.body(Full::new(Bytes::from(body.to_owned()))).unwrap();
-    tokio::time::timeout(PATIENCE, sender.send_request(request)).await.unwrap().unwrap()
+    tokio::time::timeout(TIMEOUT, sender.send_request(request)).await.unwrap().unwrap()
 }
 
 async fn text(answer: http::Response<Incoming>) -> String {
-    let body = tokio::time::timeout(PATIENCE, answer.into_body().collect()).await.unwrap();
+    let body = tokio::time::timeout(TIMEOUT, answer.into_body().collect()).await.unwrap();
     String::from_utf8(body.unwrap().to_bytes().to_vec()).unwrap()
 }
 
@@ -257,7 +257,7 @@ fn an_endless_backend_waits_for_its_client_and_goes_with_it() {
                 }
             }
         };
-        let held = tokio::time::timeout(PATIENCE, settled).await.unwrap() * 64 * 1024;
+        let held = tokio::time::timeout(TIMEOUT, settled).await.unwrap() * 64 * 1024;
         assert!(held < 64 << 20, "{held} bytes are held for a client that does not read");
         let open = f.server.core.tracker.clone();
         let before = open.len();
@@ -267,9 +267,7 @@ fn an_endless_backend_waits_for_its_client_and_goes_with_it() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, gone)
-            .await
-            .expect("the connection to the backend outlives the client");
+        tokio::time::timeout(TIMEOUT, gone).await.expect("the connection to the backend outlives the client");
     });
 }
 
@@ -289,7 +287,7 @@ fn an_upgrade_is_a_pipe_that_ends_with_either_side() {
         );
         let mut stream = TokioIo::new(hyper::upgrade::on(&mut answer).await.unwrap());
         let mut greeting = [0; 5];
-        tokio::time::timeout(PATIENCE, stream.read_exact(&mut greeting)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_exact(&mut greeting)).await.unwrap().unwrap();
         assert_eq!(&greeting, b"hello");
         stream.write_all(b"bye").await.unwrap();
         drop(stream);
@@ -298,7 +296,7 @@ fn an_upgrade_is_a_pipe_that_ends_with_either_side() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, told)
+        tokio::time::timeout(TIMEOUT, told)
             .await
             .expect("the backend does not hear that the client has gone");
     });

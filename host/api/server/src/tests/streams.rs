@@ -123,7 +123,7 @@ fn exec_becomes_a_pipe_to_the_node() {
         let mut stream = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
         stream.write_all(b"hello").await.unwrap();
         let mut echoed = [0; 5];
-        tokio::time::timeout(PATIENCE, stream.read_exact(&mut echoed)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, stream.read_exact(&mut echoed)).await.unwrap().unwrap();
         assert_eq!(&echoed, b"hello");
         f.get(&format!("{PODS}/p/exec?container=c")).await.refused(400);
     });

@@ -25,7 +25,7 @@ async fn open(f: &Fixture, path: &str, offered: &str) -> (String, Socket) {
 }
 
 async fn next(socket: &mut Socket) -> Message {
-    tokio::time::timeout(PATIENCE, socket.next()).await.unwrap().expect("the socket ended").unwrap()
+    tokio::time::timeout(TIMEOUT, socket.next()).await.unwrap().expect("the socket ended").unwrap()
 }
 
 #[test]

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Bytes of a failure's body that the client may be shown, as upstream's.
-const MOST_SHOWN: usize = 2048;
+const MAX_SHOWN: usize = 2048;
 
 /// See the module.
 pub(crate) struct HookClient {
@@ -139,7 +139,7 @@ fn judge(answer: Exchange) -> Result<Bytes, String> {
         return Ok(answer.body);
     }
     let is_text = kind.is_empty() || kind.starts_with("text/");
-    let body = answer.body.get(..MOST_SHOWN).unwrap_or(&answer.body);
+    let body = answer.body.get(..MAX_SHOWN).unwrap_or(&answer.body);
     let said = if is_text { String::from_utf8_lossy(body).trim().to_owned() } else { "unknown".to_owned() };
     Err(unexpected(answer.status, said))
 }

@@ -27,7 +27,7 @@ const REST: Duration = Duration::from_secs(90);
 /// How long an address is tried while others are left.
 const DIAL: Duration = Duration::from_secs(3);
 /// Bytes of an answer. A patch may hold a whole object, in base64.
-const MOST_ANSWER: usize = 8 << 20;
+const MAX_ANSWER: usize = 8 << 20;
 
 /// See the module.
 pub(super) struct Connections {
@@ -90,9 +90,9 @@ impl Connections {
                 Ok(answer) => answer,
             };
             let (parts, body) = answer.into_parts();
-            let body = Limited::new(body, MOST_ANSWER).collect().await.map_err(|error| {
+            let body = Limited::new(body, MAX_ANSWER).collect().await.map_err(|error| {
                 if error.is::<LengthLimitError>() {
-                    format!("the answer is larger than {MOST_ANSWER} bytes")
+                    format!("the answer is larger than {MAX_ANSWER} bytes")
                 } else {
                     format!(
                         "unexpected error when reading response body. Please retry. Original error: {error}"

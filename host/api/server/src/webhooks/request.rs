@@ -17,9 +17,9 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 /// Bytes of warnings that a webhook may add to an answer, as upstream's.
-const MOST_WARNINGS: usize = 4096;
+const MAX_WARNINGS: usize = 4096;
 /// Characters of each of them, where they are more.
-const MOST_WARNING: usize = 256;
+const MAX_WARNING: usize = 256;
 
 /// Why a webhook lets a request not pass.
 pub(super) enum Failure {
@@ -174,11 +174,11 @@ impl Core {
 
 /// Warnings become headers, of which clients take so many.
 fn bounded(warnings: &[String]) -> Vec<String> {
-    if warnings.iter().map(String::len).sum::<usize>() <= MOST_WARNINGS {
+    if warnings.iter().map(String::len).sum::<usize>() <= MAX_WARNINGS {
         return warnings.to_vec();
     }
-    let cut = warnings.iter().map(|warning| warning.chars().take(MOST_WARNING).collect::<String>());
-    let mut left = MOST_WARNINGS;
+    let cut = warnings.iter().map(|warning| warning.chars().take(MAX_WARNING).collect::<String>());
+    let mut left = MAX_WARNINGS;
     let fits = |warning: &String| {
         left = left.saturating_sub(warning.len());
         left > 0
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(bounded(&many), many);
         many.resize(100, many[0].clone());
         let many = bounded(&many);
-        assert!(many.iter().all(|warning| warning.chars().count() == MOST_WARNING), "{many:?}");
-        assert!(!many.is_empty() && many.iter().map(String::len).sum::<usize>() <= MOST_WARNINGS);
+        assert!(many.iter().all(|warning| warning.chars().count() == MAX_WARNING), "{many:?}");
+        assert!(!many.is_empty() && many.iter().map(String::len).sum::<usize>() <= MAX_WARNINGS);
     }
 }

@@ -93,7 +93,7 @@ async fn claims_that_come_at_once_get_a_volume_each() {
 }
 
 #[tokio::test]
-async fn a_folder_is_made_where_the_scheduler_says_and_its_volume_stays_until_it_is_removed() {
+async fn a_directory_is_made_where_the_scheduler_says_and_its_volume_stays_until_it_is_removed() {
     const SELECTED: &str = "/metadata/annotations/volume.kubernetes.io~1selected-node";
     let c = start();
     c.set(CLAIM, claim("1Gi", json!({})));

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Time until what could not be had is looked for again.
 const AGAIN: Duration = Duration::from_secs(30);
 /// Longest time that looking for something to go back to may take.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Something to go back to: number of its record, what it asks for, and its module where the record holds it.
 type Way = (u64, PluginSpec, Option<Fetched>);
@@ -76,7 +76,7 @@ impl PluginManager {
         if carried && failed.as_ref().is_none_or(|f| !f.builtin) {
             ways.push((0, PluginSpec::builtin(name), None));
         }
-        let wait = if ways.is_empty() { AGAIN } else { PATIENCE };
+        let wait = if ways.is_empty() { AGAIN } else { TIMEOUT };
         self.with_entry(name, |entry| entry.falling = Some(Instant::now() + wait));
         if ways.is_empty() {
             return;

@@ -39,9 +39,9 @@ fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().mode() & 0o777
 }
 
-fn names(folder: &Path) -> Vec<String> {
+fn names(directory: &Path) -> Vec<String> {
     let mut names: Vec<String> =
-        fs::read_dir(folder).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        fs::read_dir(directory).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }
@@ -49,24 +49,24 @@ fn names(folder: &Path) -> Vec<String> {
 /// A store in a folder that is not there yet.
 fn store() -> (tempfile::TempDir, PathBuf, Arc<ModuleStore>) {
     let parent = tempfile::tempdir().unwrap();
-    let folder = parent.path().join("data/modules");
-    let store = Arc::new(ModuleStore::open(folder.clone()));
-    (parent, folder, store)
+    let directory = parent.path().join("data/modules");
+    let store = Arc::new(ModuleStore::open(directory.clone()));
+    (parent, directory, store)
 }
 
 #[tokio::test]
 async fn what_was_fetched_is_found_by_its_digest() {
-    let (_parent, folder, store) = store();
+    let (_parent, directory, store) = store();
     let facts = facts(MODULE, file());
     assert!(store.recall(&facts.spec).await.is_none());
     assert!(!store.is_used());
     store.keep(&facts, MODULE);
     assert!(store.is_used());
     let name = format!("{}.wasm", facts.digest.hex());
-    assert_eq!(names(&folder), [name.as_str()]);
-    assert_eq!((mode(&folder), mode(&folder.join(&name))), (0o700, 0o600));
+    assert_eq!(names(&directory), [name.as_str()]);
+    assert_eq!((mode(&directory), mode(&directory.join(&name))), (0o700, 0o600));
     // Another process finds it, with no signature but that of the record.
-    let other = Arc::new(ModuleStore::open(folder));
+    let other = Arc::new(ModuleStore::open(directory));
     assert!(other.is_used());
     let found = other.recall(&facts.spec).await.unwrap();
     assert_eq!((found.module.as_ref(), found.signature), (MODULE, None));
@@ -75,14 +75,14 @@ async fn what_was_fetched_is_found_by_its_digest() {
 
 #[tokio::test]
 async fn what_an_object_or_the_program_holds_is_not_kept() {
-    let (_parent, folder, store) = store();
+    let (_parent, directory, store) = store();
     for source in [
         Source { inline: Some("AAAA".into()), ..Source::default() },
         Source { builtin: Some("x".into()), ..Source::default() },
     ] {
         let facts = facts(MODULE, source);
         store.keep(&facts, MODULE);
-        assert!(!folder.exists());
+        assert!(!directory.exists());
         assert!(store.recall(&facts.spec).await.is_none());
     }
     let nowhere = Arc::new(ModuleStore::default());
@@ -95,10 +95,10 @@ async fn what_an_object_or_the_program_holds_is_not_kept() {
 
 #[tokio::test]
 async fn what_is_damaged_is_removed_and_can_be_kept_again() {
-    let (_parent, folder, store) = store();
+    let (_parent, directory, store) = store();
     let facts = facts(MODULE, file());
     store.keep(&facts, MODULE);
-    let path = folder.join(format!("{}.wasm", facts.digest.hex()));
+    let path = directory.join(format!("{}.wasm", facts.digest.hex()));
     for damage in [&b""[..], b"\0asm, or s0", &MODULE[..5]] {
         fs::write(&path, damage).unwrap();
         assert!(store.recall(&facts.spec).await.is_none(), "{damage:?}");
@@ -114,13 +114,13 @@ async fn what_is_damaged_is_removed_and_can_be_kept_again() {
     fs::write(&path, b"other").unwrap();
     store.keep(&facts, MODULE);
     assert_eq!(fs::read(&path).unwrap(), MODULE);
-    assert_eq!(names(&folder).len(), 1);
+    assert_eq!(names(&directory).len(), 1);
 }
 
 #[tokio::test]
 async fn only_a_digest_becomes_part_of_a_path() {
-    let (parent, folder, store) = store();
-    fs::create_dir_all(&folder).unwrap();
+    let (parent, directory, store) = store();
+    fs::create_dir_all(&directory).unwrap();
     fs::write(parent.path().join("secret.wasm"), MODULE).unwrap();
     let hex = Digest::of(MODULE).hex();
     for wrong in [
@@ -139,12 +139,12 @@ async fn only_a_digest_becomes_part_of_a_path() {
 
 #[tokio::test]
 async fn a_sweep_removes_what_nobody_refers_to() {
-    let (_parent, folder, store) = store();
+    let (_parent, directory, store) = store();
     let [old, recorded, fresh] = [&b"old"[..], b"recorded", b"fresh"].map(|m| (m, facts(m, file())));
     for (module, facts) in [&old, &recorded, &fresh] {
         store.keep(facts, module);
     }
-    fs::write(folder.join("README"), "not ours").unwrap();
+    fs::write(directory.join("README"), "not ours").unwrap();
     drop((old, recorded));
     store.sweep([digest(b"recorded")].into()).await;
     let mut left = store.digests().await;
@@ -154,16 +154,16 @@ async fn a_sweep_removes_what_nobody_refers_to() {
     assert_eq!(left, wanted, "what is about to be recorded stays");
     drop(fresh);
     store.sweep(BTreeSet::new()).await;
-    assert_eq!(names(&folder), ["README"]);
+    assert_eq!(names(&directory), ["README"]);
     assert!(!store.is_used());
 }
 
 #[tokio::test]
 async fn where_there_is_too_much_the_oldest_that_is_unused_goes_first() {
-    let (_parent, folder, store) = store();
+    let (_parent, directory, store) = store();
     let store = Arc::new(ModuleStore { most: 40, ..Arc::into_inner(store).unwrap() });
     let ten = |fill: u8| [fill; 10];
-    let path = |fill: u8| folder.join(format!("{}.wasm", Digest::of(&ten(fill)).hex()));
+    let path = |fill: u8| directory.join(format!("{}.wasm", Digest::of(&ten(fill)).hex()));
     let keep = |fill: u8| store.keep(&facts(&ten(fill), file()), &ten(fill));
     let there = || (1..=6).filter(|fill| path(*fill).exists()).collect::<Vec<u8>>();
     // Before the first sweep nobody knows what is referred to.
@@ -190,29 +190,29 @@ async fn where_there_is_too_much_the_oldest_that_is_unused_goes_first() {
 #[tokio::test]
 async fn a_disk_that_refuses_is_no_failure() {
     let parent = tempfile::tempdir().unwrap();
-    let folder = parent.path().join("modules");
-    fs::write(&folder, "a file").unwrap();
-    let store = Arc::new(ModuleStore::open(folder.clone()));
+    let directory = parent.path().join("modules");
+    fs::write(&directory, "a file").unwrap();
+    let store = Arc::new(ModuleStore::open(directory.clone()));
     let facts = facts(MODULE, file());
     store.keep(&facts, MODULE);
     assert!(store.recall(&facts.spec).await.is_none());
     store.sweep(BTreeSet::new()).await;
-    assert_eq!(fs::read_to_string(&folder).unwrap(), "a file");
+    assert_eq!(fs::read_to_string(&directory).unwrap(), "a file");
     // Once the disk is well again, so is the store; and it keeps others out.
-    fs::remove_file(&folder).unwrap();
-    DirBuilder::new().mode(0o755).create(&folder).unwrap();
+    fs::remove_file(&directory).unwrap();
+    DirBuilder::new().mode(0o755).create(&directory).unwrap();
     store.keep(&facts, MODULE);
     assert!(store.recall(&facts.spec).await.is_some());
-    assert_eq!(mode(&folder), 0o700);
+    assert_eq!(mode(&directory), 0o700);
 }
 
 #[tokio::test]
 async fn what_was_half_written_is_gone_after_a_restart() {
-    let (_parent, folder, store) = store();
+    let (_parent, directory, store) = store();
     let facts = facts(MODULE, file());
     store.keep(&facts, MODULE);
-    fs::write(folder.join("tmp-17-1"), &MODULE[..3]).unwrap();
-    let again = Arc::new(ModuleStore::open(folder.clone()));
-    assert_eq!(names(&folder), [format!("{}.wasm", facts.digest.hex())]);
+    fs::write(directory.join("tmp-17-1"), &MODULE[..3]).unwrap();
+    let again = Arc::new(ModuleStore::open(directory.clone()));
+    assert_eq!(names(&directory), [format!("{}.wasm", facts.digest.hex())]);
     assert!(again.recall(&facts.spec).await.is_some());
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest recording.
-const MOST_SECONDS: u64 = 3600;
+const MAX_SECONDS: u64 = 3600;
 
 /// See the module.
 pub(crate) struct MonitorStreams(pub(crate) Arc<Monitor>);
@@ -44,7 +44,7 @@ impl PluginStreams for MonitorStreams {
         plugin: &str,
         parameters: &BTreeMap<String, String>,
     ) -> Result<BoxStream<'static, Bytes>, Status> {
-        let time = number(parameters, "seconds", 30)?.min(MOST_SECONDS);
+        let time = number(parameters, "seconds", 30)?.min(MAX_SECONDS);
         let calls = number(parameters, "calls", u64::MAX)?;
         let limit = Limit { calls, time: Duration::from_secs(time) };
         let recorded = self.0.record(plugin, limit);

@@ -14,7 +14,7 @@ use std::time::Duration;
 pub const MAX_MODULE: u64 = 64 << 20;
 
 /// The longest that a registry may take for a module.
-const LONGEST_PULL: Duration = Duration::from_mins(5);
+const MAX_PULL: Duration = Duration::from_mins(5);
 
 /// Annotation of an OCI artifact that carries the signature.
 pub const SIGNATURE: &str = "dev.orlop.plugin.signature";
@@ -102,11 +102,11 @@ impl Source {
         }
         if let Some(image) = &self.image {
             let artifact = tokio::time::timeout(
-                LONGEST_PULL,
+                MAX_PULL,
                 artifact::pull_module(image, &Registries::of_machine(), MAX_MODULE),
             )
             .await
-            .map_err(|_| failed(format!("{image}: the registry took more than {LONGEST_PULL:?}")))?
+            .map_err(|_| failed(format!("{image}: the registry took more than {MAX_PULL:?}")))?
             .map_err(|e| failed(ErrorChain(&e).to_string()))?;
             let signature = artifact.annotations.get(SIGNATURE).cloned();
             let module = blocking(move || unpack(artifact.module)).await.map_err(failed)?;

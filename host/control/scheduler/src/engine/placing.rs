@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// Nobody waits longer than this.
-const LONGEST_WAIT: Duration = Duration::from_mins(15);
+const MAX_WAIT: Duration = Duration::from_mins(15);
 /// Who binds where no plugin says so.
 const HOST: &str = "DefaultBinder";
 
@@ -239,7 +239,7 @@ impl Engine {
                 Verdict::Allow => {}
                 Verdict::Wait { timeout, .. } => {
                     let instance = self.profiles.get(record.profile).map_or(0, |p| p.instance(plugin));
-                    let deadline = now + timeout.min(LONGEST_WAIT);
+                    let deadline = now + timeout.min(MAX_WAIT);
                     pending.insert(plugin, Pending { deadline, instance });
                 }
                 Verdict::Reject { message } => return Some(Cause::Rejected(plugin, message)),

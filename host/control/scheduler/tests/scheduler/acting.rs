@@ -88,8 +88,8 @@ async fn victims_are_marked_and_end_gracefully() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_plugins_are_done_before_the_binding() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     let text = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n\
                 profiles: [{plugins: {multiPoint: {enabled: [{name: S}]}}}]\n";
     std::fs::write(&file, text).unwrap();
@@ -132,8 +132,8 @@ async fn writes_of_plugins_are_done_before_the_binding() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pod_that_waits_for_its_binding_is_nominated_and_a_condition_keeps_its_time() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     let text = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n\
                 profiles: [{plugins: {multiPoint: {enabled: [{name: S}]}}}]\n";
     std::fs::write(&file, text).unwrap();

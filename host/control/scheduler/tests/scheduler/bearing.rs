@@ -100,8 +100,8 @@ impl PluginFactory for WithFussy {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_missing_or_does_not_start_keeps_nobody_else_waiting() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     std::fs::write(&file, CONFIG).unwrap();
     let willing = Arc::new(AtomicBool::new(false));
     let api = MemoryApi::new();

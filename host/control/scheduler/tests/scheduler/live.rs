@@ -162,8 +162,8 @@ async fn a_restart_under_load_places_every_pod_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_file_is_put_to_work_and_a_bad_one_is_not() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     let with = |profiles: &str| {
         let text = format!(
             "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{profiles}"

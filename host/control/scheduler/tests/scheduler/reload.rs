@@ -51,8 +51,8 @@ impl Stamped {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_what_changed_is_opened_anew() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     let text = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n\
                 profiles: [{plugins: {multiPoint: {enabled: [{name: S}, {name: T}]}}}]\n";
     std::fs::write(&file, text).unwrap();

@@ -56,8 +56,8 @@ fn start(file: PathBuf) -> Result<Scheduler, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn different_sorters_are_refused_and_what_ran_before_goes_on() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     let alike = profile("default-scheduler", "S") + &profile("other", "S");
     let unlike = profile("default-scheduler", "S") + &profile("other", "PrioritySort") + &profile("new", "S");
     std::fs::write(&file, config(&alike)).unwrap();
@@ -84,8 +84,8 @@ async fn different_sorters_are_refused_and_what_ran_before_goes_on() {
 /// A plugin that sorts may have come or gone since the file was accepted.
 #[test]
 fn different_sorters_keep_no_scheduler_from_starting() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("scheduler.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("scheduler.yaml");
     for other in ["Gone", "PrioritySort"] {
         std::fs::write(&file, config(&(profile("one", "S") + &profile("two", other)))).unwrap();
         start(file.clone()).map(drop).unwrap();

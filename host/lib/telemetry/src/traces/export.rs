@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 const BATCH: usize = 1_024;
 /// How long spans are gathered.
 const GATHER: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Seconds before each further try of a batch.
 const PAUSES: [u64; 3] = [1, 2, 4];
 /// How long the last spans may hold up the end of the process.
@@ -168,17 +168,16 @@ impl Exporter {
     async fn insist(&self, body: Bytes) -> Result<(), Failure> {
         let mut pauses = PAUSES.into_iter();
         loop {
-            let failure = match timeout(PATIENCE, self.post(body.clone()))
-                .await
-                .unwrap_or_else(|late| Err(late.into()))
-            {
-                Ok(status) if status.is_success() => return Ok(()),
-                Ok(status) if matches!(status.as_u16(), 429 | 502..=504) => {
-                    format!("it answered {status}").into()
-                }
-                Ok(status) => return Err(format!("it answered {status}").into()),
-                Err(failure) => failure,
-            };
+            let failure =
+                match timeout(TIMEOUT, self.post(body.clone())).await.unwrap_or_else(|late| Err(late.into()))
+                {
+                    Ok(status) if status.is_success() => return Ok(()),
+                    Ok(status) if matches!(status.as_u16(), 429 | 502..=504) => {
+                        format!("it answered {status}").into()
+                    }
+                    Ok(status) => return Err(format!("it answered {status}").into()),
+                    Err(failure) => failure,
+                };
             sleep(Duration::from_secs(pauses.next().ok_or(failure)?)).await;
         }
     }

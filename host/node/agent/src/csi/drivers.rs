@@ -12,7 +12,7 @@ use std::time::Duration;
 
 static CSI_NODES: Gvr = Gvr::new("storage.k8s.io", "v1", "csinodes");
 /// How long a call may take, as with the kubelet.
-pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Driver {
     client: Client,
@@ -29,7 +29,7 @@ impl Driver {
         method: &str,
         request: &impl Message,
     ) -> Result<A, String> {
-        let answer = self.client.call(&format!("/csi.v1.Node/{method}"), request, PATIENCE).await;
+        let answer = self.client.call(&format!("/csi.v1.Node/{method}"), request, TIMEOUT).await;
         answer.map_err(|status| format!("{method}: {}", describe(&status)))
     }
 
@@ -37,7 +37,7 @@ impl Driver {
     pub(super) async fn undo(&self, method: &str, request: &wire::Undo) -> Result<(), String> {
         let is_free =
             || crate::volumes::teardown::is_mount(request.path.as_ref()).is_ok_and(|mounted| !mounted);
-        match self.client.call(&format!("/csi.v1.Node/{method}"), request, PATIENCE).await {
+        match self.client.call(&format!("/csi.v1.Node/{method}"), request, TIMEOUT).await {
             Err(status) if status.code() == Code::NotFound && is_free() => Ok(()),
             answer => answer.map_err(|status| format!("{method}: {}", describe(&status))),
         }

@@ -40,12 +40,13 @@ impl Storage {
         let on_disk = spec.volumes.iter().flatten().filter(|v| {
             v.empty_dir.as_ref().is_some_and(|dir| dir.medium.as_ref().is_none_or(String::is_empty))
         });
-        let folders = [
+        let directories = [
             logs,
             on_disk.map(|v| (v.name.clone(), node.volumes.path(&m.uid, "empty-dir", &v.name))).collect(),
         ];
         let measured = tokio::task::spawn_blocking(|| {
-            folders.map(|all| all.into_iter().map(|(name, folder)| (name, measure(&folder))).collect())
+            directories
+                .map(|all| all.into_iter().map(|(name, directory)| (name, measure(&directory))).collect())
         });
         let [logs, empty_dirs] = measured.await.unwrap_or_default();
         Self {

@@ -101,11 +101,11 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 
 /// What follows the log's own name in the names of its folder: `.20260102-150405`, `….gz`, `….tmp`.
 fn suffixes(log: &Path) -> io::Result<Vec<(String, PathBuf)>> {
-    let (Some(folder), Some(own)) = (log.parent(), log.file_name().and_then(|n| n.to_str())) else {
+    let (Some(directory), Some(own)) = (log.parent(), log.file_name().and_then(|n| n.to_str())) else {
         return Ok(Vec::new());
     };
     let mut found = Vec::new();
-    let entries = match fs::read_dir(folder) {
+    let entries = match fs::read_dir(directory) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(found),
         entries => entries?,
     };

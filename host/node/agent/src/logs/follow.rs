@@ -33,7 +33,7 @@ impl AsRawFd for Fd {
 
 impl Watch {
     /// Watches what happens in a folder.
-    pub(crate) fn folder(dir: &Path) -> io::Result<Self> {
+    pub(crate) fn directory(dir: &Path) -> io::Result<Self> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let flags = AddWatchFlags::IN_MODIFY
             | AddWatchFlags::IN_CREATE
@@ -75,7 +75,7 @@ pub(crate) async fn stream(
 ) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("/"));
     // Watch first, read then: what is written in between is seen.
-    let watch = if options.follow { Some(Watch::folder(dir)?) } else { None };
+    let watch = if options.follow { Some(Watch::directory(dir)?) } else { None };
     let entries = Entries::new(Render::new(&options));
     let (log, tail, since) = (path.clone(), options.tail_lines, options.since);
     let (latest, parts) = tokio::task::spawn_blocking(move || beginning(&log, tail, since))

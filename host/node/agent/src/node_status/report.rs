@@ -233,7 +233,7 @@ impl Reporter {
             spec.insert("podCIDR".into(), json!(cidr.split(',').next()));
             spec.insert("podCIDRs".into(), cidr.split(',').collect());
         }
-        let folder = json!(self.config.local_path_dir.to_string_lossy());
+        let directory = json!(self.config.local_path_dir.to_string_lossy());
         match self.client.get(at).await {
             Ok(node) => {
                 let value = node.to_value();
@@ -245,8 +245,8 @@ impl Reporter {
                 if !missing.is_empty() {
                     patch["metadata"]["labels"] = json!(missing);
                 }
-                if value["metadata"]["annotations"][FOLDER] != folder {
-                    patch["metadata"]["annotations"][FOLDER] = folder;
+                if value["metadata"]["annotations"][FOLDER] != directory {
+                    patch["metadata"]["annotations"][FOLDER] = directory;
                 }
                 if !spec.is_empty() && value["spec"]["podCIDR"].as_str().is_none_or(str::is_empty) {
                     patch["spec"] = Value::Object(spec);
@@ -265,7 +265,7 @@ impl Reporter {
                 labels.extend(own_labels(&self.config));
                 let body = json!({
                     "apiVersion": "v1", "kind": "Node",
-                    "metadata": {"name": name, "labels": labels, "annotations": {FOLDER: folder}},
+                    "metadata": {"name": name, "labels": labels, "annotations": {FOLDER: directory}},
                     "spec": spec,
                     "status": node_status(inputs, None)
                 });

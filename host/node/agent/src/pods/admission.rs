@@ -5,7 +5,7 @@
 mod predicates;
 mod preemption;
 
-use super::{PATIENCE, Pods, Registry, has_ended};
+use super::{Pods, Registry, TIMEOUT, has_ended};
 use crate::api::NODES;
 use crate::pod::model::spec_of;
 use crate::pod::worker::{Failure, Handle, Update};
@@ -105,7 +105,7 @@ impl Pods {
         }
         if !is_static && !self.goes_alone {
             // The API is there, since it has the pod.
-            let _ = tokio::time::timeout(PATIENCE, self.node.synced()).await;
+            let _ = tokio::time::timeout(TIMEOUT, self.node.synced()).await;
         }
         let others = self.others();
         let mut node = self.node.get("", &config.node_name).and_then(|n| n.parse::<Node>().ok());
@@ -113,7 +113,7 @@ impl Pods {
         if !found.is_empty() && node.is_some() {
             // A label may be as new as the pod that asks for it, and the cache older.
             let at = ResourceRef::new(&NODES, "", &config.node_name);
-            if let Ok(Ok(fresh)) = tokio::time::timeout(PATIENCE, self.shared.client.get(at)).await {
+            if let Ok(Ok(fresh)) = tokio::time::timeout(TIMEOUT, self.shared.client.get(at)).await {
                 node = fresh.parse().ok().or(node);
                 found = self.misfits(pod, is_static, node.as_ref(), &others);
             }

@@ -39,12 +39,12 @@ const ALLOWED_TTL: Duration = Duration::from_secs(300);
 /// `authorization.webhook.cacheUnauthorizedTTL`
 const REFUSED_TTL: Duration = Duration::from_secs(30);
 /// How long the API server may take where its last answer is known, and for how long that then holds.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const AWAY_TTL: Duration = Duration::from_secs(10);
 /// Answers that are remembered at a time, of each kind.
-const MOST_ANSWERS: usize = 1024;
+const MAX_ANSWERS: usize = 1024;
 /// Longest question whose answer is remembered, in bytes.
-const LONGEST_QUESTION: usize = 10_000;
+const MAX_QUESTION: usize = 10_000;
 
 /// A refusal: the code, and what the client reads.
 pub(super) type Refused = (StatusCode, String);
@@ -81,11 +81,11 @@ impl<K: Hash + Eq, V: Clone> Answers<K, V> {
 
     fn put(&self, key: K, answer: V, until: Instant, now: Instant) {
         let mut answers = self.0.lock();
-        if answers.len() >= MOST_ANSWERS {
+        if answers.len() >= MAX_ANSWERS {
             answers.retain(|_, (_, until)| now < *until);
         }
         // All of them still hold: asking again is cheap, and rare.
-        if answers.len() >= MOST_ANSWERS {
+        if answers.len() >= MAX_ANSWERS {
             answers.clear();
         }
         answers.insert(key, (answer, until));
@@ -228,7 +228,7 @@ impl Access {
             }
             (Err(error), _) => return Err(error),
         };
-        if question.len() <= LONGEST_QUESTION {
+        if question.len() <= MAX_QUESTION {
             let now = Instant::now();
             let life = if allowed { ALLOWED_TTL } else { REFUSED_TTL };
             self.decisions.put(question, allowed, now + life, now);
@@ -242,7 +242,7 @@ impl Access {
         let asked = self.client.create(at, Bytes::from(review.to_string()), &options);
         let answer = if known {
             let late = || ApiError::Transport { message: "it takes too long".to_owned() };
-            tokio::time::timeout(PATIENCE, asked).await.unwrap_or_else(|_| Err(late()))?
+            tokio::time::timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err(late()))?
         } else {
             asked.await?
         };
@@ -334,11 +334,11 @@ mod tests {
         answers.put(0, true, now + second, now);
         assert_eq!(answers.get(&0, now), Some(true));
         assert_eq!(answers.get(&0, now + second), None);
-        for i in 0..10 * MOST_ANSWERS {
+        for i in 0..10 * MAX_ANSWERS {
             answers.put(i, true, now + second, now);
             assert_eq!(answers.get(&i, now), Some(true));
         }
-        assert!(answers.0.lock().len() <= MOST_ANSWERS);
+        assert!(answers.0.lock().len() <= MAX_ANSWERS);
     }
 
     #[tokio::test]

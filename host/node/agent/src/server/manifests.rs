@@ -3,7 +3,7 @@
 use super::Server;
 use super::routes::{Answer, Refusal, json_answer};
 use crate::notes;
-use crate::static_pods::{MOST_BYTES, parse, received};
+use crate::static_pods::{MAX_BYTES, parse, received};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
@@ -32,8 +32,8 @@ pub(super) async fn list(State(server): State<Server>) -> Answer {
 
 pub(super) async fn push(State(server): State<Server>, body: Body) -> Answer {
     let too_large =
-        |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("a manifest has {MOST_BYTES} bytes at most\n"));
-    let text = axum::body::to_bytes(body, MOST_BYTES as usize).await.map_err(too_large)?;
+        |_| (StatusCode::PAYLOAD_TOO_LARGE, format!("a manifest has {MAX_BYTES} bytes at most\n"));
+    let text = axum::body::to_bytes(body, MAX_BYTES as usize).await.map_err(too_large)?;
     let manifest = parse(&text, "".as_ref(), &server.shared.config).map_err(bad)?;
     if !manifest.remark.is_empty() {
         return Err(bad(format!("send one Pod, with each field once: {}", manifest.remark)));

@@ -107,14 +107,14 @@ async fn add_storage(server: &Server, stats: &PodSandboxStats, out: &mut Value) 
     let Some(pod) = server.registry.get(&stats.metadata.uid).map(|pod| pod.published()) else { return };
     let storage = Storage::measure(&server.shared, &pod.pod, stats).await;
     let used = |(bytes, inodes): (u64, u64)| json!({"time": Timestamp::now(), "usedBytes": bytes, "inodesUsed": inodes});
-    let folder = |usage: &FilesystemUsage| used((usage.used_bytes, usage.inodes_used));
+    let directory = |usage: &FilesystemUsage| used((usage.used_bytes, usage.inodes_used));
     out["ephemeral-storage"] = used(storage.total());
     for (at, c) in stats.containers.iter().enumerate() {
-        out["containers"][at]["rootfs"] = storage.layers.get(&c.metadata.name).map(folder).into();
-        out["containers"][at]["logs"] = storage.logs.get(&c.metadata.name).map(folder).into();
+        out["containers"][at]["rootfs"] = storage.layers.get(&c.metadata.name).map(directory).into();
+        out["containers"][at]["logs"] = storage.logs.get(&c.metadata.name).map(directory).into();
     }
     let mut volumes: Vec<_> =
-        storage.empty_dirs.iter().map(|(name, usage)| (name.clone(), folder(usage))).collect();
+        storage.empty_dirs.iter().map(|(name, usage)| (name.clone(), directory(usage))).collect();
     for claim in space::of_claims(&pod).await {
         let mut volume = filesystem(&claim.space);
         volume["pvcRef"] = json!({"name": claim.claim, "namespace": stats.metadata.namespace});
@@ -144,7 +144,7 @@ pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answe
         )
         .await;
         let (root, (left, all)) = (&server.shared.config.root_dir, host_facts::pids());
-        let images = server.shared.runtime.image_folder().await;
+        let images = server.shared.runtime.image_directory().await;
         node["fs"] = statvfs(server.shared.config.nodefs()).map(|s| filesystem(&s)).unwrap_or_default();
         node["runtime"]["imageFs"] =
             statvfs(images.as_ref().unwrap_or(root)).map(|s| filesystem(&s)).unwrap_or_default();

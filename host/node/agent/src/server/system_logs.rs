@@ -25,14 +25,14 @@ pub(super) async fn below(UrlPath(path): UrlPath<String>) -> Answer {
 }
 
 enum Found {
-    Folder(String),
+    Directory(String),
     File(File),
 }
 
 async fn show(root: &'static Path, path: String) -> Answer {
     let opened = tokio::task::spawn_blocking(move || open(root, &path)).await;
     match opened.map_err(io::Error::other).and_then(|found| found) {
-        Ok(Found::Folder(list)) => Ok(Html(list).into_response()),
+        Ok(Found::Directory(list)) => Ok(Html(list).into_response()),
         Ok(Found::File(file)) => {
             let stream = ReaderStream::new(tokio::fs::File::from_std(file));
             Ok(([("content-type", "text/plain; charset=utf-8")], Body::from_stream(stream)).into_response())
@@ -67,7 +67,7 @@ fn open(root: &Path, path: &str) -> io::Result<Found> {
     }
     names.sort_unstable();
     let lines = names.iter().map(|name| format!("<a href=\"{}\">{}</a>\n", link(name), text(name)));
-    Ok(Found::Folder(format!("<pre>\n{}</pre>\n", lines.collect::<String>())))
+    Ok(Found::Directory(format!("<pre>\n{}</pre>\n", lines.collect::<String>())))
 }
 
 /// A name as a relative address.
@@ -94,7 +94,7 @@ mod tests {
         std::fs::write(dir.path().join("secret"), "x").unwrap();
         std::os::unix::fs::symlink("../secret", root.join("out")).unwrap();
         std::os::unix::fs::symlink("a <b>", root.join("in")).unwrap();
-        let Ok(Found::Folder(list)) = open(&root, "") else { panic!("a list") };
+        let Ok(Found::Directory(list)) = open(&root, "") else { panic!("a list") };
         assert_eq!(
             list,
             "<pre>\n<a href=\"a%20%3Cb%3E\">a &lt;b&gt;</a>\n<a href=\"in\">in</a>\n<a href=\"out\">out</a>\n\
@@ -106,7 +106,7 @@ mod tests {
                 file.read_to_string(&mut text).unwrap();
                 Ok(text)
             }
-            Ok(Found::Folder(list)) => Ok(list),
+            Ok(Found::Directory(list)) => Ok(list),
             Err(error) => Err(refusal(&error).0.as_u16()),
         };
         assert_eq!(read("in").as_deref(), Ok("hello"));

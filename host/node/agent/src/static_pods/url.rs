@@ -1,6 +1,6 @@
 //! Static pods at a URL. While it fails, or has something that cannot be used, the pods that it last had go on.
 
-use super::{MOST_BYTES, parse, received};
+use super::{MAX_BYTES, parse, received};
 use crate::events::{Severity, Subject};
 use crate::pod::actions::{Shared, chain};
 use crate::{NodeConfig, notes};
@@ -55,8 +55,8 @@ impl ManifestUrl {
         let mut text = Vec::new();
         while let Some(chunk) = answer.chunk().await.map_err(failed)? {
             text.extend_from_slice(&chunk);
-            if text.len() as u64 > MOST_BYTES {
-                return Err(format!("it is larger than {MOST_BYTES} bytes"));
+            if text.len() as u64 > MAX_BYTES {
+                return Err(format!("it is larger than {MAX_BYTES} bytes"));
             }
         }
         Ok(text)
@@ -88,7 +88,7 @@ pub(crate) async fn follow(node: &Shared) {
 
 /// One file for each pod, so that a change of one leaves the others running.
 fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
-    let (folder, mut files) = (received(config), BTreeMap::new());
+    let (directory, mut files) = (received(config), BTreeMap::new());
     for document in orlop_yaml::documents(text) {
         let (value, _) = document.map_err(|e| e.to_string())?.to_value().map_err(|e| e.to_string())?;
         let is_list = matches!(value["kind"].as_str(), Some("PodList" | "List"));
@@ -99,7 +99,7 @@ fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
                 fields.entry("apiVersion").or_insert(json!("v1"));
                 fields.entry("kind").or_insert(json!("Pod"));
             }
-            let (namespace, name) = parse(pod.to_string().as_bytes(), &folder, config)
+            let (namespace, name) = parse(pod.to_string().as_bytes(), &directory, config)
                 .map_err(|why| format!("pod {}: {why}", files.len() + 1))?
                 .key;
             if files.insert(format!("{PREFIX}{namespace}_{name}.json"), pod).is_some() {
@@ -110,15 +110,15 @@ fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
             }
         }
     }
-    let names = std::fs::read_dir(&folder)
+    let names = std::fs::read_dir(&directory)
         .into_iter()
         .flatten()
         .flatten()
         .flat_map(|entry| entry.file_name().into_string());
     let mut past = names.filter(|name| name.starts_with(PREFIX) && !files.contains_key(name));
-    past.try_for_each(|name| std::fs::remove_file(folder.join(name)))
+    past.try_for_each(|name| std::fs::remove_file(directory.join(name)))
         .and_then(|()| {
-            files.iter().try_for_each(|(name, pod)| notes::write_manifest(&folder.join(name), pod))
+            files.iter().try_for_each(|(name, pod)| notes::write_manifest(&directory.join(name), pod))
         })
-        .map_err(|e| format!("cannot write to {}: {e}", folder.display()))
+        .map_err(|e| format!("cannot write to {}: {e}", directory.display()))
 }

@@ -25,8 +25,8 @@ async fn a_pod_lives_and_goes() {
     c.delete("web").await;
     c.until_gone("web").await;
     c.until_event("Killing", "Stopping container c").await;
-    let folders = [c.config.pod_dir(&uid), c.config.pod_log_dir("default", "web", &uid)];
-    eventually("nothing is left", || c.runtime.is_empty() && !folders.iter().any(|f| f.exists()))
+    let directories = [c.config.pod_dir(&uid), c.config.pod_log_dir("default", "web", &uid)];
+    eventually("nothing is left", || c.runtime.is_empty() && !directories.iter().any(|f| f.exists()))
         .await
         .unwrap();
     c.stop().await;

@@ -138,27 +138,27 @@ fn fill(fresh: &Path, payload: &Payload, gid: Option<u32>) -> io::Result<()> {
 }
 
 /// Gives a folder and those below it to a group, which may read them, and to which new files in them belong.
-fn share_all(folder: &Path, gid: u32) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn share_all(directory: &Path, gid: u32) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             share_all(&entry.path(), gid)?;
         }
     }
-    share(folder, gid)
+    share(directory, gid)
 }
 
 /// The same for one folder and the links in it.
-fn share(folder: &Path, gid: u32) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+fn share(directory: &Path, gid: u32) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if entry.file_type()?.is_symlink() {
             lchown(entry.path(), None, Some(gid))?;
         }
     }
-    chown(folder, None, Some(gid))?;
-    let mode = fs::metadata(folder)?.mode() & 0o7777;
-    fs::set_permissions(folder, fs::Permissions::from_mode(mode | 0o2550))
+    chown(directory, None, Some(gid))?;
+    let mode = fs::metadata(directory)?.mode() & 0o7777;
+    fs::set_permissions(directory, fs::Permissions::from_mode(mode | 0o2550))
 }
 
 /// Whether the folder holds exactly the payload.

@@ -134,8 +134,8 @@ async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool
         republishes: wishes["requiresRepublish"] == true,
         published_in: String::new(),
     };
-    let create = |folder: &Path| {
-        std::fs::create_dir_all(folder).map_err(|e| format!("cannot create {}: {e}", folder.display()))
+    let create = |directory: &Path| {
+        std::fs::create_dir_all(directory).map_err(|e| format!("cannot create {}: {e}", directory.display()))
     };
     if is_new {
         // A use lasts as long as this folder.

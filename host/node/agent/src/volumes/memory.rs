@@ -13,9 +13,9 @@ pub(super) fn size(bounds: impl IntoIterator<Item = Option<i64>>) -> i64 {
 }
 
 /// Whether a file system of its own is mounted at a folder.
-pub(super) fn is_mounted(folder: &Path) -> io::Result<bool> {
-    let Some(parent) = folder.parent() else { return Ok(true) };
-    match fs::metadata(folder) {
+pub(super) fn is_mounted(directory: &Path) -> io::Result<bool> {
+    let Some(parent) = directory.parent() else { return Ok(true) };
+    match fs::metadata(directory) {
         Ok(own) => Ok(own.dev() != fs::metadata(parent)?.dev()),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(e),
@@ -24,14 +24,15 @@ pub(super) fn is_mounted(folder: &Path) -> io::Result<bool> {
 
 /// Mounts a tmpfs of at most `size` bytes (0: half the machine's memory) that is never swapped out where the
 /// kernel can see to that. Idempotent.
-pub(crate) fn mount_at(folder: &Path, size: i64) -> io::Result<()> {
-    fs::create_dir_all(folder)?;
-    if is_mounted(folder)? {
+pub(crate) fn mount_at(directory: &Path, size: i64) -> io::Result<()> {
+    fs::create_dir_all(directory)?;
+    if is_mounted(directory)? {
         return Ok(());
     }
     let _stable = super::teardown::MOUNTS.read();
     let options = if size > 0 { format!("mode=1777,size={size}") } else { "mode=1777".to_owned() };
-    let once = |options: &str| mount(Some("tmpfs"), folder, Some("tmpfs"), MsFlags::empty(), Some(options));
+    let once =
+        |options: &str| mount(Some("tmpfs"), directory, Some("tmpfs"), MsFlags::empty(), Some(options));
     match once(&format!("{options},noswap")) {
         // Kernels before 6.4.
         Err(Errno::EINVAL) => once(&options)?,

@@ -38,14 +38,14 @@ mod tests {
             host_path: host.to_owned(),
             ..Mount::default()
         };
-        let folder = Path::new("/");
+        let directory = Path::new("/");
         let mounts = [
-            mount("/etc/app/", folder),
-            mount("/etc/app/data", folder),
-            mount("/etc/app/data/deep", folder),
+            mount("/etc/app/", directory),
+            mount("/etc/app/data", directory),
+            mount("/etc/app/data/deep", directory),
             mount("/etc/app/a/b.conf", file.path()),
-            mount("/etc/apple", folder),
-            mount("/etc/app/../x", folder),
+            mount("/etc/apple", directory),
+            mount("/etc/app/../x", directory),
         ];
         let found = |outer: &str, files: &[String]| {
             let mut found: Vec<(String, bool)> = mountpoints(outer, &mounts, files)

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::process::Command;
 
 /// The deletion of a pod waits for a mount that is under way.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[async_trait]
 impl Kind for NFSVolumeSource {
@@ -65,7 +65,7 @@ async fn mount(source: &str, target: &Path, options: &str) -> io::Result<()> {
         .args(["-n", "-o", options])
         .kill_on_drop(true)
         .output();
-    let said = match tokio::time::timeout(PATIENCE, run).await {
+    let said = match tokio::time::timeout(TIMEOUT, run).await {
         Ok(Ok(out)) if out.status.success() => return Ok(()),
         Ok(Ok(out)) => String::from_utf8_lossy(&out.stderr).trim().to_owned(),
         Ok(Err(e)) => {
@@ -73,7 +73,7 @@ async fn mount(source: &str, target: &Path, options: &str) -> io::Result<()> {
                 "mount.nfs: {e}; install it on the node (Debian: apt-get install nfs-common)"
             )));
         }
-        Err(_) => format!("no answer within {PATIENCE:?}"),
+        Err(_) => format!("no answer within {TIMEOUT:?}"),
     };
     let advice = if said.contains("No such device") {
         "the node needs a kernel with NFS"

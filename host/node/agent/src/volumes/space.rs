@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Those for which a thread waits: one each, however often they are asked about.
 static ASKED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -22,7 +22,7 @@ pub(crate) async fn space(path: &Path) -> Option<nix::Result<Statvfs>> {
         }
         tokio::task::spawn_blocking(move || (statvfs(&path), ASKED.lock().remove(&path)).0).await.ok()
     };
-    tokio::time::timeout(PATIENCE, answer).await.ok()?
+    tokio::time::timeout(TIMEOUT, answer).await.ok()?
 }
 
 /// The file system of a claim.

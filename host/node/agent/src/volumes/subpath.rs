@@ -57,12 +57,12 @@ fn make_within(root: OwnedFd, sub: &Path, mode: Mode) -> io::Result<OwnedFd> {
                     Err(e) => return Err(e.into()),
                 };
                 // A link in its place is an attack.
-                let folder = beneath(&at, name, OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY)?;
+                let directory = beneath(&at, name, OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY)?;
                 if made {
                     // What our umask took away.
-                    fchmod(&folder, mode)?;
+                    fchmod(&directory, mode)?;
                 }
-                folder
+                directory
             }
             other => other?,
         };
@@ -101,7 +101,7 @@ pub(crate) fn make_mountpoint(volume: &Path, point: &Path, is_dir: bool) -> io::
     if is_dir {
         return make_within(root, point, mode).map(drop);
     }
-    let folder = match point.parent().filter(|p| !p.as_os_str().is_empty()) {
+    let directory = match point.parent().filter(|p| !p.as_os_str().is_empty()) {
         Some(parent) => make_within(root, parent, mode)?,
         None => root,
     };
@@ -110,7 +110,7 @@ pub(crate) fn make_mountpoint(volume: &Path, point: &Path, is_dir: bool) -> io::
         .flags(OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC)
         .mode(Mode::from_bits_truncate(0o644))
         .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
-    openat2(&folder, name, how)?;
+    openat2(&directory, name, how)?;
     Ok(())
 }
 
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn new_folders_are_as_their_volume() {
+    fn new_directories_are_as_their_volume() {
         let dir = tempfile::tempdir().unwrap();
         let volume = dir.path();
         chown(volume, None, Some(1234)).unwrap();

@@ -11,13 +11,13 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio_util::sync::CancellationToken;
 
 /// A DNS with a headless Service of 100 pods.
-fn dns(folder: &std::path::Path, listen: SocketAddrV4) -> Dns {
+fn dns(directory: &std::path::Path, listen: SocketAddrV4) -> Dns {
     let config = Config {
         listen,
         domain: "Cluster.Local".to_owned(),
         networks: vec![],
         resolv_conf: "".into(),
-        checkpoint: folder.join("dns.json"),
+        checkpoint: directory.join("dns.json"),
     };
     let dns = Dns::new(config).unwrap();
     let delta = |object| Delta { old: None, new: Some(Arc::new(Object::from_value(&object).unwrap())) };
@@ -40,11 +40,11 @@ fn asked(dnssec: Option<bool>) -> Vec<u8> {
 
 #[tokio::test]
 async fn by_udp_and_by_tcp() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let listen = SocketAddrV4::new([127, 0, 0, 1].into(), free);
     let cancel = CancellationToken::new();
-    let running = tokio::spawn(dns(folder.path(), listen).run(cancel.clone()));
+    let running = tokio::spawn(dns(directory.path(), listen).run(cancel.clone()));
 
     let mut stream = loop {
         match TcpStream::connect(listen).await {
@@ -79,8 +79,8 @@ async fn by_udp_and_by_tcp() {
 
 #[test]
 fn anything_may_come() {
-    let folder = tempfile::tempdir().unwrap();
-    let dns = dns(folder.path(), SocketAddrV4::new([127, 0, 0, 1].into(), 1));
+    let directory = tempfile::tempdir().unwrap();
+    let dns = dns(directory.path(), SocketAddrV4::new([127, 0, 0, 1].into(), 1));
     let question = asked(Some(true));
     assert!(dns.answer(&question).is_some());
     for length in 0..question.len() {

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Bytes of a name, lengths and root included.
 const LONGEST: usize = 255;
-const LONGEST_LABEL: usize = 63;
+const MAX_LABEL: usize = 63;
 
 /// A domain name as on the wire: each label after its length, and the root's zero.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -21,8 +21,7 @@ impl Name {
     pub(crate) fn of<'a>(labels: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut wire = Vec::with_capacity(64);
         for label in labels {
-            let length =
-                u8::try_from(label.len()).ok().filter(|l| (1..=LONGEST_LABEL).contains(&(*l).into()))?;
+            let length = u8::try_from(label.len()).ok().filter(|l| (1..=MAX_LABEL).contains(&(*l).into()))?;
             wire.push(length);
             wire.extend_from_slice(label.as_bytes());
         }

@@ -7,7 +7,7 @@ pub(crate) const UDP_SIZE: u16 = 1232;
 /// Bytes of an OPT record without options.
 const OPT_LENGTH: usize = 11;
 /// Places of names that are remembered; the names of an answer repeat themselves early.
-const MOST_PLACES: usize = 64;
+const MAX_PLACES: usize = 64;
 
 struct Writer {
     out: Vec<u8>,
@@ -62,7 +62,7 @@ impl Writer {
             if let Some(&place) = self.places.iter().find(|place| self.is_at(**place, rest)) {
                 return self.u16(0xc000 | place);
             }
-            if self.places.len() < MOST_PLACES && self.out.len() < 0x4000 {
+            if self.places.len() < MAX_PLACES && self.out.len() < 0x4000 {
                 self.places.push(self.out.len() as u16);
             }
             let (label, after) = rest.split_at(rest.len().min(1 + usize::from(length)));

@@ -13,7 +13,7 @@ use tokio::io::unix::AsyncFd;
 
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// More packets than a socket keeps, so that a flood does not stop the election.
-const MOST_UNREAD: usize = 1024;
+const MAX_UNREAD: usize = 1024;
 
 /// An interface and a family.
 #[derive(Clone, PartialEq, Eq)]
@@ -134,7 +134,7 @@ impl Interface {
 
     /// The words that have come and were not heard yet.
     pub(super) fn unread(&self) -> Vec<Heard> {
-        std::iter::from_fn(|| self.read().ok()).take(MOST_UNREAD).flatten().collect()
+        std::iter::from_fn(|| self.read().ok()).take(MAX_UNREAD).flatten().collect()
     }
 
     /// Reads one packet, without waiting; `None` where it is no word of another machine.

@@ -2,7 +2,7 @@
 
 mod listing;
 
-use crate::archive::MOST_BYTES;
+use crate::archive::MAX_BYTES;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -25,8 +25,8 @@ const SLOWEST: u64 = 32 << 10;
 /// Of one upload, as S3 has it.
 const LARGEST: u64 = 5 << 30;
 /// Of an answer that is no backup.
-const LONGEST_ANSWER: usize = 8 << 20;
-const MOST_PAGES: usize = 100;
+const MAX_ANSWER: usize = 8 << 20;
+const MAX_PAGES: usize = 100;
 /// S3 expects clients to repeat a request after a server error.
 const MAX_ATTEMPTS: u32 = 5;
 
@@ -105,7 +105,7 @@ async fn text(mut response: Response) -> Result<String> {
     let mut bytes = Vec::new();
     while let Some(chunk) = next_chunk(&mut response).await? {
         bytes.extend_from_slice(chunk.as_ref());
-        ensure!(bytes.len() <= LONGEST_ANSWER, "the answer is longer than one of S3");
+        ensure!(bytes.len() <= MAX_ANSWER, "the answer is longer than one of S3");
     }
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -178,7 +178,7 @@ impl Bucket {
     /// Names and sizes.
     pub(super) async fn list(&self) -> Result<Vec<(String, u64)>> {
         let (mut all, mut position) = (Vec::new(), Vec::<(&str, String)>::new());
-        for _ in 0..MOST_PAGES {
+        for _ in 0..MAX_PAGES {
             let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
             list.with_prefix(self.key("orlop-"));
             list.with_delimiter("/");
@@ -195,7 +195,7 @@ impl Bucket {
                 (_, None) => bail!("the listing is truncated and does not say where it continues"),
             };
         }
-        bail!("its listing has more than {MOST_PAGES} pages")
+        bail!("its listing has more than {MAX_PAGES} pages")
     }
 
     pub(super) async fn put(&self, name: &str, file: &Path) -> Result<()> {
@@ -224,7 +224,7 @@ impl Bucket {
             let (mut out, mut bytes) = (tokio::fs::File::create(to).await?, 0);
             while let Some(chunk) = next_chunk(&mut response).await? {
                 bytes += chunk.as_ref().len() as u64;
-                ensure!(bytes <= MOST_BYTES, "it is larger than a backup");
+                ensure!(bytes <= MAX_BYTES, "it is larger than a backup");
                 out.write_all(chunk.as_ref()).await?;
                 // A write that is still pending after a failure would land in the next attempt's file.
                 out.flush().await?;

@@ -203,20 +203,20 @@ fn changes_must_be_possible() {
 
 #[test]
 fn files_are_found_and_expectations_written() {
-    let folder = tempfile::tempdir().unwrap();
-    let error = load(&folder.path().join("tests")).unwrap_err().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let error = load(&directory.path().join("tests")).unwrap_err().to_string();
     assert!(error.contains("there are no golden tests") && error.contains("--update"), "{error}");
-    fs::write(folder.path().join("b.yaml"), "pods: []\nconfig: {a: 1}\n").unwrap();
-    fs::write(folder.path().join("a.json"), "{}").unwrap();
-    fs::write(folder.path().join("a.expected.json"), "{}").unwrap();
-    let tests = load(folder.path()).unwrap();
+    fs::write(directory.path().join("b.yaml"), "pods: []\nconfig: {a: 1}\n").unwrap();
+    fs::write(directory.path().join("a.json"), "{}").unwrap();
+    fs::write(directory.path().join("a.expected.json"), "{}").unwrap();
+    let tests = load(directory.path()).unwrap();
     assert_eq!(tests.iter().map(Golden::name).collect::<Vec<_>>(), ["a", "b"]);
     assert_eq!(tests[1].config(), json!({ "a": 1 }));
     assert_eq!(tests[1].expected().unwrap(), None);
     tests[1].update(&json!({ "pods": [] })).unwrap();
     assert_eq!(tests[1].expected().unwrap(), Some(json!({ "pods": [] })));
-    fs::write(folder.path().join("c.json"), "{").unwrap();
-    assert!(load(folder.path()).unwrap_err().to_string().contains("c.json"));
+    fs::write(directory.path().join("c.json"), "{").unwrap();
+    assert!(load(directory.path()).unwrap_err().to_string().contains("c.json"));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 /// Bytes of an answer, and a line more.
 const ENOUGH: usize = if cfg!(test) { 20 } else { 1 << 20 };
-const LONGEST_LINE: u64 = 32 << 20;
+const MAX_LINE: u64 = 32 << 20;
 
 /// A format on the supervisor's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,8 +98,8 @@ fn after(log: &Path, position: Position) -> io::Result<Tail> {
         file.seek(SeekFrom::Start(tail.position.offset.min(i64::MAX.unsigned_abs())))?;
         loop {
             let mut line = Vec::new();
-            let length = file.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut line)? as u64;
-            if !line.ends_with(b"\n") && length < LONGEST_LINE {
+            let length = file.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? as u64;
+            if !line.ends_with(b"\n") && length < MAX_LINE {
                 break;
             }
             tail.lines.push_str(&String::from_utf8_lossy(&line));

@@ -95,7 +95,7 @@ impl Supervisor {
             address: from.map(|ip| ip.to_string()).unwrap_or_default(),
             outcome,
         };
-        entry.write(&self.config.folder).map_err(|error| failed("logins cannot be written down", &error))
+        entry.write(&self.config.directory).map_err(|error| failed("logins cannot be written down", &error))
     }
 
     async fn patient(&self, from: Option<IpAddr>) -> Result<tokio::sync::MutexGuard<'_, Failures>, Refusal> {
@@ -117,7 +117,7 @@ impl Supervisor {
         from: Option<IpAddr>,
     ) -> Result<Person, Refusal> {
         let mut failures = self.patient(from).await?;
-        let (data, said) = (self.config.folder.clone(), [name, password, code].map(str::to_owned));
+        let (data, said) = (self.config.directory.clone(), [name, password, code].map(str::to_owned));
         let stamp = users::stamp(&data, name);
         let judge = move || users::judge(&data, &said[0], &said[1], &said[2], Timestamp::now().as_second());
         let verdict = tokio::task::spawn_blocking(judge).await.unwrap_or_else(|error| Err(error.into()));
@@ -202,7 +202,7 @@ impl Supervisor {
     /// It ends with its user.
     pub(super) fn session(&self, word: &str) -> Result<Person, Refusal> {
         let stands =
-            |it: &Person| it.stamp.is_none() || it.stamp == users::stamp(&self.config.folder, &it.name);
+            |it: &Person| it.stamp.is_none() || it.stamp == users::stamp(&self.config.directory, &it.name);
         self.logins.sessions.look(word).filter(stands).ok_or_else(again)
     }
 

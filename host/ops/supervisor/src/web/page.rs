@@ -10,7 +10,7 @@ use std::time::Duration;
 pub(super) const HTML: &str = "text/html; charset=utf-8";
 pub(super) const STYLE: &str = include_str!("style.css");
 /// How long the page waits for masters and shelves.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
@@ -63,12 +63,12 @@ pub(super) fn login(own: &Supervisor, trouble: &str) -> String {
 }
 
 async fn soon<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_| Err(anyhow::anyhow!("No answer.")))
+    tokio::time::timeout(TIMEOUT, work).await.unwrap_or_else(|_| Err(anyhow::anyhow!("No answer.")))
 }
 
 pub(super) async fn overview(own: &Supervisor, person: &Person) -> String {
     let is_admin = person.groups.iter().any(|group| group == ADMINS);
-    let logins = journal::read(&own.config.folder, 1 << 20).map(|all| {
+    let logins = journal::read(&own.config.directory, 1 << 20).map(|all| {
         let all: Vec<Entry> = all.filter(|entry| is_admin || entry.user == person.name).collect();
         all.iter().rev().take(100).map(Entry::cells).collect()
     });

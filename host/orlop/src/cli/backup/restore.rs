@@ -1,7 +1,7 @@
 //! Puts the files of a backup into a data folder. Whatever was there is kept under another name.
 
 use crate::cli::store::snapshot::{BUMP, restore, set_aside};
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result, ensure};
 use orlop_backup::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT, Unpacked};
 use orlop_pki::Keyring;
@@ -43,12 +43,12 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     for module in fs::read_dir(backup.path(MODULES)).into_iter().flatten().flatten() {
         put(&module.path(), &layout.plugin_modules().join(module.file_name()))?;
     }
-    let (folder, mut flags) = (layout.data().join("restored"), String::new());
-    set_aside(&folder)?;
+    let (directory, mut flags) = (layout.data().join("restored"), String::new());
+    set_aside(&directory)?;
     for (name, flag) in [(ENCRYPTION, "--encryption-provider-config"), (POLICIES, "--policies")] {
         if backup.path(name).exists() {
-            put(&backup.path(name), &folder.join(name))?;
-            flags += &format!(" {flag} {}", folder.join(name).display());
+            put(&backup.path(name), &directory.join(name))?;
+            flags += &format!(" {flag} {}", directory.join(name).display());
         }
     }
     println!(

@@ -44,11 +44,11 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     let kind = args.kind.map(Into::into).or(of_example).context("say what it decides, by --kind")?;
     let new =
         New { name: args.name, kind, example: args.example, language: args.lang, parent: args.parent, sdk };
-    let (folder, files) = new.make()?;
+    let (directory, files) = new.make()?;
     for file in files {
-        println!("{}", folder.join(file).display());
+        println!("{}", directory.join(file).display());
     }
-    let dir = folder.display();
+    let dir = directory.display();
     println!("\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test");
     if kind != orlop_plugin::Kind::Cloud {
         println!("  orlop plugin bench");
@@ -57,9 +57,9 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
 }
 
 /// A folder whose manifest a cluster takes, and in which every name stands for something.
-fn checked(folder: &Path) -> Result<Project> {
-    let project = Project::load(folder)?;
-    let manifest = folder.join("manifest.json");
+fn checked(directory: &Path) -> Result<Project> {
+    let project = Project::load(directory)?;
+    let manifest = directory.join("manifest.json");
     sections::check(&project.manifest).with_context(|| format!("{} is refused", manifest.display()))?;
     let unknown = manifest_names::unknown(&project.manifest);
     if !unknown.is_empty() {
@@ -73,7 +73,7 @@ fn checked(folder: &Path) -> Result<Project> {
 }
 
 pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
-    let project = checked(&args.folder)?;
+    let project = checked(&args.directory)?;
     let (module, found) = builder::build(&project)?;
     // What links and passes its self-test here does so in a cluster.
     let workbench = workbench()?;
@@ -94,7 +94,7 @@ pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
 /// A workbench with a cache, where there is a place for one: a plugin with an interpreter inside takes
 /// many seconds to compile.
 pub(super) fn workbench() -> Result<Workbench> {
-    let cached = compiled().and_then(|folder| Workbench::deterministic(HOST, Some(folder)).ok());
+    let cached = compiled().and_then(|directory| Workbench::deterministic(HOST, Some(directory)).ok());
     match cached {
         Some(workbench) => Ok(workbench),
         None => Workbench::deterministic(HOST, None).context("cannot start the plugin runtime"),
@@ -123,7 +123,7 @@ fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
 }
 
 pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
-    let project = checked(&args.folder)?;
+    let project = checked(&args.directory)?;
     let tests = golden::load(&project.tests())?;
     let workbench = workbench()?;
     let plugin = compile(&workbench, &module(&project, &args.module)?)?;
@@ -165,7 +165,7 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
 }
 
 pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
-    let project = Project::load(&args.folder)?;
+    let project = Project::load(&args.directory)?;
     let tests = golden::load(&project.tests())?;
     let before = args.against.as_deref().map(Report::read).transpose()?;
     let (wasm, _) = load(&module(&project, &args.module)?)?;
@@ -273,8 +273,8 @@ pub(super) fn diff(args: &DiffArgs) -> Result<Verdict> {
     let comparison = match &args.recording {
         Some(file) => compare::over_recording(&workbench, &old, &new, record::open(file)?)?,
         None => {
-            let folder = args.tests.clone().unwrap_or_else(|| PathBuf::from("tests"));
-            compare::over_golden(&workbench, &old, &new, &golden::load(&folder)?)?
+            let directory = args.tests.clone().unwrap_or_else(|| PathBuf::from("tests"));
+            compare::over_golden(&workbench, &old, &new, &golden::load(&directory)?)?
         }
     };
     print_comparison(&comparison)?;

@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// How long the cluster's verdict is waited for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How much longer for each MiB of a module: one with an interpreter inside takes long to compile on a busy machine.
-const PATIENCE_PER_MIB: Duration = Duration::from_secs(6);
+const TIMEOUT_PER_MIB: Duration = Duration::from_secs(6);
 /// How long it takes at most until the cluster looks again at a plugin that lacked a permission.
 const RECONSIDERED: Duration = Duration::from_secs(5);
 
@@ -54,7 +54,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         reconsidered(&plugins, &name).await?;
     }
     let wanted = found.digest.to_string();
-    let patience = PATIENCE + PATIENCE_PER_MIB * u32::try_from(found.size >> 20).unwrap_or(0);
+    let patience = TIMEOUT + TIMEOUT_PER_MIB * u32::try_from(found.size >> 20).unwrap_or(0);
     let is_it = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
     let verdict = wait(&plugins, &name, generation, patience, is_it).await?;
     if matches!(verdict, Verdict::No) && kept_config {
@@ -288,7 +288,7 @@ pub(super) async fn promote(args: NameArgs) -> Result<Verdict> {
         0 => field(p, "/status/activeDigest") != digest,
         candidate => number(p, "/status/activeRevision") == candidate,
     };
-    wait(&plugins, &args.name, generation, PATIENCE, is_it).await
+    wait(&plugins, &args.name, generation, TIMEOUT, is_it).await
 }
 
 fn is_tried(state: &str) -> bool {
@@ -301,7 +301,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let plugin = get(&plugins, &args.name).await?;
     if args.undo {
         let generation = patch(&plugins, &args.name, json!({ "revision": null, "enabled": null })).await?;
-        return wait(&plugins, &args.name, generation, PATIENCE, |_| true).await;
+        return wait(&plugins, &args.name, generation, TIMEOUT, |_| true).await;
     }
     let active = number(&plugin, "/status/activeRevision");
     let revisions = revisions(client, &args.name).await?;
@@ -329,7 +329,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     };
     let generation = patch(&plugins, &args.name, json!({ "revision": to })).await?;
     let verdict =
-        wait(&plugins, &args.name, generation, PATIENCE, |p| number(p, "/status/activeRevision") == to)
+        wait(&plugins, &args.name, generation, TIMEOUT, |p| number(p, "/status/activeRevision") == to)
             .await?;
     if matches!(verdict, Verdict::Yes) {
         println!(
@@ -354,10 +354,10 @@ async fn switch_off(plugins: &Api<DynamicObject>, name: &str) -> Result<Verdict>
             );
             return Ok(Verdict::Yes);
         }
-        if begin.elapsed() > PATIENCE {
+        if begin.elapsed() > TIMEOUT {
             bail!(
                 "plugin.orlop.dev/{name} was to be switched off, but the cluster did not say within {} s that it is",
-                PATIENCE.as_secs()
+                TIMEOUT.as_secs()
             );
         }
         tokio::time::sleep(POLL).await;

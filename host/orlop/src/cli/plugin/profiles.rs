@@ -1,7 +1,7 @@
 //! `orlop plugin enable` and `disable`: they edit a SchedulerProfile, and wait for the scheduler's word.
 
 use super::api::{FIELD_MANAGER, TRIES, api, field, items, number, plugins, until};
-use super::cluster::PATIENCE;
+use super::cluster::TIMEOUT;
 use super::{Connection, Verdict, spec};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, ListParams, PostParams};
@@ -110,8 +110,7 @@ async fn change(
     let profiles = api(plugins.clone().into_client(), "SchedulerProfile", "schedulerprofiles");
     let (before, generation) = write(&profiles, profile, &|spec| edit(spec, &called)).await?;
     let judged =
-        until(&profiles, profile, PATIENCE, |p| number(p, "/status/observedGeneration") >= generation)
-            .await?;
+        until(&profiles, profile, TIMEOUT, |p| number(p, "/status/observedGeneration") >= generation).await?;
     let judged = judged.context("the profile was written, but no scheduler has looked at it")?;
     let message = field(&judged, "/status/conditions/0/message");
     if field(&judged, "/status/conditions/0/status") != "True" {

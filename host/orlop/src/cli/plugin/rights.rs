@@ -1,7 +1,7 @@
 //! What a plugin needs and may not do.
 
 use super::api::{get, items, plugins};
-use super::cluster::{PATIENCE, patch, wait};
+use super::cluster::{TIMEOUT, patch, wait};
 use super::{NameArgs, Verdict};
 use anyhow::{Context, Result};
 use kube::core::DynamicObject;
@@ -88,5 +88,5 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
     let generation =
         patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
     missing.iter().for_each(|rule| println!("granted: {}", words(rule)));
-    wait(&plugins, &name, generation, PATIENCE, |_| true).await
+    wait(&plugins, &name, generation, TIMEOUT, |_| true).await
 }

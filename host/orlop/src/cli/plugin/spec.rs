@@ -267,8 +267,8 @@ mod tests {
     fn a_signature_is_a_text_or_a_file() {
         let text = STANDARD.encode([7; SIGNATURE_BYTES]);
         assert_eq!(signature(&text).unwrap(), text);
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("quota.sig");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("quota.sig");
         std::fs::write(&file, format!("{text}\n")).unwrap();
         assert_eq!(signature(file.to_str().unwrap()).unwrap(), text);
         for wrong in ["/does/not/exist", "c2hvcnQ=", ""] {

@@ -1,8 +1,8 @@
 //! How clients of etcd's API get at a master.
 
 use super::PORT;
-use crate::cli::Folders;
-use crate::folders::Layout;
+use crate::cli::Directories;
+use crate::directories::Layout;
 use anyhow::{Context, Result, anyhow, ensure};
 use orlop_doctor::notes::{Note, Run};
 use orlop_etcd::Role;
@@ -17,7 +17,7 @@ pub(crate) struct Place {
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     #[command(flatten)]
-    pub(super) folders: Folders,
+    pub(super) directories: Directories,
 }
 
 #[derive(clap::Args, Debug)]
@@ -40,7 +40,7 @@ pub(crate) struct CredentialsArgs {
 
 impl Place {
     fn layout(&self) -> Result<Layout> {
-        let layout = Layout::existing(&self.folders.data_dir)?;
+        let layout = Layout::existing(&self.directories.data_dir)?;
         ensure!(
             layout.pki().join("admin.key").exists(),
             "{} is no master's; run this on a master, as root",
@@ -70,8 +70,8 @@ impl Place {
         Endpoint::remote(&self.url()?, Some(&tls)).map(Client::of).map_err(|why| anyhow!("--endpoint: {why}"))
     }
 
-    fn print(&self, folder: &Path, name: &str) -> Result<()> {
-        let files = files(folder, name).map(|file| file.display().to_string());
+    fn print(&self, directory: &Path, name: &str) -> Result<()> {
+        let files = files(directory, name).map(|file| file.display().to_string());
         for (variable, value) in
             ["CACERT", "CERT", "KEY", "ENDPOINTS"].into_iter().zip(files.into_iter().chain([self.url()?]))
         {
@@ -81,8 +81,8 @@ impl Place {
     }
 }
 
-fn files(folder: &Path, name: &str) -> [PathBuf; 3] {
-    ["ca.crt".to_owned(), format!("{name}.crt"), format!("{name}.key")].map(|file| folder.join(file))
+fn files(directory: &Path, name: &str) -> [PathBuf; 3] {
+    ["ca.crt".to_owned(), format!("{name}.crt"), format!("{name}.key")].map(|file| directory.join(file))
 }
 
 pub(super) fn env(place: &Place) -> Result<()> {

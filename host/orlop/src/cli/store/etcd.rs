@@ -1,6 +1,6 @@
 //! Somebody's etcd: flags with kube-apiserver's names.
 
-use crate::folders::Layout;
+use crate::directories::Layout;
 use anyhow::{Context, Result, bail};
 use orlop_doctor::Code;
 use orlop_etcd::{Cluster, EtcdStore};

@@ -3,9 +3,9 @@
 //! Revisions go on rising, so that nodes and other clients need no restart.
 
 use super::etcd::EtcdArgs;
-use super::snapshot::{install, read_folder, set_aside};
-use crate::cli::Folders;
-use crate::folders::Layout;
+use super::snapshot::{install, read_directory, set_aside};
+use crate::cli::Directories;
+use crate::directories::Layout;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_etcd::EtcdStore;
 use orlop_raft::{Options, RaftStore};
@@ -36,22 +36,22 @@ pub(crate) struct MigrateArgs {
     #[command(flatten)]
     etcd: EtcdArgs,
     #[command(flatten)]
-    folders: Folders,
+    directories: Directories,
 }
 
 pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
-    let layout = Layout::existing(&args.folders.data_dir)?;
+    let layout = Layout::existing(&args.directories.data_dir)?;
     layout.ensure_stopped()?;
     let (tracker, cancel, work) =
         (TaskTracker::new(), CancellationToken::new(), tempfile::tempdir_in(layout.data())?);
     let mut etcd = args.etcd.open(&args.etcd.cluster()?, &tracker, &cancel).await?;
-    let (snapshot, folder) = (work.path().join("snapshot"), work.path().join("store"));
-    let open = || RaftStore::open(&folder, Options::default(), tracker.clone(), cancel.clone());
+    let (snapshot, directory) = (work.path().join("snapshot"), work.path().join("store"));
+    let open = || RaftStore::open(&directory, Options::default(), tracker.clone(), cancel.clone());
     let copied = async {
         match args.to {
             Destination::Etcd => {
-                read_folder(&layout, &mut File::create(&snapshot)?)?;
-                orlop_raft::restore(Some(&snapshot), &folder, 0)?;
+                read_directory(&layout, &mut File::create(&snapshot)?)?;
+                orlop_raft::restore(Some(&snapshot), &directory, 0)?;
                 to_etcd(&*open().await?, &mut etcd, &args.etcd.etcd_prefix).await
             }
             Destination::Orlop => {
@@ -60,7 +60,7 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
                     "the objects of {} are not in an etcd",
                     layout.data().display()
                 );
-                orlop_raft::restore(None, &folder, etcd.revision())?;
+                orlop_raft::restore(None, &directory, etcd.revision())?;
                 from_etcd(&etcd, &*open().await?).await
             }
         }
@@ -77,8 +77,8 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
             println!("do the same on the other masters, then start all with these --etcd-* flags");
         }
         Destination::Orlop => {
-            install(&folder, &layout)?;
-            crate::folders::remove_file(&layout.external_store())?;
+            install(&directory, &layout)?;
+            crate::directories::remove_file(&layout.external_store())?;
             println!(
                 "start this master without --etcd-* flags, and run `orlop rejoin` on the others; etcd keeps its copy"
             );

@@ -1,8 +1,8 @@
 //! `orlop store snapshot`
 
 use super::access::Place;
-use crate::cli::Folders;
-use crate::folders::{Layout, remove_file};
+use crate::cli::Directories;
+use crate::directories::{Layout, remove_file};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Subcommand;
 use futures::TryStreamExt;
@@ -37,7 +37,7 @@ pub(crate) enum SnapshotCommand {
         #[arg(long, value_name = "NUMBER", default_value_t = BUMP, value_parser = clap::value_parser!(u64).range(..1 << 48))]
         bump_revision: u64,
         #[command(flatten)]
-        folders: Folders,
+        directories: Directories,
     },
 }
 
@@ -47,7 +47,7 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
             let context = || format!("cannot write {}", file.display());
             let mut part = StagedFile::create(&file, orlop_durable::PRIVATE).with_context(context)?;
             if offline {
-                read_folder(&Layout::existing(&place.folders.data_dir)?, &mut part)?;
+                read_directory(&Layout::existing(&place.directories.data_dir)?, &mut part)?;
             } else {
                 super::block_on(download(&place, &mut part))?;
             }
@@ -56,9 +56,9 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
             show(&file, summary)
         }
         SnapshotCommand::Status { file } => show(&file, status(&file)?),
-        SnapshotCommand::Restore { file, bump_revision, folders } => {
+        SnapshotCommand::Restore { file, bump_revision, directories } => {
             let summary = status(&file)?;
-            let layout = Layout::new(&folders.data_dir)?;
+            let layout = Layout::new(&directories.data_dir)?;
             let hint = "restore it to another --data-dir, then `orlop store migrate --to etcd`";
             ensure!(!layout.external_store().exists(), "the objects of this cluster are in an etcd; {hint}");
             restore(&file, &layout, bump_revision)?;
@@ -74,8 +74,8 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
 }
 
 /// `orlop store recover`
-pub(super) fn recover(folders: &Folders) -> Result<()> {
-    let layout = Layout::existing(&folders.data_dir)?;
+pub(super) fn recover(directories: &Directories) -> Result<()> {
+    let layout = Layout::existing(&directories.data_dir)?;
     layout.ensure_stopped()?;
     ensure!(
         layout.store().exists(),
@@ -83,7 +83,7 @@ pub(super) fn recover(folders: &Folders) -> Result<()> {
         layout.data().display()
     );
     let mut file = NamedTempFile::new_in(layout.data())?;
-    read_folder(&layout, file.as_file_mut())?;
+    read_directory(&layout, file.as_file_mut())?;
     let Summary { keys, revision, .. } = status(file.path())?;
     restore(file.path(), &layout, BUMP)?;
     println!(
@@ -117,8 +117,8 @@ async fn download(place: &Place, out: &mut dyn Write) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn read_folder(layout: &Layout, out: &mut dyn Write) -> Result<()> {
-    let loss = orlop_raft::save_folder(&layout.store(), out)
+pub(super) fn read_directory(layout: &Layout, out: &mut dyn Write) -> Result<()> {
+    let loss = orlop_raft::save_directory(&layout.store(), out)
         .with_context(|| format!("cannot read {}", layout.store().display()))?;
     loss.into_iter().for_each(|loss| eprintln!("warning: {loss}; the snapshot has the writes before them"));
     Ok(())
@@ -144,17 +144,17 @@ pub(super) fn install(new: &Path, layout: &Layout) -> Result<()> {
 }
 
 /// Keeps a folder under another name, where it is there.
-pub(crate) fn set_aside(folder: &Path) -> Result<()> {
-    if folder.exists() {
-        let kept =
-            folder.with_extension(format!("until-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")));
-        orlop_durable::rename(folder, &kept).with_context(|| {
+pub(crate) fn set_aside(directory: &Path) -> Result<()> {
+    if directory.exists() {
+        let kept = directory
+            .with_extension(format!("until-{}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.3fZ")));
+        orlop_durable::rename(directory, &kept).with_context(|| {
             format!(
                 "cannot move {} aside; if it is a mount point, move its contents elsewhere",
-                folder.display()
+                directory.display()
             )
         })?;
-        let name = folder.file_name().unwrap_or_default().display();
+        let name = directory.file_name().unwrap_or_default().display();
         println!("the {name} as it was is in {}; remove it when all is well", kept.display());
     }
     Ok(())

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// How long a member may take to answer.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 
 /// See the module.
 pub struct Cluster {
@@ -110,7 +110,7 @@ impl Cluster {
                 self.failed(member, turn, &status);
                 continue;
             }
-            let status = match member.call(method, request, PATIENCE).await {
+            let status = match member.call(method, request, TIMEOUT).await {
                 Ok(answer) => {
                     if self.trouble.borrow().is_some() {
                         self.trouble.send_replace(None);

@@ -10,8 +10,8 @@ use orlop_store::{LeaseId, Span};
 use std::sync::Arc;
 
 /// Seconds that a lease lasts at least, as in etcd: a new leader must have time to come.
-const LEAST_TTL: u64 = 2;
-const MOST_TTL: u64 = 9_000_000_000;
+const MIN_TTL: u64 = 2;
+const MAX_TTL: u64 = 9_000_000_000;
 
 impl Session {
     pub(super) async fn lease(&self, method: &str, requests: Requests) -> Result<Reply, Status> {
@@ -35,8 +35,8 @@ impl Session {
 
     pub(super) async fn grant(&self, request: wire::LeaseGrantRequest) -> Result<LeaseResponse, Status> {
         self.rights.writer()?;
-        let ttl = unsigned(request.ttl).max(LEAST_TTL);
-        if ttl > MOST_TTL {
+        let ttl = unsigned(request.ttl).max(MIN_TTL);
+        if ttl > MAX_TTL {
             return Err(Status::out_of_range("etcdserver: too large lease TTL"));
         }
         let id = if request.id == 0 { rand::random_range(1..LeaseId::MAX) } else { request.id };

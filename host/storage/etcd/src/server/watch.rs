@@ -20,7 +20,7 @@ const PROGRESS: Duration = Duration::from_secs(5);
 /// Bytes of events after which an answer ends: with their revision, or at once where the client joins fragments.
 const ANSWER_BYTES: usize = 1 << 20;
 /// Watches of one stream.
-const MOST_WATCHES: usize = 100_000;
+const MAX_WATCHES: usize = 100_000;
 /// The id of what is said to all watches of a stream, or to one that never began.
 const NOBODY: i64 = -1;
 /// Pause where the member cannot serve a watch just now.
@@ -154,9 +154,9 @@ impl Watches {
         if !span.is_single() && !span.is_open() && span.end <= span.start {
             return Err("mvcc: watcher range is empty".to_owned());
         }
-        if self.watches.len() >= MOST_WATCHES || span.start.len().max(span.end.len()) > MAX_KEY {
+        if self.watches.len() >= MAX_WATCHES || span.start.len().max(span.end.len()) > MAX_KEY {
             return Err(format!(
-                "a stream has at most {MOST_WATCHES} watches, and a key at most {MAX_KEY} bytes"
+                "a stream has at most {MAX_WATCHES} watches, and a key at most {MAX_KEY} bytes"
             ));
         }
         let mut id = request.watch_id;

@@ -1,6 +1,6 @@
 //! The same random requests to etcd and to Orlop get the same answers.
 
-use crate::servers::{Etcd, PATIENCE, call, orlop};
+use crate::servers::{Etcd, TIMEOUT, call, orlop};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use orlop_etcd::wire::*;
@@ -146,7 +146,7 @@ async fn events(client: &Client, create: WatchCreateRequest) -> Vec<Event> {
     let (mut answers, mut all) =
         (client.converse::<WatchResponse>(method::WATCH, &[], requests).await.unwrap(), Vec::<Event>::new());
     while all.last().is_none_or(|event| event.kv.as_ref().unwrap().key != "last") {
-        all.extend(tokio::time::timeout(PATIENCE, answers.next()).await.unwrap().unwrap().unwrap().events);
+        all.extend(tokio::time::timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap().events);
     }
     // The keys of a lease are in no order in etcd.
     all.sort_by_key(|event| event.kv.clone().map(|kv| (kv.mod_revision, kv.key)));

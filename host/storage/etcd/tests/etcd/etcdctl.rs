@@ -1,6 +1,6 @@
 //! Debian's etcdctl on one member.
 
-use crate::servers::{PATIENCE, Site, call, orlop, put};
+use crate::servers::{Site, TIMEOUT, call, orlop, put};
 use orlop_etcd::wire::{PutRequest, PutResponse, method};
 use orlop_raft::Options;
 use std::process::Stdio;
@@ -13,7 +13,7 @@ const ADMIN: &str = "pki/admin";
 /// `user` is where its certificate and key lie; empty for none.
 fn spawn(site: &Site, user: &str, line: &str) -> Child {
     let mut command = Command::new("etcdctl");
-    command.current_dir(site.folder.path()).args([
+    command.current_dir(site.directory.path()).args([
         "--cacert=pki/ca.crt",
         "--command-timeout=30s",
         "--endpoints",
@@ -36,7 +36,7 @@ async fn run(site: &Site, user: &str, line: &str) -> String {
     let (line, input) = line.split_once(" < ").unwrap_or((line, ""));
     let mut child = spawn(site, user, line);
     child.stdin.take().unwrap().write_all(input.as_bytes()).await.unwrap();
-    let out = tokio::time::timeout(PATIENCE * 2, child.wait_with_output()).await.unwrap().unwrap();
+    let out = tokio::time::timeout(TIMEOUT * 2, child.wait_with_output()).await.unwrap().unwrap();
     String::from_utf8([out.stdout, out.stderr].concat())
         .unwrap()
         .split_whitespace()
@@ -58,7 +58,7 @@ async fn expect(site: &Site, user: &str, all: &[(&str, &str)]) {
 async fn until(site: &Site, line: &str, holds: impl Fn(&str) -> bool) {
     let begun = Instant::now();
     while !holds(&run(site, ADMIN, line).await) {
-        assert!(begun.elapsed() < PATIENCE, "{line}: {}", run(site, ADMIN, line).await);
+        assert!(begun.elapsed() < TIMEOUT, "{line}: {}", run(site, ADMIN, line).await);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
@@ -67,7 +67,7 @@ async fn until(site: &Site, line: &str, holds: impl Fn(&str) -> bool) {
 async fn lines(child: &mut Child, count: usize) -> Vec<String> {
     let (mut all, mut read) = (BufReader::new(child.stdout.as_mut().unwrap()).lines(), Vec::new());
     while read.len() < count {
-        read.push(tokio::time::timeout(PATIENCE, all.next_line()).await.unwrap().unwrap().unwrap());
+        read.push(tokio::time::timeout(TIMEOUT, all.next_line()).await.unwrap().unwrap().unwrap());
     }
     read
 }

@@ -1,6 +1,6 @@
 //! What every store must do, of three members of etcd, and of Orlop's store through both directions of this crate.
 
-use crate::servers::{Etcd, PATIENCE, Site, orlop};
+use crate::servers::{Etcd, Site, TIMEOUT, orlop};
 use orlop_store::*;
 use orlop_store_suite::history::Recorder;
 use orlop_store_suite::{Opened, store_suite};
@@ -47,13 +47,13 @@ async fn each_member_of_etcd_may_die() {
         etcd.members[member].wait().unwrap();
         let (wanted, killed) = (recorder.history().writes() + 20, Instant::now());
         while recorder.history().writes() < wanted {
-            assert!(killed.elapsed() < PATIENCE * 2, "writes do not go again");
+            assert!(killed.elapsed() < TIMEOUT * 2, "writes do not go again");
             tokio::join!(recorder.act(&*store, rand::random()), recorder.act(&*store, rand::random()));
         }
         etcd.members[member] = etcd.spawn(member, 3);
     }
     while recorder.read(&*store).await.is_none() || !recorder.history().is_whole() {
-        assert!(!watch.is_finished() && begun.elapsed() < PATIENCE * 8, "the watch does not go on");
+        assert!(!watch.is_finished() && begun.elapsed() < TIMEOUT * 8, "the watch does not go on");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(recorder.history().check(Duration::ZERO), Ok(()));

@@ -16,11 +16,11 @@ use tempfile::TempDir;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A folder in memory with the keys of a cluster, and an address that they are for.
 pub(crate) struct Site {
-    pub(crate) folder: TempDir,
+    pub(crate) directory: TempDir,
     pki: Pki,
     address: Ipv4Addr,
     cancel: CancellationToken,
@@ -29,7 +29,7 @@ pub(crate) struct Site {
 
 impl Site {
     fn new() -> Self {
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
         let address =
             Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random_range(1..255));
         let names = Names {
@@ -39,12 +39,12 @@ impl Site {
             cluster_domain: "test".into(),
         };
         let (pki, cancel) =
-            (Pki::load_or_create(&folder.path().join("pki"), &names).unwrap(), CancellationToken::new());
-        Self { folder, pki, address, _stop: cancel.clone().drop_guard(), cancel }
+            (Pki::load_or_create(&directory.path().join("pki"), &names).unwrap(), CancellationToken::new());
+        Self { directory, pki, address, _stop: cancel.clone().drop_guard(), cancel }
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.directory.path().join(name)
     }
 
     pub(crate) fn url(&self, member: usize) -> String {
@@ -68,7 +68,7 @@ impl Site {
             {
                 Ok(store) => return store,
                 Err(error) => {
-                    assert!(begun.elapsed() < PATIENCE, "{error}: {:?}", cluster.trouble().borrow())
+                    assert!(begun.elapsed() < TIMEOUT, "{error}: {:?}", cluster.trouble().borrow())
                 }
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -81,7 +81,7 @@ pub(crate) async fn call<A: Message + Default>(
     method: &str,
     request: &impl Message,
 ) -> Result<A, Status> {
-    client.call(method, request, PATIENCE).await
+    client.call(method, request, TIMEOUT).await
 }
 
 /// Returns the revision.
@@ -125,7 +125,7 @@ impl Etcd {
         let peer = |member: usize| format!("http://{}:{}", site.address, 2380 + 2 * member);
         let all: Vec<_> = (0..members).map(|member| format!("{member}={}", peer(member))).collect();
         let mut command = Command::new("etcd");
-        command.current_dir(site.folder.path()).args([
+        command.current_dir(site.directory.path()).args([
             "--name",
             &member.to_string(),
             "--initial-cluster",

@@ -1,6 +1,6 @@
 //! Watches, locks and elections, in what etcdctl does not show.
 
-use crate::servers::{PATIENCE, call, orlop, put};
+use crate::servers::{TIMEOUT, call, orlop, put};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -10,7 +10,7 @@ use orlop_grpc::{Client, Status};
 struct Watches(UnboundedSender<WatchRequest>, BoxStream<'static, Result<WatchResponse, Status>>);
 
 async fn next<T>(stream: &mut BoxStream<'static, Result<T, Status>>) -> T {
-    tokio::time::timeout(PATIENCE, stream.next()).await.unwrap().unwrap().unwrap()
+    tokio::time::timeout(TIMEOUT, stream.next()).await.unwrap().unwrap().unwrap()
 }
 
 impl Watches {

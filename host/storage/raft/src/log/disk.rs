@@ -12,7 +12,7 @@
 
 use super::mark::Mark;
 use super::{Bounds, Engine, Job};
-use crate::folder::{Folder, OpenError, corrupt, engine, io};
+use crate::directory::{Directory, OpenError, corrupt, engine, io};
 use crate::record::{decode_entry, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote};
 use crate::space::Space;
 use crate::types::{LogId, MemberId, TypeConfig};
@@ -68,16 +68,16 @@ pub(crate) struct Disk {
     _lock: File,
 }
 
-fn remove(folder: &Path) -> std::io::Result<()> {
-    match std::fs::remove_dir_all(folder) {
+fn remove(directory: &Path) -> std::io::Result<()> {
+    match std::fs::remove_dir_all(directory) {
         Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
         _ => Ok(()),
     }
 }
 
 /// Syncs everything in a folder, and the folder.
-fn sync(folder: &Path) -> std::io::Result<()> {
-    for file in std::fs::read_dir(folder)? {
+fn sync(directory: &Path) -> std::io::Result<()> {
+    for file in std::fs::read_dir(directory)? {
         let file = file?;
         if file.file_type()?.is_dir() {
             sync(&file.path())?;
@@ -85,7 +85,7 @@ fn sync(folder: &Path) -> std::io::Result<()> {
             File::open(file.path())?.sync_all()?;
         }
     }
-    File::open(folder)?.sync_all()
+    File::open(directory)?.sync_all()
 }
 
 /// Ends a change of files that was interrupted.
@@ -100,12 +100,12 @@ fn settle(path: &Path) -> std::io::Result<()> {
 
 impl Disk {
     /// Opens the log, and says what it holds.
-    pub(crate) fn open(folder: &Folder, space: &Arc<Space>) -> Result<(Self, Bounds), OpenError> {
-        let path = folder.path.join("log");
-        let (failed, damaged) = (|e| engine(&folder.path, e), |e| corrupt(&folder.path, e));
+    pub(crate) fn open(directory: &Directory, space: &Arc<Space>) -> Result<(Self, Bounds), OpenError> {
+        let path = directory.path.join("log");
+        let (failed, damaged) = (|e| engine(&directory.path, e), |e| corrupt(&directory.path, e));
         settle(&path).map_err(|e| failed(e.into()))?;
-        versions::check(&folder.path, "log")?;
-        journal::check(&folder.path, "log")?;
+        versions::check(&directory.path, "log")?;
+        journal::check(&directory.path, "log")?;
         let files = Files::open(&path).map_err(failed)?;
         let record = |key| files.meta.get(key).map_err(failed);
         let vote = record(VOTE)?.map(|record| decode_vote(&record)).transpose().map_err(damaged)?;
@@ -115,9 +115,15 @@ impl Disk {
             let (_, record) = guard.into_inner().map_err(failed)?;
             last = last.max(Some(decode_entry(&record).map_err(damaged)?.log_id));
         }
-        let mark = Mark::open(&path.with_extension("mark")).map_err(io(&folder.path))?;
-        let disk =
-            Self { files: Some(files), mark, path, space: space.clone(), written: 0, _lock: folder.hold()? };
+        let mark = Mark::open(&path.with_extension("mark")).map_err(io(&directory.path))?;
+        let disk = Self {
+            files: Some(files),
+            mark,
+            path,
+            space: space.clone(),
+            written: 0,
+            _lock: directory.hold()?,
+        };
         Ok((disk, Bounds { purged, last, vote }))
     }
 

@@ -64,7 +64,7 @@ pub(super) struct World {
     clock: Arc<AtomicU64>,
     /// `None` while the cluster is founded.
     clients: Option<Arc<Clients>>,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl World {
@@ -72,10 +72,10 @@ impl World {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let _within = runtime.enter();
-        let (path, disk) = (self.folder.path().join(at.to_string()), self.machines[at].disk.clone());
+        let (path, disk) = (self.directory.path().join(at.to_string()), self.machines[at].disk.clone());
         let (bounds, progress) = disk.open();
         assert!(bounds.purged <= progress.applied, "member {} has purged what its state lacks", id(at));
-        let space = Arc::new(Space::new(self.folder.path(), 0, 0));
+        let space = Arc::new(Space::new(self.directory.path(), 0, 0));
         let (machine, mut worker) =
             state::new(Box::new(disk.clone()), progress, id(at), space, path.clone()).unwrap();
         let published = worker.published.clone();
@@ -233,9 +233,9 @@ pub(super) fn run(seed: u64) -> String {
         tell(panic);
         std::process::exit(1);
     }));
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let (machines, network, clock) = Default::default();
-    let mut world = World { tick: 0, machines, network, slack: TTL / 5, clock, clients: None, folder };
+    let mut world = World { tick: 0, machines, network, slack: TTL / 5, clock, clients: None, directory };
     world.machines.iter_mut().for_each(|machine| machine.pace = Duration::from_millis(within(9..12)));
     let members = 0..MACHINES - 1;
     for new in members.clone().skip(1) {

@@ -1,7 +1,7 @@
 //! The state on fjall: a keyspace for each table, and one for Raft's own records.
 
 use super::Engine;
-use crate::folder::{Folder, OpenError, corrupt, engine};
+use crate::directory::{Directory, OpenError, corrupt, engine};
 use crate::record::Progress;
 use crate::snapshot::{self, SnapshotError};
 use crate::space::Space;
@@ -102,14 +102,14 @@ pub(crate) struct Disk {
 impl Disk {
     /// Opens the state, and says how far it has come.
     pub(crate) fn open(
-        folder: &Folder,
+        directory: &Directory,
         cache_bytes: u64,
         space: &Arc<Space>,
     ) -> Result<(Self, Progress), OpenError> {
-        let path = folder.path.join("state");
-        let failed = |e| engine(&folder.path, e);
-        versions::check(&folder.path, "state")?;
-        let journaled = journal::check(&folder.path, "state")?;
+        let path = directory.path.join("state");
+        let failed = |e| engine(&directory.path, e);
+        versions::check(&directory.path, "state")?;
+        let journaled = journal::check(&directory.path, "state")?;
         let db = Database::builder(&path)
             .cache_size(cache_bytes)
             // Of two, one spins for as long as the other compacts.
@@ -137,28 +137,28 @@ impl Disk {
             raft: open("raft")?,
         };
         let (keyspaces, space) = (Arc::new(keyspaces), space.clone());
-        let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: folder.hold()? };
+        let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: directory.hold()? };
         // The journal is synced before a table is written. Where it has less, each table is of another moment.
         // Only a later journal than the first may be empty.
         let newest =
             disk.all().iter().filter_map(|keyspace| keyspace.tree.get_highest_persisted_seqno()).max();
         if newest > journaled && (journaled.is_some() || path.join("0.jnl").exists()) {
             return Err(corrupt(
-                &folder.path,
+                &directory.path,
                 "the journal of the state has lost writes that were on the disk",
             ));
         }
         if let Some(name) = disk.keyspaces.raft.get(INSTALLING).map_err(failed)? {
-            let spool = folder.spool().join(&*String::from_utf8_lossy(&name));
-            disk.install(&spool).map_err(|e| corrupt(&folder.path, e))?;
+            let spool = directory.spool().join(&*String::from_utf8_lossy(&name));
+            disk.install(&spool).map_err(|e| corrupt(&directory.path, e))?;
         }
-        snapshot::clear_spool(&folder.spool());
+        snapshot::clear_spool(&directory.spool());
         disk.space.measure(&disk.all());
         let record = disk.keyspaces.raft.get(PROGRESS).map_err(failed)?;
         let progress = record
             .map(|record| Progress::decode(&record))
             .transpose()
-            .map_err(|e| corrupt(&folder.path, e))?;
+            .map_err(|e| corrupt(&directory.path, e))?;
         Ok((disk, progress.unwrap_or_default()))
     }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// How long nobody calls a member that could not be reached; doubled with each failure.
 const FIRST_REST: Duration = Duration::from_millis(50);
-const LONGEST_REST: Duration = Duration::from_millis(500);
+const MAX_REST: Duration = Duration::from_millis(500);
 
 struct State {
     /// What the membership says.
@@ -105,7 +105,7 @@ impl Place {
     pub(crate) fn missed(&self, error: &DialError) {
         let mut state = self.state.lock();
         state.until = Some(Instant::now() + state.rest);
-        state.rest = (state.rest * 2).min(LONGEST_REST);
+        state.rest = (state.rest * 2).min(MAX_REST);
         state.try_listed = !state.try_listed;
         state.refused = matches!(error, DialError::Refused(_));
         let error = chain(error);

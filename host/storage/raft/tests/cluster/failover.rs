@@ -2,7 +2,7 @@
 //! on soon. `ORLOP_FAILOVER_ROUNDS=200 ORLOP_CLUSTER_ON_DISK=1` measures it in earnest.
 
 use crate::authority::Authority;
-use crate::members::{Cluster, PATIENCE, until};
+use crate::members::{Cluster, TIMEOUT, until};
 use bytes::Bytes;
 use orlop_raft::{Invitation, Options, RaftStore};
 use orlop_store::{Compare, Op, Range, Store, Txn};
@@ -25,7 +25,7 @@ const WRITERS: usize = 6;
 fn a_member_until_it_is_killed() {
     let Ok(text) = std::env::var(CHILD) else { return };
     let words: Vec<&str> = text.split(' ').collect();
-    let [number, folder, certificates, cluster, member] = words.as_slice() else { panic!("{text}") };
+    let [number, directory, certificates, cluster, member] = words.as_slice() else { panic!("{text}") };
     println!();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -41,7 +41,7 @@ fn a_member_until_it_is_killed() {
             ..Options::default()
         };
         let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-        let _store = RaftStore::open(Path::new(folder), options, tracker, cancel.clone()).await.unwrap();
+        let _store = RaftStore::open(Path::new(directory), options, tracker, cancel.clone()).await.unwrap();
         println!("at {address}");
         std::io::stdout().flush().unwrap();
         cancel.cancelled().await;
@@ -50,7 +50,7 @@ fn a_member_until_it_is_killed() {
 
 struct Victim {
     number: usize,
-    folder: PathBuf,
+    directory: PathBuf,
     certificates: PathBuf,
     invitation: Invitation,
     child: Option<Child>,
@@ -60,10 +60,10 @@ impl Victim {
     /// Returns the address.
     fn start(&mut self) -> String {
         let Invitation { cluster, member } = self.invitation;
-        let (folder, certificates) = (self.folder.display(), self.certificates.display());
+        let (directory, certificates) = (self.directory.display(), self.certificates.display());
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "failover::a_member_until_it_is_killed", "--nocapture", "--test-threads=1"])
-            .env(CHILD, format!("{} {folder} {certificates} {cluster} {member}", self.number))
+            .env(CHILD, format!("{} {directory} {certificates} {cluster} {member}", self.number))
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
@@ -128,14 +128,14 @@ async fn no_acknowledged_write_dies_with_the_leader() {
     let rounds: usize = std::env::var(ROUNDS).map_or(3, |rounds| rounds.parse().unwrap());
     let cluster = Cluster::new(1).await;
     let store = cluster.store(0);
-    let certificates = cluster.folder.path().join("certificates");
+    let certificates = cluster.directory.path().join("certificates");
     cluster.authority.save(&certificates);
     let mut victims = Vec::new();
     for number in 1..3 {
         let invitation = store.invite().await.unwrap();
         let certificates = certificates.clone();
         let mut victim =
-            Victim { number, folder: cluster.path(number), certificates, invitation, child: None };
+            Victim { number, directory: cluster.path(number), certificates, invitation, child: None };
         let address = victim.start();
         store.add_member(invitation.member, &format!("m{number}"), &address).await.unwrap();
         victims.push(victim);
@@ -171,7 +171,7 @@ async fn no_acknowledged_write_dies_with_the_leader() {
         .await;
     }
     stop.store(true, Ordering::Relaxed);
-    let counts = tokio::time::timeout(PATIENCE, writers.join_all()).await.expect("a writer hangs");
+    let counts = tokio::time::timeout(TIMEOUT, writers.join_all()).await.expect("a writer hangs");
     gaps.sort();
     println!("{} writes in {counts:?}; writes went on after {gaps:?}", acknowledged.load(Ordering::Relaxed));
     let at = |share: f64| gaps[((gaps.len() - 1) as f64 * share).round() as usize];

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const ON_DISK: &str = "ORLOP_CLUSTER_ON_DISK";
 
 /// A member that runs.
@@ -27,13 +27,13 @@ impl Running {
     pub(crate) async fn close(self) {
         self.cancel.cancel();
         self.tracker.close();
-        tokio::time::timeout(PATIENCE, self.tracker.wait()).await.expect("the member does not end");
+        tokio::time::timeout(TIMEOUT, self.tracker.wait()).await.expect("the member does not end");
     }
 }
 
 /// In memory where there is room: three members on one disk wait for each other's syncs. On the disk where
 /// [`ON_DISK`] is set.
-fn folder() -> tempfile::TempDir {
+fn directory() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     let room = nix::sys::statvfs::statvfs(memory).map_or(0, |s| s.blocks_available() * s.fragment_size());
     if room > 2 << 30 && std::env::var_os(ON_DISK).is_none() {
@@ -46,7 +46,7 @@ fn folder() -> tempfile::TempDir {
 pub(crate) struct Cluster {
     pub(crate) authority: Authority,
     pub(crate) links: Links,
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
     pub(crate) members: Vec<Option<Running>>,
     /// Of the members that start from now on.
     pub(crate) quota_bytes: u64,
@@ -60,7 +60,7 @@ impl Cluster {
         let mut cluster = Self {
             authority: Authority::new(),
             links: Links::new(TaskTracker::new(), cancel.clone()),
-            folder: folder(),
+            directory: directory(),
             members: Vec::new(),
             quota_bytes: 0,
             _cancel: cancel.drop_guard(),
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     pub(crate) fn path(&self, number: usize) -> PathBuf {
-        self.folder.path().join(number.to_string())
+        self.directory.path().join(number.to_string())
     }
 
     /// Opens the store of a member.
@@ -107,7 +107,7 @@ impl Cluster {
         let running = self.start(number, Some(invitation)).await.unwrap();
         assert_eq!(running.store.status().borrow().role, Role::Joining);
         self.store(0).add_member(invitation.member, &format!("m{number}"), &running.address).await.unwrap();
-        tokio::time::timeout(PATIENCE, running.store.ready()).await.expect("it does not serve").unwrap();
+        tokio::time::timeout(TIMEOUT, running.store.ready()).await.expect("it does not serve").unwrap();
         self.members.push(Some(running));
         number
     }
@@ -133,7 +133,7 @@ impl Cluster {
     /// Who leads, in the eyes of `number`.
     pub(crate) async fn leader(&self, number: usize) -> usize {
         let mut status = self.store(number).status();
-        let found = tokio::time::timeout(PATIENCE, status.wait_for(|s| s.leader.is_some())).await;
+        let found = tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.leader.is_some())).await;
         let id = found.expect("nobody leads").unwrap().leader.unwrap();
         self.number(id)
     }
@@ -158,7 +158,7 @@ pub(crate) async fn try_get(store: &RaftStore, key: &str) -> Result<Option<Bytes
 pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
     let begun = Instant::now();
     while !holds().await {
-        assert!(begun.elapsed() < PATIENCE, "in vain: {what}");
+        assert!(begun.elapsed() < TIMEOUT, "in vain: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,6 +1,6 @@
 //! Members come, go, move and come back.
 
-use crate::members::{Cluster, PATIENCE, get, put, until};
+use crate::members::{Cluster, TIMEOUT, get, put, until};
 use bytes::Bytes;
 use orlop_raft::{MembershipError, OpenError, Role};
 use orlop_store::{Store, StoreError};
@@ -71,13 +71,13 @@ async fn a_member_returns_after_many_changes() {
     store.txn(put("/a", "3")).await.unwrap();
     cluster.restart(2).await;
     let back = cluster.store(2);
-    tokio::time::timeout(PATIENCE, back.ready()).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, back.ready()).await.unwrap().unwrap();
     assert_eq!(get(&back, "/a").await.unwrap(), "3");
     assert_eq!(get(&back, "/large/3").await.unwrap(), large);
     assert_eq!(back.revision(), store.revision());
     let mut watch = back.watch("/a".into(), Bytes::new(), back.revision()).await.unwrap();
     back.txn(put("/a", "4")).await.unwrap();
-    let seen = tokio::time::timeout(PATIENCE, watch.recv()).await.unwrap().unwrap().unwrap();
+    let seen = tokio::time::timeout(TIMEOUT, watch.recv()).await.unwrap().unwrap().unwrap();
     assert_eq!(seen.events[0].kv.value, "4");
 }
 
@@ -91,7 +91,7 @@ async fn removed_members_stop_for_good() {
     cluster.store(stays).remove_member(ids[leader]).await.unwrap();
     let removed = cluster.store(leader);
     let mut status = removed.status();
-    tokio::time::timeout(PATIENCE, status.wait_for(|s| s.role == Role::Removed)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.role == Role::Removed)).await.unwrap().unwrap();
     let error = removed.txn(put("/a", "x")).await.unwrap_err();
     assert!(matches!(&error, StoreError::Poisoned { message } if message.contains("removed")), "{error}");
     cluster.stop(leader).await;
@@ -118,7 +118,7 @@ async fn a_dead_member_is_removed_and_learns_it_when_it_returns() {
     assert_eq!(store.remove_member(id).await, Err(MembershipError::Unknown { id }));
     cluster.restart(2).await;
     let mut status = cluster.store(2).status();
-    tokio::time::timeout(PATIENCE, status.wait_for(|s| s.role == Role::Removed)).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.role == Role::Removed)).await.unwrap().unwrap();
     store.txn(put("/a", "1")).await.unwrap();
     assert_eq!(get(&cluster.store(1), "/a").await.unwrap(), "1");
 }
@@ -142,7 +142,7 @@ async fn changes_that_cannot_be_made() {
     assert!(matches!(error, OpenError::Taken { .. }), "{error}");
     assert_eq!(cluster.store(0).members().await.len(), 2);
     cluster.restart(1).await;
-    tokio::time::timeout(PATIENCE, cluster.store(1).ready()).await.unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, cluster.store(1).ready()).await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -164,7 +164,7 @@ async fn leadership_moves_without_a_refused_write() {
         cluster.store((round + 1) % 3).move_leadership(to).await.unwrap();
         println!("moved in {:?}", begun.elapsed());
         let mut status = cluster.store(round % 3).status();
-        tokio::time::timeout(PATIENCE, status.wait_for(|s| s.role == Role::Leader)).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.role == Role::Leader)).await.unwrap().unwrap();
     }
     stop.store(true, Ordering::Relaxed);
     writers.join_all().await;
@@ -175,10 +175,10 @@ async fn leadership_moves_without_a_refused_write() {
 async fn a_store_of_the_first_release_grows() {
     let mut cluster = Cluster::new(1).await;
     cluster.stop(0).await;
-    let folder = cluster.path(0);
-    std::fs::remove_dir_all(&folder).unwrap();
+    let directory = cluster.path(0);
+    std::fs::remove_dir_all(&directory).unwrap();
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/format-1");
-    assert!(Command::new("cp").args(["-r", fixture]).arg(&folder).status().unwrap().success());
+    assert!(Command::new("cp").args(["-r", fixture]).arg(&directory).status().unwrap().success());
     cluster.restart(0).await;
     let revision = cluster.store(0).revision();
     assert!(revision > 2000, "{revision}");

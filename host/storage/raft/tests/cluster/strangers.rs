@@ -25,7 +25,7 @@ async fn say(stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin), words: &[
         let _ = stream.flush().await;
         let _ = stream.read_to_end(&mut answer).await;
     };
-    tokio::time::timeout(crate::members::PATIENCE, talk).await.expect("the member does not hang up");
+    tokio::time::timeout(crate::members::TIMEOUT, talk).await.expect("the member does not hang up");
     answer
 }
 

@@ -22,9 +22,10 @@ struct Running {
     cancel: CancellationToken,
 }
 
-async fn open(folder: &Path) -> Running {
+async fn open(directory: &Path) -> Running {
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let store = RaftStore::open(folder, Options::default(), tracker.clone(), cancel.clone()).await.unwrap();
+    let store =
+        RaftStore::open(directory, Options::default(), tracker.clone(), cancel.clone()).await.unwrap();
     Running { store, tracker, cancel }
 }
 
@@ -50,12 +51,12 @@ fn report(line: &str) {
 /// The child: does nothing unless the test below started it.
 #[test]
 fn writes_until_it_is_killed() {
-    let Some(folder) = std::env::var_os(FOLDER) else { return };
+    let Some(directory) = std::env::var_os(FOLDER) else { return };
     // The test's runner leaves "test NAME ... " on the line that it began.
     report("");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async move {
-        let running = open(Path::new(&folder)).await;
+        let running = open(Path::new(&directory)).await;
         let mut tasks = tokio::task::JoinSet::new();
         for writer in 0..WRITERS {
             let store = running.store.clone();
@@ -88,14 +89,14 @@ fn writes_until_it_is_killed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path().join("data");
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path().join("data");
     let mut acknowledged: HashMap<u64, (u64, u64)> = HashMap::new();
     let mut total = 0;
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "crash::writes_until_it_is_killed", "--nocapture", "--test-threads=1"])
-            .env(FOLDER, &folder)
+            .env(FOLDER, &directory)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
@@ -122,7 +123,7 @@ async fn no_acknowledged_write_is_lost() {
         assert!(!status.success(), "the child ended by itself");
         assert!(seen >= until, "the child stopped after {seen} writes: {status}");
         total += seen;
-        let running = open(&folder).await;
+        let running = open(&directory).await;
         for writer in 0..WRITERS {
             let (n, revision) = acknowledged.get(&writer).copied().unwrap_or_default();
             let kv = running

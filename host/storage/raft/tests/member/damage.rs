@@ -1,7 +1,7 @@
 //! Torn writes, flipped bits and cut files: a store has all that it acknowledged, or says that it has not. And
 //! snapshots, which help then.
 
-use orlop_raft::{OpenError, Options, RaftStore, SnapshotError, inspect, restore, save_folder};
+use orlop_raft::{OpenError, Options, RaftStore, SnapshotError, inspect, restore, save_directory};
 use orlop_store::{KeyValue, Op, Span, Store, StoreError, Txn};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Opens a store, does something with it, and closes it.
-async fn with<T>(folder: &Path, work: impl AsyncFnOnce(Arc<RaftStore>) -> T) -> Result<T, OpenError> {
+async fn with<T>(directory: &Path, work: impl AsyncFnOnce(Arc<RaftStore>) -> T) -> Result<T, OpenError> {
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let options = Options { min_free_bytes: 0, ..Options::default() };
-    let done = match RaftStore::open(folder, options, tracker.clone(), cancel.clone()).await {
+    let done = match RaftStore::open(directory, options, tracker.clone(), cancel.clone()).await {
         Ok(store) => Ok(work(store).await),
         Err(error) => Err(error),
     };
@@ -38,7 +38,7 @@ fn temporary() -> tempfile::TempDir {
 }
 
 /// A folder that has tables and journals, and what it holds.
-async fn written(folder: &Path) -> Vec<KeyValue> {
+async fn written(directory: &Path) -> Vec<KeyValue> {
     let write = async |store: Arc<RaftStore>| {
         for n in 0..60 {
             put(&store, format!("k{}", n % 25), format!("value {n}").into()).await;
@@ -50,11 +50,11 @@ async fn written(folder: &Path) -> Vec<KeyValue> {
         store.txn(Txn::of([Op::Amend { key: "k0".into(), value: None, lease: Some(7) }])).await.unwrap();
         all(store).await.unwrap()
     };
-    with(folder, write).await.unwrap()
+    with(directory, write).await.unwrap()
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
@@ -77,7 +77,7 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_damage_is_taken_for_data() {
     let temp = temporary();
-    let (sound, folder) = (temp.path().join("sound"), temp.path().join("damaged"));
+    let (sound, directory) = (temp.path().join("sound"), temp.path().join("damaged"));
     let expected = written(&sound).await;
     let (mut cases, mut found) = (0, 0);
     for file in ["log", "state"].into_iter().flat_map(|part| files(&sound.join(part))) {
@@ -88,9 +88,9 @@ async fn no_damage_is_taken_for_data() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 1 << (at % 8);
             for damaged in [&flipped, &bytes[..at]] {
-                copy(&sound, &folder);
-                fs::write(folder.join(name), damaged).unwrap();
-                let said = match with(&folder, all).await {
+                copy(&sound, &directory);
+                fs::write(directory.join(name), damaged).unwrap();
+                let said = match with(&directory, all).await {
                     Ok(Ok(kvs)) if kvs == expected => None,
                     Ok(Ok(_)) => Some("other data".to_owned()),
                     Ok(Err(error)) => Some(error.to_string()),
@@ -111,7 +111,7 @@ async fn no_damage_is_taken_for_data() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_torn_write_is_dropped_and_a_lost_one_is_told() {
     let temp = temporary();
-    let (sound, folder, rescued) =
+    let (sound, directory, rescued) =
         (temp.path().join("sound"), temp.path().join("damaged"), temp.path().join("rescued"));
     let expected = written(&sound).await;
     let journal = content(&sound.join("log/0.jnl"));
@@ -119,22 +119,22 @@ async fn a_torn_write_is_dropped_and_a_lost_one_is_told() {
     let last = journal[..journal.len() - 1].windows(4).rposition(|part| part == b"FJL\x03").unwrap() + 4;
     let mut torn = journal[last..].to_vec();
     torn[36..44].fill(0xee);
-    copy(&sound, &folder);
-    fs::write(folder.join("log/0.jnl"), [&journal[..], &torn].concat()).unwrap();
-    assert_eq!(with(&folder, all).await.unwrap().unwrap(), expected);
+    copy(&sound, &directory);
+    fs::write(directory.join("log/0.jnl"), [&journal[..], &torn].concat()).unwrap();
+    assert_eq!(with(&directory, all).await.unwrap().unwrap(), expected);
 
     // The number that orders a batch is under no checksum.
     let mut disordered = journal.clone();
     disordered[last + 5..last + 13].fill(0);
     for (damaged, said) in [(&disordered[..], "out of order"), (&journal[..last], "lost its last 1 entries")]
     {
-        copy(&sound, &folder);
-        fs::write(folder.join("log/0.jnl"), damaged).unwrap();
-        let error = with(&folder, all).await.unwrap_err();
+        copy(&sound, &directory);
+        fs::write(directory.join("log/0.jnl"), damaged).unwrap();
+        let error = with(&directory, all).await.unwrap_err();
         assert!(format!("{error:?}").contains(said), "{error:?}");
     }
     let mut snapshot = fs::File::create(temp.path().join("snapshot")).unwrap();
-    assert!(save_folder(&folder, &mut snapshot).unwrap().is_some());
+    assert!(save_directory(&directory, &mut snapshot).unwrap().is_some());
     restore(Some(&temp.path().join("snapshot")), &rescued, 0).unwrap();
     assert_eq!(with(&rescued, all).await.unwrap().unwrap(), expected, "the state had it");
 }
@@ -146,7 +146,7 @@ async fn a_snapshot_is_restored_whole_or_not_at_all() {
     let expected = written(&source).await;
     // Only the log has these writes, as after a loss of power.
     fs::remove_dir_all(source.join("state")).unwrap();
-    assert_eq!(save_folder(&source, &mut fs::File::create(&file).unwrap()).unwrap(), None);
+    assert_eq!(save_directory(&source, &mut fs::File::create(&file).unwrap()).unwrap(), None);
     let summary = inspect(&file).unwrap();
     assert_eq!((summary.revision, summary.keys, summary.leases), (61, 25, 1));
     restore(Some(&file), &restored, 1000).unwrap();

@@ -27,9 +27,10 @@ struct Running {
     cancel: CancellationToken,
 }
 
-async fn open(folder: &Path) -> Running {
+async fn open(directory: &Path) -> Running {
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let store = RaftStore::open(folder, Options::default(), tracker.clone(), cancel.clone()).await.unwrap();
+    let store =
+        RaftStore::open(directory, Options::default(), tracker.clone(), cancel.clone()).await.unwrap();
     Running { store, tracker, cancel }
 }
 
@@ -60,9 +61,9 @@ fn history() -> Vec<Vec<Op>> {
 }
 
 /// Lets the engine write out what it has in memory, as it does by itself with more of it.
-fn write_tables(folder: &Path) {
+fn write_tables(directory: &Path) {
     for engine in ["log", "state"] {
-        let db = fjall::Database::builder(folder.join(engine)).open().unwrap();
+        let db = fjall::Database::builder(directory.join(engine)).open().unwrap();
         for name in db.list_keyspace_names() {
             let keyspace = db.keyspace(&name, fjall::KeyspaceCreateOptions::default).unwrap();
             keyspace.rotate_memtable_and_wait().unwrap();
@@ -72,8 +73,8 @@ fn write_tables(folder: &Path) {
 
 /// Cuts what the engine has allocated beyond the end of its journals, as it does itself when it
 /// opens them.
-fn trim_journals(folder: &Path) {
-    for file in std::fs::read_dir(folder).unwrap().map(|f| f.unwrap().path()) {
+fn trim_journals(directory: &Path) {
+    for file in std::fs::read_dir(directory).unwrap().map(|f| f.unwrap().path()) {
         if file.is_dir() {
             trim_journals(&file);
         } else if file.extension().is_some_and(|e| e == "jnl") {
@@ -86,11 +87,11 @@ fn trim_journals(folder: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_a_fixture() {
-    let Some(folder) = std::env::var_os(FIXTURE) else { return };
-    let folder = Path::new(&folder);
+    let Some(directory) = std::env::var_os(FIXTURE) else { return };
+    let directory = Path::new(&directory);
     let history = history();
     for (n, part) in history.chunks(history.len() / 3 + 1).enumerate() {
-        let running = open(folder).await;
+        let running = open(directory).await;
         for ops in part {
             running.store.txn(Txn { success: ops.clone(), ..Txn::default() }).await.unwrap();
         }
@@ -99,11 +100,11 @@ async fn writes_a_fixture() {
         }
         running.close().await;
         if n < 2 {
-            write_tables(folder);
+            write_tables(directory);
         }
     }
-    trim_journals(folder);
-    std::fs::remove_file(folder.join("lock")).unwrap();
+    trim_journals(directory);
+    std::fs::remove_file(directory.join("lock")).unwrap();
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -121,8 +122,8 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_format_opens_with_everything_in_it() {
     let temp = tempfile::tempdir().unwrap();
-    let folder = temp.path().join("data");
-    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1"), &folder);
+    let directory = temp.path().join("data");
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1"), &directory);
     // By key: value, revision of the creation, revision of the last write, number of writes.
     let mut expected: BTreeMap<Bytes, (Bytes, u64, u64, u64)> = BTreeMap::new();
     let history = history();
@@ -142,7 +143,7 @@ async fn the_first_format_opens_with_everything_in_it() {
     let everything = Range { start: "/".into(), end: "\0".into(), ..Range::default() };
     // Twice: what this version writes when it opens an old folder must open again.
     for _ in 0..2 {
-        let running = open(&folder).await;
+        let running = open(&directory).await;
         assert_eq!(running.store.revision(), last);
         let found = running.store.range(everything.clone()).await.unwrap().kvs;
         let found: BTreeMap<_, _> = found
@@ -152,7 +153,7 @@ async fn the_first_format_opens_with_everything_in_it() {
         assert!(found == expected, "{} keys instead of {}", found.len(), expected.len());
         running.close().await;
     }
-    let running = open(&folder).await;
+    let running = open(&directory).await;
     // The past is there as far as it was not compacted, and so are its changes.
     let past =
         |revision| Range { start: "/registry/leases/default/000".into(), revision, ..Range::default() };

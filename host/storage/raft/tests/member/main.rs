@@ -3,6 +3,6 @@
 
 mod crash;
 mod damage;
-mod folder;
+mod directory;
 mod formats;
 mod store;

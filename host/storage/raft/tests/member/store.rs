@@ -6,13 +6,17 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 async fn open() -> (Opened, (tempfile::TempDir, DropGuard)) {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let cancel = CancellationToken::new();
-    let store =
-        RaftStore::open(&folder.path().join("data"), Options::default(), TaskTracker::new(), cancel.clone())
-            .await
-            .unwrap();
-    (store, (folder, cancel.drop_guard()))
+    let store = RaftStore::open(
+        &directory.path().join("data"),
+        Options::default(),
+        TaskTracker::new(),
+        cancel.clone(),
+    )
+    .await
+    .unwrap();
+    (store, (directory, cancel.drop_guard()))
 }
 
 store_suite!(open);

@@ -1,6 +1,6 @@
 //! One shared key.
 
-use super::{Kind, LEAST_LEFT};
+use super::{Kind, MIN_LEFT};
 use crate::describe::{describe, each, is_signed_by, key_id, seconds};
 use crate::issue::{CA_LIFE, DAY, LIFE, authority, authority_params, issuer, new_key};
 use crate::{Pair, PkiError};
@@ -14,7 +14,7 @@ use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Most certificates that lead to former CAs. Verifiers bear with six between a certificate and its root.
-const MOST_BRIDGES: usize = 4;
+const MAX_BRIDGES: usize = 4;
 /// Life of a CA that a [`Root`] signs.
 const LENT: Duration = DAY.saturating_mul(3 * 365);
 
@@ -106,14 +106,14 @@ impl Key {
     pub(super) fn is_due(&self, now: SystemTime) -> bool {
         let left = |least: Duration| self.until < seconds(now + least);
         match describe(&self.certificate) {
-            None => left(LEAST_LEFT),
+            None => left(MIN_LEFT),
             // Whoever has the root was given years to sign another one.
             Some(_) if self.root.is_some() => left(LIFE),
             // Somebody's own CA below one of theirs is theirs to replace.
             Some(own) if own.subject != own.issuer => false,
             Some(own) => {
                 let life = Duration::from_secs(own.until.saturating_sub(own.from).unsigned_abs());
-                left(LEAST_LEFT.min(life / 5))
+                left(MIN_LEFT.min(life / 5))
             }
         }
     }
@@ -166,7 +166,7 @@ impl Key {
         let bridge = params.signed_by(&public, &issuer).map_err(PkiError::Make)?;
         let bridge = crate::sign::with_subject(bridge.der(), anchor.subject().as_raw(), issuer.key())?;
         let all = [crate::sign::pem(&bridge)].into_iter().chain(before.links().cloned());
-        self.bridges = all.take(MOST_BRIDGES).collect();
+        self.bridges = all.take(MAX_BRIDGES).collect();
         Ok(())
     }
 }
@@ -176,28 +176,28 @@ impl Key {
 pub struct Root(Pair);
 
 impl Root {
-    /// That of `folder`, in `root.crt` and `root.key`; made where there is none.
+    /// That of `directory`, in `root.crt` and `root.key`; made where there is none.
     ///
     /// # Errors
     /// [`PkiError`]
-    pub fn load_or_create(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
-        crate::files::create_folder(folder)?;
+    pub fn load_or_create(directory: &Path, now: SystemTime) -> Result<Self, PkiError> {
+        crate::files::create_directory(directory)?;
         let name = format!("orlop-root-{:08x}", rand::random::<u32>());
-        let pair = authority(folder, "root", &name, now)?;
+        let pair = authority(directory, "root", &name, now)?;
         if describe(&pair.certificate).is_some_and(|root| root.until > seconds(now + LENT)) {
             return Ok(Self(pair));
         }
         // It would end before what it signs. The cluster's CA vouches for the next one, as in every rotation.
-        let path = folder.join("root.crt");
+        let path = directory.join("root.crt");
         std::fs::remove_file(&path).map_err(|source| PkiError::Io { action: "remove", path, source })?;
-        authority(folder, "root", &name, now).map(Self)
+        authority(directory, "root", &name, now).map(Self)
     }
 
     /// Whether the masters need a new CA, where theirs is below `root` (an id) and lasts `until` then.
     #[must_use]
     pub fn is_wanted(&self, root: Option<&str>, until: i64, now: SystemTime) -> bool {
         describe(&self.0.certificate).is_none_or(|own| root != Some(&own.id))
-            || until < seconds(now + LEAST_LEFT)
+            || until < seconds(now + MIN_LEFT)
     }
 
     /// A new CA for the masters.

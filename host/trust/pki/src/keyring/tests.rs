@@ -4,11 +4,11 @@ use crate::{Clients, Names, Pki, describe, tls};
 use rustls::pki_types::UnixTime;
 use std::net::IpAddr;
 
-fn master(folder: &std::path::Path) -> Pki {
+fn master(directory: &std::path::Path) -> Pki {
     let local = IpAddr::from([127, 0, 0, 1]);
     let (node_name, cluster_domain) = ("m".into(), "cluster.local".into());
     Pki::load_or_create(
-        folder,
+        directory,
         &Names { node_name, cluster_domain, addresses: vec![local], service_ip: local },
     )
     .unwrap()

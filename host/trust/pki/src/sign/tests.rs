@@ -78,7 +78,7 @@ fn damaged_requests_are_refused() {
     let sign = |text: &str| {
         pki.signing().sign(Signer::ApiClient, text, &["client auth".to_owned()], None, SystemTime::now())
     };
-    assert!(sign("").is_err() && sign(&"x".repeat(LONGEST_REQUEST + 1)).is_err());
+    assert!(sign("").is_err() && sign(&"x".repeat(MAX_REQUEST + 1)).is_err());
     let whole = CertificateSigningRequestDer::from_pem_slice(TWO_GROUPS.as_bytes()).unwrap();
     // What comes after it is the signature.
     let signed = X509CertificationRequest::from_der(&whole).unwrap().1.certification_request_info.raw.len();

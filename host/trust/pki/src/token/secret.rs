@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_token_for_a_secret_is_no_other_token() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let local = std::net::IpAddr::from([127, 0, 0, 1]);
         let names = Names {
             node_name: "n".into(),
@@ -83,7 +83,7 @@ mod tests {
             addresses: vec![local],
             service_ip: local,
         };
-        let pki = Pki::load_or_create(folder.path(), &names).unwrap();
+        let pki = Pki::load_or_create(directory.path(), &names).unwrap();
         let issuer = pki.token_issuer("https://issuer", &["api".to_owned()]).unwrap();
         let said = SecretToken {
             namespace: "default".into(),

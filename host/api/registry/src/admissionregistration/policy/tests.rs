@@ -9,9 +9,9 @@ fn check(resource: &str, object: Value, wanted: &[&str]) {
     let (mut object, user) = (object, UserInfo::default());
     row.strategy.default(&mut object);
     let cx = Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 };
-    let faults = row.strategy.validate(&cx, &object);
+    let errors = row.strategy.validate(&cx, &object);
     let told: Vec<String> =
-        faults.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
+        errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
     assert_eq!(told, wanted);
 }
 

@@ -42,7 +42,7 @@ fn what_is_left_out_gets_upstreams_defaults() {
 }
 
 #[test]
-fn faults_are_named_in_upstreams_words() {
+fn errors_are_named_in_upstreams_words() {
     check(|_| (), &[]);
     check(
         |hook| hook["name"] = "short".into(),

@@ -66,7 +66,7 @@ mod tests {
     use orlop_apimachinery::field::Path;
     use serde_json::{Value, json};
 
-    fn faults(old: &Value, new: &Value) -> Vec<String> {
+    fn errors(old: &Value, new: &Value) -> Vec<String> {
         let short = json!({"type": "string", "maxLength": 2});
         let item = json!({"type": "object", "properties": {"name": {"type": "string"}, "text": short}});
         let schema = json!({"type": "object", "properties": {
@@ -78,8 +78,8 @@ mod tests {
             "keyed": {"type": "array", "maxItems": 2, "items": item,
                 "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]},
         }});
-        let faults = validate::update(&Patterns::default(), &schema, new, Some(old), &Path::root());
-        faults.into_iter().map(|fault| fault.field).collect()
+        let errors = validate::update(&Patterns::default(), &schema, new, Some(old), &Path::root());
+        errors.into_iter().map(|fault| fault.field).collect()
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
             (json!({"keyed": [b, c]}), json!({"keyed": [b, b]}), &["keyed[1]"]),
             (json!({"set": ["a", "a"]}), json!({"set": ["b", "b", "long"]}), &["set[2]"]),
         ] {
-            assert_eq!(faults(&old, &new), wanted, "{old} to {new}");
+            assert_eq!(errors(&old, &new), wanted, "{old} to {new}");
         }
     }
 }

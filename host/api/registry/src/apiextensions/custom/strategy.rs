@@ -71,13 +71,13 @@ impl Instances {
     }
 
     /// Adds the faults by the rules of the schema.
-    fn check_rules(&self, faults: &mut Vec<Cause>, new: &Value, old: Option<&Value>) {
+    fn check_rules(&self, errors: &mut Vec<Cause>, new: &Value, old: Option<&Value>) {
         let Some(rules) = self.rules.get_or_init(|| Validator::new(&self.custom.schema)) else { return };
-        if faults.iter().any(|fault| BLOCKING.contains(&fault.reason.as_str())) {
+        if errors.iter().any(|fault| BLOCKING.contains(&fault.reason.as_str())) {
             let why = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
-            faults.push(field::invalid(&Path::new("<nil>"), Value::Null, why));
+            errors.push(field::invalid(&Path::new("<nil>"), Value::Null, why));
         } else {
-            faults.extend(rules.validate(new, old));
+            errors.extend(rules.validate(new, old));
         }
     }
 }
@@ -112,20 +112,20 @@ impl Strategy for Instances {
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
-        let mut faults = validate::object(&self.custom, object);
-        self.check_rules(&mut faults, object, None);
-        faults
+        let mut errors = validate::object(&self.custom, object);
+        self.check_rules(&mut errors, object, None);
+        errors
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults =
+        let mut errors =
             validate::update(&self.custom.patterns, &self.custom.schema, new, Some(old), &Path::root());
-        self.check_rules(&mut faults, new, Some(old));
-        faults
+        self.check_rules(&mut errors, new, Some(old));
+        errors
     }
 
     fn validate_status_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let mut faults = match (at(&self.custom.schema, &["properties", "status"]), new.get("status")) {
+        let mut errors = match (at(&self.custom.schema, &["properties", "status"]), new.get("status")) {
             (Some(schema), Some(status)) => validate::update(
                 &self.custom.patterns,
                 schema,
@@ -135,8 +135,8 @@ impl Strategy for Instances {
             ),
             _ => Vec::new(),
         };
-        self.check_rules(&mut faults, new, Some(old));
-        faults
+        self.check_rules(&mut errors, new, Some(old));
+        errors
     }
 
     fn allow_unconditional_update(&self) -> bool {

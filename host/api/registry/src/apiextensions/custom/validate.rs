@@ -39,14 +39,14 @@ pub(super) fn update(
     let run = |value, old, finds_duplicates| {
         Validation::new(patterns).run(schema, value, old, path, finds_duplicates)
     };
-    let has_duplicates = |faults: &[Cause]| faults.iter().any(|fault| fault.reason == "FieldValueDuplicate");
-    let faults = run(new, old, true);
+    let has_duplicates = |errors: &[Cause]| errors.iter().any(|fault| fault.reason == "FieldValueDuplicate");
+    let errors = run(new, old, true);
     // As upstream: an object that has a duplicate list item anywhere may get more.
     match old {
-        Some(before) if has_duplicates(&faults) && has_duplicates(&run(before, None, true)) => {
+        Some(before) if has_duplicates(&errors) && has_duplicates(&run(before, None, true)) => {
             run(new, old, false)
         }
-        _ => faults,
+        _ => errors,
     }
 }
 
@@ -74,10 +74,10 @@ impl<'a> Validation<'a> {
         finds_duplicates: bool,
     ) -> Vec<Cause> {
         let mut check =
-            Check { validation: self, faults: Vec::new(), max_faults: MAX_CAUSES, finds_duplicates };
+            Check { validation: self, errors: Vec::new(), max_errors: MAX_CAUSES, finds_duplicates };
         check.changed(schema, value, old, path);
         if self.steps.get() <= MAX_STEPS {
-            return check.faults;
+            return check.errors;
         }
         let why = format!(
             "validation against the schema takes more than {MAX_STEPS} steps; make the object smaller"
@@ -94,8 +94,8 @@ impl<'a> Validation<'a> {
 
 struct Check<'a> {
     validation: &'a Validation<'a>,
-    faults: Vec<Cause>,
-    max_faults: usize,
+    errors: Vec<Cause>,
+    max_errors: usize,
     finds_duplicates: bool,
 }
 
@@ -124,12 +124,12 @@ fn size(schema: &Value, key: &str) -> Option<usize> {
 impl Check<'_> {
     fn put(&mut self, cause: Cause) {
         if !self.is_full() {
-            self.faults.push(cause);
+            self.errors.push(cause);
         }
     }
 
     const fn is_full(&self) -> bool {
-        self.faults.len() >= self.max_faults
+        self.errors.len() >= self.max_errors
     }
 
     /// Pays for copying or printing a value.
@@ -151,10 +151,10 @@ impl Check<'_> {
         if old == Some(value) {
             return;
         }
-        let before = self.faults.len();
+        let before = self.errors.len();
         self.at(schema, value, old, path);
-        if self.faults.len() > before && old.is_some_and(|old| is_equivalent(schema, value, old)) {
-            self.faults.truncate(before);
+        if self.errors.len() > before && old.is_some_and(|old| is_equivalent(schema, value, old)) {
+            self.errors.truncate(before);
         }
     }
 
@@ -372,9 +372,9 @@ impl Check<'_> {
 
     /// Whether the value has no fault by `schema`.
     fn passes(&self, schema: &Value, value: &Value, old: Option<&Value>) -> bool {
-        let mut other = Check { faults: Vec::new(), max_faults: 1, ..*self };
+        let mut other = Check { errors: Vec::new(), max_errors: 1, ..*self };
         other.again(schema, value, old, &Path::root());
-        other.faults.is_empty()
+        other.errors.is_empty()
     }
 
     /// Checks a value against one more schema, and pays for comparing it with the old one again.

@@ -23,7 +23,7 @@ pub(super) fn default(spec: &mut Map<String, Value>) {
     }
 }
 
-pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let Some(conversion) = spec.get("conversion") else { return };
     let (at_config, at_versions) =
         (path.child("webhookClientConfig"), path.child("conversionReviewVersions"));
@@ -33,45 +33,45 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
     match text(conversion, &["strategy"]) {
         "Webhook" => {
             match config {
-                None => faults.push(required(&at_config, "required when strategy is set to Webhook")),
-                Some(config) => client_config::faults(config, &at_config, faults),
+                None => errors.push(required(&at_config, "required when strategy is set to Webhook")),
+                Some(config) => client_config::errors(config, &at_config, errors),
             }
-            review_versions(versions, &at_versions, faults);
+            review_versions(versions, &at_versions, errors);
             if spec.get("preserveUnknownFields").is_some_and(|p| *p == true) {
                 let why = "must be None if spec.preserveUnknownFields is true";
-                faults.push(invalid(&strategy, "Webhook", why));
+                errors.push(invalid(&strategy, "Webhook", why));
             }
             return;
         }
         "None" => {}
-        "" => faults.push(required(&strategy, "")),
-        other => faults.push(not_supported(&strategy, other, &["None", "Webhook"])),
+        "" => errors.push(required(&strategy, "")),
+        other => errors.push(not_supported(&strategy, other, &["None", "Webhook"])),
     }
     let why = "should not be set when strategy is not set to Webhook";
     if config.is_some() {
-        faults.push(forbidden(&at_config, why));
+        errors.push(forbidden(&at_config, why));
     }
     if !versions.is_empty() {
-        faults.push(forbidden(&at_versions, why));
+        errors.push(forbidden(&at_versions, why));
     }
 }
 
-fn review_versions(versions: &[Value], path: &Path, faults: &mut Vec<Cause>) {
+fn review_versions(versions: &[Value], path: &Path, errors: &mut Vec<Cause>) {
     if versions.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
         return;
     }
     let mut seen = BTreeSet::new();
     for (i, version) in versions.iter().map(|v| v.as_str().unwrap_or_default()).enumerate() {
         if !seen.insert(version) {
-            faults.push(invalid(&path.index(i), version, "duplicate version"));
+            errors.push(invalid(&path.index(i), version, "duplicate version"));
             continue;
         }
-        faults.extend(names::dns1035_label(version).iter().map(|why| invalid(&path.index(i), version, why)));
+        errors.extend(names::dns1035_label(version).iter().map(|why| invalid(&path.index(i), version, why)));
     }
     if !REVIEW_VERSIONS.iter().any(|known| seen.contains(known)) {
         let why = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
-        faults.push(invalid(path, versions.to_vec(), &why));
+        errors.push(invalid(path, versions.to_vec(), &why));
     }
 }
 
@@ -83,7 +83,7 @@ mod tests {
         let mut spec = json!({"conversion": conversion});
         default(spec.as_object_mut().unwrap());
         let mut out = Vec::new();
-        faults(&spec, &Path::new("spec").child("conversion"), &mut out);
+        errors(&spec, &Path::new("spec").child("conversion"), &mut out);
         out.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
     }
 

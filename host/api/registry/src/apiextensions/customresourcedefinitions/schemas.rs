@@ -25,13 +25,13 @@ const OUTSIDE: [&str; 9] = [
 ];
 
 /// Faults of the schema of a version.
-pub(super) fn faults(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
+pub(super) fn errors(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     let before = out.len();
-    structural_faults(schema, path, true, validation, out);
+    structural_errors(schema, path, true, validation, out);
     everywhere(schema, path, validation, out);
     // What is told of rules would follow from the other faults.
     if out.len() == before {
-        rules::faults(schema, path, out);
+        rules::errors(schema, path, out);
     }
 }
 
@@ -43,7 +43,7 @@ fn some(schema: &Value, key: &str) -> bool {
     schema.get(key).is_some_and(|v| !v.is_null() && *v != json!([]) && (key == "default" || *v != false))
 }
 
-fn structural_faults(
+fn structural_errors(
     schema: &Value,
     path: &Path,
     root: bool,
@@ -73,19 +73,19 @@ fn structural_faults(
         let here = path.child("x-kubernetes-preserve-unknown-fields");
         out.push(field::invalid(&here, false, "must be true or undefined"));
     }
-    list_faults(schema, path, out);
-    default_faults(schema, path, root, validation, out);
+    list_errors(schema, path, out);
+    default_errors(schema, path, root, validation, out);
     for (key, inner) in schema.get("properties").and_then(Value::as_object).unwrap_or(&Map::new()) {
-        structural_faults(inner, &path.child("properties").key(key), false, validation, out);
+        structural_errors(inner, &path.child("properties").key(key), false, validation, out);
     }
     for key in ["items", "additionalProperties"] {
         if let Some(inner) = schema.get(key).filter(|i| i.is_object()) {
-            structural_faults(inner, &path.child(key), false, validation, out);
+            structural_errors(inner, &path.child(key), false, validation, out);
         }
     }
 }
 
-fn default_faults(
+fn default_errors(
     schema: &Value,
     path: &Path,
     root: bool,
@@ -110,7 +110,7 @@ fn default_faults(
     out.extend(validation.errors(schema, default, &here));
 }
 
-fn list_faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
+fn list_errors(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
     let here = path.child("x-kubernetes-list-type");
     let list = text(schema, &["x-kubernetes-list-type"]);
     if !matches!(list, "" | "atomic" | "set" | "map") {

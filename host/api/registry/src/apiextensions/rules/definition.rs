@@ -12,13 +12,13 @@ use serde_json::Value;
 /// What one rule may cost at worst, for all values that it is about.
 const MOST: u64 = 10_000_000;
 /// What all rules of a version may.
-const MOST_OF_ALL: u64 = 100_000_000;
+const MAX_OF_ALL: u64 = 100_000_000;
 const REASONS: [&str; 4] =
     ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 const KEY: &str = "x-kubernetes-validations";
 
 struct Walk {
-    faults: Vec<Cause>,
+    errors: Vec<Cause>,
     total: u64,
     /// Those that matter, the most expensive first.
     expensive: Vec<(u64, Path)>,
@@ -37,21 +37,21 @@ struct Place<'a> {
 }
 
 /// Faults of the rules of a version's schema, in which nothing else is wrong.
-pub(in super::super) fn faults(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
+pub(in super::super) fn errors(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
     if !has_rules(schema) {
         return;
     }
     let decl = Decl::of_schema(schema, "selfType", true);
-    let mut walk = Walk { faults: Vec::new(), total: 0, expensive: Vec::new() };
+    let mut walk = Walk { errors: Vec::new(), total: 0, expensive: Vec::new() };
     let root = Place { path: path.clone(), decl: decl.as_ref(), count: Some(1), apart: None };
     walk.at(schema, &root);
-    out.append(&mut walk.faults);
-    if walk.total > MOST_OF_ALL {
+    out.append(&mut walk.errors);
+    if walk.total > MAX_OF_ALL {
         walk.expensive.sort_by_key(|(cost, _)| std::cmp::Reverse(*cost));
         let why = "contributed to estimated rule cost total exceeding cost limit for entire OpenAPIv3 schema";
         out.extend(walk.expensive.iter().take(4).map(|(_, path)| forbidden(path, why)));
         let what = "x-kubernetes-validations estimated rule cost total for entire OpenAPIv3 schema";
-        out.push(forbidden(path, &too_expensive(what, walk.total, MOST_OF_ALL)));
+        out.push(forbidden(path, &too_expensive(what, walk.total, MAX_OF_ALL)));
     }
 }
 
@@ -109,18 +109,18 @@ impl Walk {
     }
 
     fn rules(&mut self, schema: &Value, place: &Place<'_>) {
-        let before = self.faults.len();
+        let before = self.errors.len();
         let rules = items(schema, &[KEY]);
         for (index, rule) in rules.iter().enumerate() {
             self.form(rule, schema, &place.path.child(KEY).index(index));
         }
-        if self.faults.len() > before {
+        if self.errors.len() > before {
             return;
         }
         let Some(decl) = place.decl else {
             if !rules.is_empty() {
                 let why = "rules cannot be set on values that expressions cannot see: give the schema a type";
-                self.faults.push(forbidden(&place.path.child(KEY), why));
+                self.errors.push(forbidden(&place.path.child(KEY), why));
             }
             return;
         };
@@ -142,7 +142,7 @@ impl Walk {
         let given = |key: &str| text(rule, &[key]);
         let has_lines = |text: &str| text.contains(['\n', '\r']);
         let (source, message) = (given("rule").trim(), given("message").trim());
-        let mut tell = |cause| self.faults.push(cause);
+        let mut tell = |cause| self.errors.push(cause);
         if source.is_empty() {
             tell(required(&path.child("rule"), "rule is not specified"));
         } else if !given("message").is_empty() && message.is_empty() {
@@ -177,10 +177,10 @@ impl Walk {
 
     fn spend(&mut self, what: &str, cost: u64, path: Path) {
         if cost > MOST {
-            self.faults.push(forbidden(&path, &too_expensive(what, cost, MOST)));
+            self.errors.push(forbidden(&path, &too_expensive(what, cost, MOST)));
         }
         self.total = self.total.saturating_add(cost);
-        if cost >= MOST_OF_ALL / 100 {
+        if cost >= MAX_OF_ALL / 100 {
             self.expensive.push((cost, path));
         }
     }
@@ -189,7 +189,7 @@ impl Walk {
         let here = path.child("rule");
         match &rule.program {
             Err(why) => {
-                self.faults.push(invalid(&here, written.clone(), why));
+                self.errors.push(invalid(&here, written.clone(), why));
                 return;
             }
             Ok(program) => {
@@ -198,7 +198,7 @@ impl Walk {
         }
         let of_message = path.child("messageExpression");
         match &rule.message_program {
-            Some(Err(why)) => self.faults.push(invalid(&of_message, written.clone(), why)),
+            Some(Err(why)) => self.errors.push(invalid(&of_message, written.clone(), why)),
             Some(Ok(program)) => {
                 self.spend("estimated messageExpression cost", program.estimate(), of_message)
             }
@@ -207,11 +207,11 @@ impl Walk {
         if let Some(apart) = place.apart.as_ref().filter(|_| rule.uses_old) {
             let why =
                 format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {apart}");
-            self.faults.push(invalid(&here, text(written, &["rule"]), &why));
+            self.errors.push(invalid(&here, text(written, &["rule"]), &why));
         }
         if let Some(optional) = written.get("optionalOldSelf").filter(|o| !o.is_null() && !rule.uses_old) {
             let why = "may not be set if oldSelf is not used in rule";
-            self.faults.push(invalid(&path.child("optionalOldSelf"), optional.clone(), why));
+            self.errors.push(invalid(&path.child("optionalOldSelf"), optional.clone(), why));
         }
     }
 }

@@ -1,15 +1,15 @@
-use super::{Validator, faults};
+use super::{Validator, errors};
 use orlop_apimachinery::field::Path;
 use serde_json::{Value, json};
 
-fn told(faults: &[orlop_apimachinery::status::Cause]) -> Vec<String> {
-    faults.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect()
+fn told(errors: &[orlop_apimachinery::status::Cause]) -> Vec<String> {
+    errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect()
 }
 
 #[track_caller]
 fn refused(schema: &Value, wanted: &[&str]) {
     let mut out = Vec::new();
-    faults(schema, &Path::new("schema"), &mut out);
+    errors(schema, &Path::new("schema"), &mut out);
     let told = told(&out);
     assert_eq!(told.len(), wanted.len(), "{told:#?}");
     for (told, wanted) in told.iter().zip(wanted) {

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashMap};
 /// What all rules together may cost for one object.
 const BUDGET: u64 = 10_000_000;
 /// Bytes of a message that an expression makes.
-const MOST_MESSAGE: usize = 5 * 1024;
+const MAX_MESSAGE: usize = 5 * 1024;
 const OUT_OF_BUDGET: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
@@ -63,7 +63,7 @@ struct Stop;
 
 struct Run {
     left: u64,
-    faults: Vec<Cause>,
+    errors: Vec<Cause>,
 }
 
 impl Validator {
@@ -111,10 +111,10 @@ impl Validator {
 
     /// The faults of an object, which its schema has nothing against.
     pub(in super::super) fn validate(&self, new: &Json, old: Option<&Json>) -> Vec<Cause> {
-        let mut run = Run { left: BUDGET, faults: Vec::new() };
+        let mut run = Run { left: BUDGET, errors: Vec::new() };
         // Where the budget ends, the last fault says so.
         let _ = self.at(&mut run, &Path::root(), Change { new, old, around: None });
-        run.faults
+        run.errors
     }
 
     fn at(&self, run: &mut Run, path: &Path, change: Change<'_>) -> Result<(), Stop> {
@@ -161,13 +161,13 @@ impl Validator {
         let (new, old) = match (read(change.new), change.old.map(read).transpose()) {
             (Ok(new), Ok(old)) => (new, old),
             (Err(failure), _) | (_, Err(failure)) => {
-                run.faults.push(invalid(path, &*self.kind, &failure.to_string()));
+                run.errors.push(invalid(path, &*self.kind, &failure.to_string()));
                 return Ok(());
             }
         };
         let optional = Value::Optional(old.clone().map(Into::into));
         for rule in &self.rules {
-            if run.faults.len() >= MAX_CAUSES {
+            if run.errors.len() >= MAX_CAUSES {
                 return Err(Stop);
             }
             if rule.uses_old && old.is_none() && !rule.optional_old {
@@ -176,7 +176,7 @@ impl Validator {
             let program = match &rule.program {
                 Ok(program) => program,
                 Err(why) => {
-                    run.faults.push(invalid(path, &*self.kind, &format!("rule compile error: {why}")));
+                    run.errors.push(invalid(path, &*self.kind, &format!("rule compile error: {why}")));
                     continue;
                 }
             };
@@ -189,7 +189,7 @@ impl Validator {
                     let why =
                         "no further validation rules will be run due to call cost exceeds limit for rule";
                     let why = format!("'{}': {why}: {}", Failure::TooExpensive, rule.name());
-                    run.faults.push(invalid(path, &*self.kind, &why));
+                    run.errors.push(invalid(path, &*self.kind, &why));
                     return Err(Stop);
                 }
                 Err(failure) if failure.to_string() == "no such overload" => Some(format!(
@@ -201,13 +201,13 @@ impl Validator {
                     self.pay(run, path, cost)?;
                     let message = self.message(run, path, rule, &mut activation)?;
                     if rule.uses_old || !change.is_none() {
-                        run.faults.push(self.fault(path, change.new, rule, &message));
+                        run.errors.push(self.fault(path, change.new, rule, &message));
                     }
                     continue;
                 }
             };
             self.pay(run, path, cost)?;
-            run.faults.extend(why.map(|why| invalid(path, &*self.kind, &why)));
+            run.errors.extend(why.map(|why| invalid(path, &*self.kind, &why)));
         }
         Ok(())
     }
@@ -216,7 +216,7 @@ impl Validator {
         match run.left.checked_sub(cost.max(1)) {
             Some(left) => run.left = left,
             None => {
-                run.faults.push(invalid(path, &*self.kind, OUT_OF_BUDGET));
+                run.errors.push(invalid(path, &*self.kind, OUT_OF_BUDGET));
                 return Err(Stop);
             }
         }
@@ -245,7 +245,7 @@ impl Validator {
             Ok(Value::String(text)) => text.trim().to_owned(),
             _ => String::new(),
         };
-        let is_good = !made.is_empty() && made.len() <= MOST_MESSAGE && !made.contains('\n');
+        let is_good = !made.is_empty() && made.len() <= MAX_MESSAGE && !made.contains('\n');
         Ok(if is_good { made } else { otherwise() })
     }
 

@@ -20,7 +20,7 @@ fn good() -> Value {
 }
 
 #[track_caller]
-fn faults(spec: Value, expected: &[&str]) {
+fn errors(spec: Value, expected: &[&str]) {
     let found = with(|cx| Deployments.validate(cx, &deployment(spec)));
     let found: Vec<String> = found.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
     assert_eq!(found, expected);
@@ -45,11 +45,11 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn faults_have_upstreams_paths_and_words() {
-    faults(good(), &[]);
+fn errors_have_upstreams_paths_and_words() {
+    errors(good(), &[]);
     let mut other = good();
     other["selector"]["matchLabels"]["app"] = "other".into();
-    faults(
+    errors(
         other,
         &[
             "spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`",
@@ -57,25 +57,25 @@ fn faults_have_upstreams_paths_and_words() {
     );
     let mut never = good();
     never["template"]["spec"]["restartPolicy"] = "Never".into();
-    faults(
+    errors(
         never,
         &["spec.template.spec.restartPolicy: Unsupported value: \"Never\": supported values: \"Always\""],
     );
     let mut negative = good();
     negative["replicas"] = (-1).into();
-    faults(negative, &["spec.replicas: Invalid value: -1: must be greater than or equal to 0"]);
+    errors(negative, &["spec.replicas: Invalid value: -1: must be greater than or equal to 0"]);
     let mut none = good();
     none.as_object_mut().unwrap().remove("selector");
-    faults(none, &["spec.selector: Required value"]);
+    errors(none, &["spec.selector: Required value"]);
     let mut recreate = good();
     recreate["strategy"] = json!({"type": "Recreate", "rollingUpdate": {"maxSurge": 1}});
-    faults(
+    errors(
         recreate,
         &["spec.strategy.rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'"],
     );
     let mut still = good();
     still["strategy"] = json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 0}});
-    faults(
+    errors(
         still,
         &["spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0"],
     );

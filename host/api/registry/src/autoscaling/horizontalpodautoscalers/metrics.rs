@@ -29,13 +29,13 @@ fn given<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
     value.get(key).filter(|value| !value.is_null())
 }
 
-pub(super) fn metric(metric: &Value, path: &Path, described: ApiVersions, faults: &mut Vec<Cause>) {
+pub(super) fn metric(metric: &Value, path: &Path, described: ApiVersions, errors: &mut Vec<Cause>) {
     let kind = text(metric, &["type"]);
     if kind.is_empty() {
-        faults.push(required(&path.child("type"), "must specify a metric source type"));
+        errors.push(required(&path.child("type"), "must specify a metric source type"));
     }
     if !TYPES.contains(&kind) {
-        faults.push(not_supported(&path.child("type"), kind, &TYPES));
+        errors.push(not_supported(&path.child("type"), kind, &TYPES));
     }
     let present: Vec<(&str, &Value)> =
         SOURCES.iter().filter_map(|(_, key)| Some((*key, given(metric, key)?))).collect();
@@ -45,105 +45,105 @@ pub(super) fn metric(metric: &Value, path: &Path, described: ApiVersions, faults
         match *key {
             "object" => {
                 let of = source.get("describedObject").unwrap_or(&Value::Null);
-                reference(of, &path.child("describedObject"), described, faults);
-                identified(source, &path, faults);
+                reference(of, &path.child("describedObject"), described, errors);
+                identified(source, &path, errors);
             }
-            "external" | "pods" => identified(source, &path, faults),
-            _ => resource(source, &path, *key == "containerResource", faults),
+            "external" | "pods" => identified(source, &path, errors),
+            _ => resource(source, &path, *key == "containerResource", errors),
         }
         let target = source.get("target").unwrap_or(&Value::Null);
-        wished(target, &path.child("target"), faults);
-        completeness(key, target, &path.child("target"), faults);
+        wished(target, &path.child("target"), errors);
+        completeness(key, target, &path.child("target"), errors);
     }
     let expected = SOURCES.iter().find(|(name, _)| *name == kind).map(|(_, key)| *key);
     if let Some(expected) = expected.filter(|expected| given(metric, expected).is_none()) {
         let detail = "must populate information for the given metric source";
-        faults.push(required(&path.child(expected), detail));
+        errors.push(required(&path.child(expected), detail));
     }
     if present.len() != 1 {
         let others = present.iter().filter(|(key, _)| Some(*key) != expected);
         let detail = "must populate the given metric source only";
-        faults.extend(others.map(|(key, _)| forbidden(&path.child(key), detail)));
+        errors.extend(others.map(|(key, _)| forbidden(&path.child(key), detail)));
     }
 }
 
-fn identified(source: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn identified(source: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let (name, path) = (text(source, &["metric", "name"]), path.child("metric").child("name"));
     if name.is_empty() {
-        faults.push(required(&path, "must specify a metric name"));
+        errors.push(required(&path, "must specify a metric name"));
     }
-    faults.extend(names::path_segment(name).iter().map(|why| invalid(&path, name, why)));
+    errors.extend(names::path_segment(name).iter().map(|why| invalid(&path, name, why)));
 }
 
-fn resource(source: &Value, path: &Path, of_container: bool, faults: &mut Vec<Cause>) {
+fn resource(source: &Value, path: &Path, of_container: bool, errors: &mut Vec<Cause>) {
     let (name, at) = (text(source, &["name"]), path.child("name"));
     if name.is_empty() {
-        faults.push(required(&at, "must specify a resource name"));
+        errors.push(required(&at, "must specify a resource name"));
     }
     if !of_container {
         return;
     }
     if !name.is_empty() {
-        faults.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name, why)));
+        errors.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name, why)));
         let standard = ["cpu", "memory", "ephemeral-storage"];
         if !name.contains('/') && !standard.contains(&name) && !name.starts_with("hugepages-") {
-            faults.push(invalid(&at, name, "must be a standard resource for containers"));
+            errors.push(invalid(&at, name, "must be a standard resource for containers"));
         }
     }
     let (container, at) = (text(source, &["container"]), path.child("container"));
     if container.is_empty() {
-        faults.push(required(&at, "must specify a container"));
+        errors.push(required(&at, "must specify a container"));
     } else {
-        faults.extend(names::dns1123_label(container).iter().map(|why| invalid(&at, container, why)));
+        errors.extend(names::dns1123_label(container).iter().map(|why| invalid(&at, container, why)));
     }
 }
 
 /// Faults of what a metric shall be.
-fn wished(target: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn wished(target: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let kind = text(target, &["type"]);
     if kind.is_empty() {
-        faults.push(required(&path.child("type"), "must specify a metric target type"));
+        errors.push(required(&path.child("type"), "must specify a metric target type"));
     }
     if !["Utilization", "Value", "AverageValue"].contains(&kind) {
-        faults.push(invalid(&path.child("type"), kind, "must be either Utilization, Value, or AverageValue"));
+        errors.push(invalid(&path.child("type"), kind, "must be either Utilization, Value, or AverageValue"));
     }
     for key in ["value", "averageValue"] {
         if let Some(value) = given(target, key)
             && !quantity(value).is_some_and(is_positive)
         {
-            faults.push(invalid(&path.child(key), value.clone(), "must be positive"));
+            errors.push(invalid(&path.child(key), value.clone(), "must be positive"));
         }
     }
     if let Some(percent) = target["averageUtilization"].as_i64().filter(|percent| *percent < 1) {
-        faults.push(invalid(&path.child("averageUtilization"), percent, "must be greater than 0"));
+        errors.push(invalid(&path.child("averageUtilization"), percent, "must be greater than 0"));
     }
 }
 
 /// Faults of which fields a target has together.
-fn completeness(source: &str, target: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn completeness(source: &str, target: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let has = |key: &str| given(target, key).is_some();
     let average = path.child("averageValue");
     match source {
         "object" if !has("value") && !has("averageValue") => {
-            faults.push(required(&average, "must set either a target value or averageValue"));
+            errors.push(required(&average, "must set either a target value or averageValue"));
         }
         "external" if !has("value") && !has("averageValue") => {
-            faults.push(required(&average, "must set either a target value for metric or a per-pod target"));
+            errors.push(required(&average, "must set either a target value for metric or a per-pod target"));
         }
         "external" if has("value") && has("averageValue") => {
             let detail = "may not set both a target value for metric and a per-pod target";
-            faults.push(forbidden(&path.child("value"), detail));
+            errors.push(forbidden(&path.child("value"), detail));
         }
         "pods" if !has("averageValue") => {
-            faults.push(required(&average, "must specify a positive target averageValue"));
+            errors.push(required(&average, "must specify a positive target averageValue"));
         }
         "resource" | "containerResource" => match (has("averageUtilization"), has("averageValue")) {
             (false, false) => {
                 let detail = "must set either a target raw value or a target utilization";
-                faults.push(required(&path.child("averageUtilization"), detail));
+                errors.push(required(&path.child("averageUtilization"), detail));
             }
             (true, true) => {
-                faults.push(forbidden(
+                errors.push(forbidden(
                     &average,
                     "may not set both a target raw value and a target utilization",
                 ));

@@ -13,12 +13,12 @@ fn autoscaler(more: Value) -> Value {
         "metadata": {"name": "web", "creationTimestamp": "2026-01-01T00:50:00Z"}})
 }
 
-fn said(faults: Vec<Cause>) -> Vec<String> {
-    faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+fn said(errors: Vec<Cause>) -> Vec<String> {
+    errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
 #[track_caller]
-fn faults(more: Value, expected: &[&str]) {
+fn errors(more: Value, expected: &[&str]) {
     let mut object = autoscaler(more);
     Autoscalers.default(&mut object);
     assert_eq!(said(with(|cx| Autoscalers.validate(cx, &object))), expected);
@@ -42,9 +42,9 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn faults_have_upstreams_paths_and_words() {
-    faults(json!({}), &[]);
-    faults(
+fn errors_have_upstreams_paths_and_words() {
+    errors(json!({}), &[]);
+    errors(
         json!({"minReplicas": 0, "maxReplicas": 0, "scaleTargetRef": {"apiVersion": "v1", "kind": "Pod"}}),
         &[
             "spec.minReplicas: Invalid value: 0: must be greater than or equal to 1",
@@ -54,17 +54,17 @@ fn faults_have_upstreams_paths_and_words() {
             "spec.metrics: Forbidden: must specify at least one Object or External metric to support scaling to zero replicas",
         ],
     );
-    faults(
+    errors(
         json!({"scaleTargetRef": {"apiVersion": "v1", "kind": "ReplicationController", "name": "a"}}),
         &[],
     );
-    faults(
+    errors(
         json!({"minReplicas": 6}),
         &["spec.maxReplicas: Invalid value: 5: must be greater than or equal to `minReplicas`"],
     );
     let up = json!({"stabilizationWindowSeconds": 4000, "selectPolicy": "Some", "tolerance": "-1",
         "policies": [{"type": "Nodes", "value": 0, "periodSeconds": 1801}]});
-    faults(
+    errors(
         json!({"behavior": {"scaleUp": up, "scaleDown": {"policies": []}}}),
         &[
             "spec.behavior.scaleUp.stabilizationWindowSeconds: Invalid value: 4000: must be less than or equal to 3600",
@@ -124,7 +124,7 @@ fn metrics_have_one_source_and_a_target() {
     ] {
         let expected: Vec<String> = expected.iter().map(|e| format!("spec.metrics[0].{e}")).collect();
         let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-        faults(json!({"metrics": [metric]}), &expected);
+        errors(json!({"metrics": [metric]}), &expected);
     }
 }
 

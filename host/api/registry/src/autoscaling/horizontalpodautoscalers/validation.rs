@@ -26,8 +26,8 @@ pub(super) enum ApiVersions {
 }
 
 /// Faults of an autoscaler in the form of `autoscaling/v2`; `old` is the stored one, for an update.
-pub(super) fn faults(autoscaler: &Value, old: Option<&Value>) -> Vec<Cause> {
-    let (path, mut faults) = (Path::new("spec"), Vec::new());
+pub(super) fn errors(autoscaler: &Value, old: Option<&Value>) -> Vec<Cause> {
+    let (path, mut errors) = (Path::new("spec"), Vec::new());
     let spec = autoscaler.get("spec").unwrap_or(&Value::Null);
     let least = |spec: &Value| spec.get("minReplicas").and_then(Value::as_i64);
     let (min, max) = (least(spec), number(spec, &["maxReplicas"]));
@@ -35,37 +35,37 @@ pub(super) fn faults(autoscaler: &Value, old: Option<&Value>) -> Vec<Cause> {
     let bound = i64::from(old.and_then(|old| least(&old["spec"])) != Some(0));
     if let Some(min) = min.filter(|min| *min < bound) {
         let detail = format!("must be greater than or equal to {bound}");
-        faults.push(invalid(&path.child("minReplicas"), min, &detail));
+        errors.push(invalid(&path.child("minReplicas"), min, &detail));
     }
     let at_max = path.child("maxReplicas");
     match max {
-        0 => faults.push(required(&at_max, "must be set and greater than 0")),
-        ..0 => faults.push(invalid(&at_max, max, "must be greater than or equal to 1")),
+        0 => errors.push(required(&at_max, "must be set and greater than 0")),
+        ..0 => errors.push(invalid(&at_max, max, "must be greater than or equal to 1")),
         _ => {}
     }
     if min.is_some_and(|min| max < min) {
-        faults.push(invalid(&at_max, max, "must be greater than or equal to `minReplicas`"));
+        errors.push(invalid(&at_max, max, "must be greater than or equal to `minReplicas`"));
     }
     let target = spec.get("scaleTargetRef").unwrap_or(&Value::Null);
-    reference(target, &path.child("scaleTargetRef"), allowed_for_target(target, old), &mut faults);
+    reference(target, &path.child("scaleTargetRef"), allowed_for_target(target, old), &mut errors);
 
     let metrics = items(spec, &["metrics"]);
     let described = allowed_for_metrics(old);
     for (i, given) in metrics.iter().enumerate() {
-        metric(given, &path.child("metrics").index(i), described, &mut faults);
+        metric(given, &path.child("metrics").index(i), described, &mut errors);
     }
     let has = |kind: &str| metrics.iter().any(|metric| text(metric, &["type"]) == kind);
     if min == Some(0) && !has("Object") && !has("External") {
         let detail =
             "must specify at least one Object or External metric to support scaling to zero replicas";
-        faults.push(forbidden(&path.child("metrics"), detail));
+        errors.push(forbidden(&path.child("metrics"), detail));
     }
     for key in ["scaleUp", "scaleDown"] {
         if let Some(given) = at(spec, &["behavior", key]).filter(|given| given.is_object()) {
-            rules(given, &path.child("behavior").child(key), &mut faults);
+            rules(given, &path.child("behavior").child(key), &mut errors);
         }
     }
-    faults
+    errors
 }
 
 fn allowed_for_target(target: &Value, old: Option<&Value>) -> ApiVersions {
@@ -85,12 +85,12 @@ fn allowed_for_metrics(old: Option<&Value>) -> ApiVersions {
     let metrics = old.map_or(&[][..], |old| items(old, &["spec", "metrics"]));
     let is_bad = |metric: &Value| {
         let version = text(metric, &["object", "describedObject", "apiVersion"]);
-        api_version_fault(version, ApiVersions::Core).is_some()
+        api_version_error(version, ApiVersions::Core).is_some()
     };
     if metrics.iter().any(is_bad) { ApiVersions::Any } else { ApiVersions::Core }
 }
 
-fn api_version_fault(version: &str, allowed: ApiVersions) -> Option<String> {
+fn api_version_error(version: &str, allowed: ApiVersions) -> Option<String> {
     let group = version.split_once('/').map_or("", |(group, _)| group);
     match allowed {
         ApiVersions::Any => None,
@@ -101,58 +101,58 @@ fn api_version_fault(version: &str, allowed: ApiVersions) -> Option<String> {
 }
 
 /// Faults of a `CrossVersionObjectReference`.
-pub(super) fn reference(given: &Value, path: &Path, allowed: ApiVersions, faults: &mut Vec<Cause>) {
+pub(super) fn reference(given: &Value, path: &Path, allowed: ApiVersions, errors: &mut Vec<Cause>) {
     for key in ["kind", "name"] {
         let (value, path) = (text(given, &[key]), path.child(key));
         if value.is_empty() {
-            faults.push(required(&path, ""));
+            errors.push(required(&path, ""));
         }
-        faults.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
+        errors.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
     }
     let version = text(given, &["apiVersion"]);
-    if let Some(why) = api_version_fault(version, allowed) {
-        faults.push(invalid(&path.child("apiVersion"), version, &why));
+    if let Some(why) = api_version_error(version, allowed) {
+        errors.push(invalid(&path.child("apiVersion"), version, &why));
     }
 }
 
-fn rules(given: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn rules(given: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let at_window = path.child("stabilizationWindowSeconds");
     match number(given, &["stabilizationWindowSeconds"]) {
-        window @ ..0 => faults.push(invalid(&at_window, window, "must be greater than or equal to zero")),
+        window @ ..0 => errors.push(invalid(&at_window, window, "must be greater than or equal to zero")),
         window if window > MAX_WINDOW => {
             let detail = format!("must be less than or equal to {MAX_WINDOW}");
-            faults.push(invalid(&at_window, window, &detail));
+            errors.push(invalid(&at_window, window, &detail));
         }
         _ => {}
     }
     let select = given.get("selectPolicy").and_then(Value::as_str);
     if let Some(select) = select.filter(|select| !["Disabled", "Max", "Min"].contains(select)) {
-        faults.push(not_supported(&path.child("selectPolicy"), select, &["Disabled", "Max", "Min"]));
+        errors.push(not_supported(&path.child("selectPolicy"), select, &["Disabled", "Max", "Min"]));
     }
     let (at, policies) = (path.child("policies"), items(given, &["policies"]));
     if policies.is_empty() {
-        faults.push(required(&at, "must specify at least one Policy"));
+        errors.push(required(&at, "must specify at least one Policy"));
     }
     for (i, policy) in policies.iter().enumerate() {
         let at = at.index(i);
         let kind = text(policy, &["type"]);
         if !["Percent", "Pods"].contains(&kind) {
-            faults.push(not_supported(&at.child("type"), kind, &["Percent", "Pods"]));
+            errors.push(not_supported(&at.child("type"), kind, &["Percent", "Pods"]));
         }
         for key in ["value", "periodSeconds"] {
             let value = number(policy, &[key]);
             if value <= 0 {
-                faults.push(invalid(&at.child(key), value, "must be greater than zero"));
+                errors.push(invalid(&at.child(key), value, "must be greater than zero"));
             }
         }
         let period = number(policy, &["periodSeconds"]);
         if period > MAX_PERIOD {
             let detail = format!("must be less than or equal to {MAX_PERIOD}");
-            faults.push(invalid(&at.child("periodSeconds"), period, &detail));
+            errors.push(invalid(&at.child("periodSeconds"), period, &detail));
         }
     }
     let tolerance = given.get("tolerance").unwrap_or(&Value::Null);
     if quantity(tolerance).is_some_and(|tolerance| !tolerance.is_zero() && !is_positive(tolerance)) {
-        faults.push(invalid(&path.child("tolerance"), tolerance.clone(), NOT_NEGATIVE));
+        errors.push(invalid(&path.child("tolerance"), tolerance.clone(), NOT_NEGATIVE));
     }
 }

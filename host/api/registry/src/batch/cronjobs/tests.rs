@@ -20,8 +20,8 @@ fn cron(more: Value) -> Value {
     cron
 }
 
-fn words(faults: &[Cause]) -> Vec<String> {
-    faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+fn words(errors: &[Cause]) -> Vec<String> {
+    errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
 #[track_caller]
@@ -43,7 +43,7 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn faults_have_upstreams_paths_and_words() {
+fn errors_have_upstreams_paths_and_words() {
     check(json!({"schedule": ""}), &["spec.schedule: Required value"]);
     check(
         json!({"schedule": "* * * *", "concurrencyPolicy": "Maybe", "startingDeadlineSeconds": -1}),

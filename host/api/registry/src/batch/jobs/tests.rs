@@ -8,8 +8,8 @@ fn with<T>(f: impl FnOnce(&Context<'_>) -> T) -> T {
     f(&Context { now: "2026-01-01T01:00:00Z".parse().unwrap(), user: &user, random: 0 })
 }
 
-fn words(faults: &[Cause]) -> Vec<String> {
-    faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+fn words(errors: &[Cause]) -> Vec<String> {
+    errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
 /// A Job as it is stored, of a spec with these fields more.
@@ -103,7 +103,7 @@ fn a_selector_is_written_only_by_those_who_say_so() {
 }
 
 #[test]
-fn faults_have_upstreams_paths_and_words() {
+fn errors_have_upstreams_paths_and_words() {
     check(
         json!({"parallelism": -1, "managedBy": "me"}),
         &[

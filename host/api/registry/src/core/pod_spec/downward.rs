@@ -42,38 +42,38 @@ const LABELLED: &[&str] = &[
 ];
 
 /// Faults of a `fieldRef`. Source: `validateObjectFieldSelector`.
-pub(super) fn field_ref(reference: &Value, allowed: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn field_ref(reference: &Value, allowed: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if text(reference, &["apiVersion"]).is_empty() {
-        faults.push(required(&path.child("apiVersion"), ""));
+        errors.push(required(&path.child("apiVersion"), ""));
         return;
     }
     let field = text(reference, &["fieldPath"]);
     let path = path.child("fieldPath");
     if field.is_empty() {
-        faults.push(required(&path, ""));
+        errors.push(required(&path, ""));
         return;
     }
     if let Some((map, key)) = field.strip_suffix("']").and_then(|f| f.split_once("['")) {
         match map {
             "metadata.labels" => {
-                faults.extend(names::qualified_name(key).iter().map(|why| invalid(&path, field, why)));
+                errors.extend(names::qualified_name(key).iter().map(|why| invalid(&path, field, why)));
             }
             "metadata.annotations" => {
                 let key = key.to_ascii_lowercase();
-                faults.extend(names::qualified_name(&key).iter().map(|why| invalid(&path, field, why)));
+                errors.extend(names::qualified_name(&key).iter().map(|why| invalid(&path, field, why)));
             }
-            _ => faults.push(invalid(&path, field, "does not support subscript")),
+            _ => errors.push(invalid(&path, field, "does not support subscript")),
         }
     } else if !LABELLED.contains(&field) {
         let detail = format!("error converting fieldPath: field label not supported: {field}");
-        faults.push(invalid(&path, field, &detail));
+        errors.push(invalid(&path, field, &detail));
     } else if !allowed.contains(&field) {
-        faults.push(not_supported(&path, field, allowed));
+        errors.push(not_supported(&path, field, allowed));
     }
 }
 
 /// Faults of a `resourceFieldRef`. Source: `validateContainerResourceFieldSelector`.
-pub(super) fn resource_ref(reference: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn resource_ref(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
     const RESOURCES: &[&str] = &[
         "limits.cpu",
         "limits.ephemeral-storage",
@@ -85,8 +85,8 @@ pub(super) fn resource_ref(reference: &Value, path: &Path, faults: &mut Vec<Caus
     let resource = text(reference, &["resource"]);
     let pages = ["limits.hugepages-", "requests.hugepages-"].iter().any(|p| resource.starts_with(p));
     if resource.is_empty() {
-        faults.push(required(&path.child("resource"), ""));
+        errors.push(required(&path.child("resource"), ""));
     } else if !pages && !RESOURCES.contains(&resource) {
-        faults.push(not_supported(&path.child("resource"), resource, RESOURCES));
+        errors.push(not_supported(&path.child("resource"), resource, RESOURCES));
     }
 }

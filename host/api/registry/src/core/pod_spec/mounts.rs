@@ -21,7 +21,7 @@ pub(crate) fn volumes<'a>(
     spec: &'a Value,
     claims: &'a [Value],
     path: &Path,
-    faults: &mut Vec<Cause>,
+    errors: &mut Vec<Cause>,
 ) -> Volumes<'a> {
     let mut known = Volumes::new();
     for (i, volume) in items(spec, &["volumes"]).iter().enumerate() {
@@ -29,21 +29,21 @@ pub(crate) fn volumes<'a>(
         let name = text(volume, &["name"]);
         let name_at = at.child("name");
         if name.is_empty() {
-            faults.push(required(&name_at, ""));
+            errors.push(required(&name_at, ""));
         } else {
-            faults.extend(names::dns1123_label(name).iter().map(|why| invalid(&name_at, name, why)));
+            errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&name_at, name, why)));
             let is_claim = ["persistentVolumeClaim", "ephemeral"].iter().any(|s| !volume[*s].is_null());
             if known.insert(name, is_claim).is_some() {
-                faults.push(duplicate(&name_at, name));
+                errors.push(duplicate(&name_at, name));
             }
         }
         let sources = volume.as_object().into_iter().flatten().filter(|(k, v)| *k != "name" && !v.is_null());
         for (n, (source, settings)) in sources.enumerate() {
             if n > 0 {
-                faults.push(forbidden(&at.child(source), "may not specify more than 1 volume type"));
+                errors.push(forbidden(&at.child(source), "may not specify more than 1 volume type"));
                 continue;
             }
-            volume_source(source, settings, &at.child(source), faults);
+            volume_source(source, settings, &at.child(source), errors);
         }
     }
     // A volume of a claim takes the place of one that has its name.
@@ -51,50 +51,50 @@ pub(crate) fn volumes<'a>(
     known
 }
 
-fn volume_source(source: &str, settings: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    let need = |key: &str, faults: &mut Vec<Cause>| {
+fn volume_source(source: &str, settings: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    let need = |key: &str, errors: &mut Vec<Cause>| {
         if text(settings, &[key]).is_empty() {
-            faults.push(required(&path.child(key), ""));
+            errors.push(required(&path.child(key), ""));
         }
     };
     match source {
         "secret" => {
-            need("secretName", faults);
-            surroundings::file_items(settings, true, path, faults);
+            need("secretName", errors);
+            surroundings::file_items(settings, true, path, errors);
         }
         "configMap" => {
-            need("name", faults);
-            surroundings::file_items(settings, true, path, faults);
+            need("name", errors);
+            surroundings::file_items(settings, true, path, errors);
         }
-        "downwardAPI" => surroundings::file_items(settings, false, path, faults),
+        "downwardAPI" => surroundings::file_items(settings, false, path, errors),
         "hostPath" => {
-            need("path", faults);
+            need("path", errors);
             if text(settings, &["path"]).split('/').any(|part| part == "..") {
-                faults.push(invalid(&path.child("path"), text(settings, &["path"]), "must not contain '..'"));
+                errors.push(invalid(&path.child("path"), text(settings, &["path"]), "must not contain '..'"));
             }
         }
-        "persistentVolumeClaim" => need("claimName", faults),
+        "persistentVolumeClaim" => need("claimName", errors),
         "ephemeral" => match settings.get("volumeClaimTemplate").filter(|t| !t.is_null()) {
-            None => faults.push(required(&path.child("volumeClaimTemplate"), "")),
+            None => errors.push(required(&path.child("volumeClaimTemplate"), "")),
             Some(template) => {
                 let path = path.child("volumeClaimTemplate").child("spec");
-                faults.extend(claim_spec(template.get("spec").unwrap_or(&Value::Null), &path));
+                errors.extend(claim_spec(template.get("spec").unwrap_or(&Value::Null), &path));
             }
         },
         "image" => {
-            need("reference", faults);
+            need("reference", errors);
             one_of(
                 text(settings, &["pullPolicy"]),
                 &["Always", "IfNotPresent", "Never"],
                 &path.child("pullPolicy"),
-                faults,
+                errors,
             );
         }
         "emptyDir" => {
             if let Some(limit) = settings.get("sizeLimit").and_then(Value::as_str)
                 && Quantity::parse(limit).is_ok_and(|q| q.value() < 0)
             {
-                faults.push(forbidden(
+                errors.push(forbidden(
                     &path.child("sizeLimit"),
                     "SizeLimit field must be a valid resource quantity",
                 ));
@@ -105,24 +105,24 @@ fn volume_source(source: &str, settings: &Value, path: &Path, faults: &mut Vec<C
                 let at = path.child("sources").index(i);
                 let Some(one) = one.as_object() else { continue };
                 if one.len() > 1 {
-                    faults.push(forbidden(&at, "may not specify more than 1 volume type"));
+                    errors.push(forbidden(&at, "may not specify more than 1 volume type"));
                 }
                 for (kind, keyed) in [("secret", true), ("configMap", true), ("downwardAPI", false)] {
                     let Some(source) = one.get(kind) else { continue };
                     if keyed && text(source, &["name"]).is_empty() {
-                        faults.push(required(&at.child(kind).child("name"), ""));
+                        errors.push(required(&at.child(kind).child("name"), ""));
                     }
-                    surroundings::file_items(source, keyed, &at.child(kind), faults);
+                    surroundings::file_items(source, keyed, &at.child(kind), errors);
                 }
                 if let Some(token) = one.get("serviceAccountToken") {
                     let at = at.child("serviceAccountToken");
                     if text(token, &["path"]).is_empty() {
-                        faults.push(required(&at.child("path"), ""));
+                        errors.push(required(&at.child("path"), ""));
                     }
                     if number(token, &["expirationSeconds"]) < 600 {
                         let seconds = number(token, &["expirationSeconds"]);
                         let detail = "may not specify a duration less than 10 minutes";
-                        faults.push(invalid(&at.child("expirationSeconds"), seconds, detail));
+                        errors.push(invalid(&at.child("expirationSeconds"), seconds, detail));
                     }
                 }
             }
@@ -132,50 +132,50 @@ fn volume_source(source: &str, settings: &Value, path: &Path, faults: &mut Vec<C
     if let Some(mode) = settings.get("defaultMode").and_then(Value::as_i64)
         && !(0..=0o777).contains(&mode)
     {
-        faults.push(invalid(&path.child("defaultMode"), mode, surroundings::MODE));
+        errors.push(invalid(&path.child("defaultMode"), mode, surroundings::MODE));
     }
 }
 
 /// Faults of a container's `volumeMounts` and `volumeDevices`.
-pub(crate) fn mounts(container: &Value, volumes: &Volumes<'_>, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn mounts(container: &Value, volumes: &Volumes<'_>, path: &Path, errors: &mut Vec<Cause>) {
     let mut paths = BTreeSet::new();
     for (i, mount) in items(container, &["volumeMounts"]).iter().enumerate() {
         let at = path.child("volumeMounts").index(i);
         let name = text(mount, &["name"]);
         if name.is_empty() {
-            faults.push(required(&at.child("name"), ""));
+            errors.push(required(&at.child("name"), ""));
         } else if !volumes.contains_key(name) {
-            faults.push(not_found(&at.child("name"), name));
+            errors.push(not_found(&at.child("name"), name));
         }
         let target = text(mount, &["mountPath"]);
         if target.is_empty() {
-            faults.push(required(&at.child("mountPath"), ""));
+            errors.push(required(&at.child("mountPath"), ""));
         } else if !paths.insert(target) {
-            faults.push(invalid(&at.child("mountPath"), target, "must be unique"));
+            errors.push(invalid(&at.child("mountPath"), target, "must be unique"));
         }
         for key in ["subPath", "subPathExpr"] {
-            surroundings::relative_path(text(mount, &[key]), &at.child(key), faults);
+            surroundings::relative_path(text(mount, &[key]), &at.child(key), errors);
         }
         if !text(mount, &["subPath"]).is_empty() && !text(mount, &["subPathExpr"]).is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
-            faults.push(invalid(&at.child("subPathExpr"), text(mount, &["subPathExpr"]), detail));
+            errors.push(invalid(&at.child("subPathExpr"), text(mount, &["subPathExpr"]), detail));
         }
         let propagation = text(mount, &["mountPropagation"]);
         let modes = ["Bidirectional", "HostToContainer", "None"];
         if !propagation.is_empty() && !modes.contains(&propagation) {
-            faults.push(not_supported(&at.child("mountPropagation"), propagation, &modes));
+            errors.push(not_supported(&at.child("mountPropagation"), propagation, &modes));
         }
         if propagation == "Bidirectional"
             && crate::at(container, &["securityContext", "privileged"]).and_then(Value::as_bool) != Some(true)
         {
             let detail = "Bidirectional mount propagation is available only to privileged containers";
-            faults.push(forbidden(&at.child("mountPropagation"), detail));
+            errors.push(forbidden(&at.child("mountPropagation"), detail));
         }
     }
-    devices(container, volumes, path, faults);
+    devices(container, volumes, path, errors);
 }
 
-fn devices(container: &Value, volumes: &Volumes<'_>, path: &Path, faults: &mut Vec<Cause>) {
+fn devices(container: &Value, volumes: &Volumes<'_>, path: &Path, errors: &mut Vec<Cause>) {
     let mounted = |key: &str, value: &str| {
         items(container, &["volumeMounts"])
             .iter()
@@ -187,28 +187,28 @@ fn devices(container: &Value, volumes: &Volumes<'_>, path: &Path, faults: &mut V
         let (at_name, at_path) = (at.child("name"), at.child("devicePath"));
         let (name, target) = (text(device, &["name"]), text(device, &["devicePath"]));
         match volumes.get(name) {
-            _ if name.is_empty() => faults.push(required(&at_name, "")),
-            None => faults.push(not_found(&at_name, name)),
+            _ if name.is_empty() => errors.push(required(&at_name, "")),
+            None => errors.push(not_found(&at_name, name)),
             Some(false) => {
                 let detail =
                     "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
-                faults.push(invalid(&at_name, name, detail));
+                errors.push(invalid(&at_name, name, detail));
             }
-            Some(true) if !names.insert(name) => faults.push(invalid(&at_name, name, "must be unique")),
+            Some(true) if !names.insert(name) => errors.push(invalid(&at_name, name, "must be unique")),
             Some(true) => {}
         }
         if target.is_empty() {
-            faults.push(required(&at_path, ""));
+            errors.push(required(&at_path, ""));
         } else if target.split('/').any(|part| part == "..") {
-            faults.push(invalid(&at_path, target, "can not contain backsteps ('..')"));
+            errors.push(invalid(&at_path, target, "can not contain backsteps ('..')"));
         } else if !paths.insert(target) {
-            faults.push(invalid(&at_path, target, "must be unique"));
+            errors.push(invalid(&at_path, target, "must be unique"));
         }
         if mounted("name", name) {
-            faults.push(invalid(&at_name, name, "must not already exist in volumeMounts"));
+            errors.push(invalid(&at_name, name, "must not already exist in volumeMounts"));
         }
         if mounted("mountPath", target) {
-            faults.push(invalid(&at_path, target, "must not already exist as a path in volumeMounts"));
+            errors.push(invalid(&at_path, target, "must not already exist as a path in volumeMounts"));
         }
     }
 }
@@ -220,13 +220,13 @@ mod tests {
 
     #[track_caller]
     fn check(spec: Value, claims: &[Value], expected: &[&str]) {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         let path = Path::new("spec");
-        let volumes = volumes(&spec, claims, &path, &mut faults);
+        let volumes = volumes(&spec, claims, &path, &mut errors);
         for container in items(&spec, &["containers"]) {
-            mounts(container, &volumes, &path.child("containers").index(0), &mut faults);
+            mounts(container, &volumes, &path.child("containers").index(0), &mut errors);
         }
-        let found: Vec<String> = faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
+        let found: Vec<String> = errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
         assert_eq!(found, expected);
     }
 

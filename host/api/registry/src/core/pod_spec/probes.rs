@@ -9,42 +9,42 @@ use serde_json::Value;
 
 const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
 
-pub(super) fn probe_faults(probe: &Value, kind: &str, path: &Path, faults: &mut Vec<Cause>) {
-    handler_faults(probe, &["exec", "httpGet", "tcpSocket", "grpc"], path, faults);
+pub(super) fn probe_errors(probe: &Value, kind: &str, path: &Path, errors: &mut Vec<Cause>) {
+    handler_errors(probe, &["exec", "httpGet", "tcpSocket", "grpc"], path, errors);
     for key in
         ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"]
     {
         let value = number(probe, &[key]);
         if value < 0 {
-            faults.push(invalid(&path.child(key), value, NOT_NEGATIVE));
+            errors.push(invalid(&path.child(key), value, NOT_NEGATIVE));
         }
     }
     if let Some(seconds) = probe.get("terminationGracePeriodSeconds").and_then(Value::as_i64) {
         let at = path.child("terminationGracePeriodSeconds");
         if kind == "readinessProbe" {
-            faults.push(invalid(&at, seconds, "must not be set for readinessProbes"));
+            errors.push(invalid(&at, seconds, "must not be set for readinessProbes"));
         } else if seconds <= 0 {
-            faults.push(invalid(&at, seconds, "must be greater than 0"));
+            errors.push(invalid(&at, seconds, "must be greater than 0"));
         }
     }
     if kind != "readinessProbe" && number(probe, &["successThreshold"]) != 1 {
         let value = number(probe, &["successThreshold"]);
-        faults.push(invalid(&path.child("successThreshold"), value, "must be 1"));
+        errors.push(invalid(&path.child("successThreshold"), value, "must be 1"));
     }
 }
 
-pub(super) fn handler_faults(handler: &Value, kinds: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn handler_errors(handler: &Value, kinds: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     let given: Vec<&&str> = kinds.iter().filter(|k| handler.get(**k).is_some_and(|h| !h.is_null())).collect();
     match given.as_slice() {
-        [] => faults.push(required(path, "must specify a handler type")),
+        [] => errors.push(required(path, "must specify a handler type")),
         [one] => {
             let at = path.child(one);
             match **one {
                 "exec" if items(handler, &["exec", "command"]).is_empty() => {
-                    faults.push(required(&at.child("command"), ""));
+                    errors.push(required(&at.child("command"), ""));
                 }
                 "httpGet" | "tcpSocket" | "grpc" => {
-                    port_faults(handler.get(**one), &at.child("port"), faults)
+                    port_errors(handler.get(**one), &at.child("port"), errors)
                 }
                 _ => {}
             }
@@ -53,27 +53,27 @@ pub(super) fn handler_faults(handler: &Value, kinds: &[&str], path: &Path, fault
                     text(handler, &["httpGet", "scheme"]),
                     &["HTTP", "HTTPS"],
                     &at.child("scheme"),
-                    faults,
+                    errors,
                 );
             }
         }
         [_, more @ ..] => {
             for kind in more {
-                faults.push(forbidden(&path.child(kind), "may not specify more than 1 handler type"));
+                errors.push(forbidden(&path.child(kind), "may not specify more than 1 handler type"));
             }
         }
     }
 }
 
-fn port_faults(handler: Option<&Value>, path: &Path, faults: &mut Vec<Cause>) {
+fn port_errors(handler: Option<&Value>, path: &Path, errors: &mut Vec<Cause>) {
     match handler.and_then(|h| h.get("port")) {
         Some(Value::Number(port)) => {
             let port = port.as_i64().unwrap_or_default();
-            faults.extend(names::port_number(port).iter().map(|why| invalid(path, port, why)));
+            errors.extend(names::port_number(port).iter().map(|why| invalid(path, port, why)));
         }
         Some(Value::String(name)) => {
-            faults.extend(names::port_name(name).iter().map(|why| invalid(path, name.as_str(), why)));
+            errors.extend(names::port_name(name).iter().map(|why| invalid(path, name.as_str(), why)));
         }
-        _ => faults.push(required(path, "")),
+        _ => errors.push(required(path, "")),
     }
 }

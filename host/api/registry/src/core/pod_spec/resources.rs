@@ -64,28 +64,28 @@ pub(crate) fn default_pod_level(spec: &mut Map<String, Value>) {
 }
 
 /// Faults of the resources of the pod as a whole.
-pub(crate) fn pod_level(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn pod_level(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let Some(Value::Object(whole)) = spec.get("resources") else { return };
     let at_whole = path.child("resources");
     if whole.get("claims").and_then(Value::as_array).is_some_and(|claims| !claims.is_empty()) {
         let detail = "claims cannot be set for Resources at pod-level";
-        faults.push(forbidden(&at_whole.child("claims"), detail));
+        errors.push(forbidden(&at_whole.child("claims"), detail));
     }
     for kind in ["limits", "requests"] {
         for name in whole.get(kind).and_then(Value::as_object).into_iter().flat_map(Map::keys) {
             if !COMPUTE.contains(&name.as_str()) && !name.starts_with("hugepages-") {
                 let supported = ["cpu", "hugepages-", "memory"];
-                faults.push(not_supported(&at_whole.child(kind), name.as_str(), &supported));
+                errors.push(not_supported(&at_whole.child(kind), name.as_str(), &supported));
             }
         }
     }
-    super::validation::resources(spec, &at_whole, faults);
+    super::validation::resources(spec, &at_whole, errors);
     let (requests, limits) = (amounts(spec, "requests"), amounts(spec, "limits"));
     for (name, together) in spec.as_object().map(of_containers).unwrap_or_default() {
         if let Some(request) = requests.get(name).filter(|request| **request < together) {
             let detail =
                 format!("must be greater than or equal to aggregate container requests of {together}");
-            faults.push(invalid(&at_whole.child("requests").key(name), request.to_string(), &detail));
+            errors.push(invalid(&at_whole.child("requests").key(name), request.to_string(), &detail));
         }
     }
     for (i, container) in items(spec, &["containers"]).iter().enumerate() {
@@ -93,7 +93,7 @@ pub(crate) fn pod_level(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         for (name, limit) in amounts(container, "limits") {
             if let Some(most) = limits.get(name).filter(|most| limit > **most) {
                 let detail = format!("must be less than or equal to pod limits of {most}");
-                faults.push(invalid(&path.key(name), limit.to_string(), &detail));
+                errors.push(invalid(&path.key(name), limit.to_string(), &detail));
             }
         }
     }
@@ -199,9 +199,9 @@ mod tests {
         let words = |resources: Value| {
             let spec = json!({"resources": resources, "containers": [
                 {"resources": {"requests": {"cpu": "1"}, "limits": {"memory": "2Gi"}}}, {"resources": {"requests": {"cpu": "1"}}}]});
-            let mut faults = Vec::new();
-            pod_level(&spec, &Path::new("spec"), &mut faults);
-            faults.into_iter().map(|f| format!("{}: {}", f.field, f.message)).collect::<Vec<_>>()
+            let mut errors = Vec::new();
+            pod_level(&spec, &Path::new("spec"), &mut errors);
+            errors.into_iter().map(|f| format!("{}: {}", f.field, f.message)).collect::<Vec<_>>()
         };
         assert_eq!(
             words(json!({"requests": {"cpu": "2"}, "limits": {"cpu": "2", "memory": "2Gi"}})),

@@ -6,7 +6,7 @@
 use super::downward;
 use super::mounts::{self, Volumes};
 use super::placement::placement;
-use super::probes::{handler_faults, probe_faults};
+use super::probes::{handler_errors, probe_errors};
 use super::{restart, surroundings};
 use crate::at;
 use crate::json::{items, number, text};
@@ -33,16 +33,16 @@ pub(crate) enum Of<'a> {
 
 /// All faults of the spec at `path`.
 pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let (claims, is_template, is_kept) = match of {
         Of::Pod => (&[][..], false, false),
         Of::KeptTemplate(claims) => (claims, true, true),
         Of::Template => (&[][..], true, false),
     };
-    let volumes = mounts::volumes(spec, claims, path, &mut faults);
+    let volumes = mounts::volumes(spec, claims, path, &mut errors);
     let containers = path.child("containers");
     if items(spec, &["containers"]).is_empty() {
-        faults.push(required(&containers, ""));
+        errors.push(required(&containers, ""));
     }
     let mut all_names = BTreeSet::new();
     for (list, init) in [("initContainers", true), ("containers", false)] {
@@ -50,36 +50,36 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
             let at = path.child(list).index(i);
             let name = text(container, &["name"]);
             if !name.is_empty() && !all_names.insert(name) {
-                faults.push(duplicate(&at.child("name"), name));
+                errors.push(duplicate(&at.child("name"), name));
             }
-            container_faults(container, init, &volumes, &at, &mut faults);
-            restart::errors(container, init, text(spec, &["restartPolicy"]), &at, &mut faults);
-            env_files(container, spec, &at, &mut faults);
+            container_errors(container, init, &volumes, &at, &mut errors);
+            restart::errors(container, init, text(spec, &["restartPolicy"]), &at, &mut errors);
+            env_files(container, spec, &at, &mut errors);
             if !is_template {
-                padded_image(container, &at, &mut faults);
+                padded_image(container, &at, &mut errors);
             }
         }
     }
-    host_ports(spec, path, &mut faults);
-    super::resources::pod_level(spec, path, &mut faults);
+    host_ports(spec, path, &mut errors);
+    super::resources::pod_level(spec, path, &mut errors);
 
     let restart = text(spec, &["restartPolicy"]);
     let supported: &[&str] = if is_kept { &["Always"] } else { &["Always", "OnFailure", "Never"] };
-    one_of(restart, supported, &path.child("restartPolicy"), &mut faults);
+    one_of(restart, supported, &path.child("restartPolicy"), &mut errors);
     let dns = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
-    one_of(text(spec, &["dnsPolicy"]), &dns, &path.child("dnsPolicy"), &mut faults);
-    surroundings::dns(spec, path, &mut faults);
-    surroundings::pod_security(spec, path, &mut faults);
-    placement(spec, path, &mut faults);
+    one_of(text(spec, &["dnsPolicy"]), &dns, &path.child("dnsPolicy"), &mut errors);
+    surroundings::dns(spec, path, &mut errors);
+    surroundings::pod_security(spec, path, &mut errors);
+    placement(spec, path, &mut errors);
     if !items(spec, &["ephemeralContainers"]).is_empty() && is_template {
         let detail = "ephemeral containers not allowed in pod template";
-        faults.push(forbidden(&path.child("ephemeralContainers"), detail));
+        errors.push(forbidden(&path.child("ephemeralContainers"), detail));
     }
     if let Some(seconds) = spec.get("activeDeadlineSeconds").and_then(Value::as_i64)
         && !(1..=i64::from(i32::MAX)).contains(&seconds)
     {
         let detail = "must be between 1 and 2147483647, inclusive";
-        faults.push(invalid(&path.child("activeDeadlineSeconds"), seconds, detail));
+        errors.push(invalid(&path.child("activeDeadlineSeconds"), seconds, detail));
     }
     for (key, rule) in [
         ("serviceAccountName", names::dns1123_subdomain as fn(&str) -> Vec<String>),
@@ -89,20 +89,20 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
         ("priorityClassName", names::dns1123_subdomain),
         ("runtimeClassName", names::dns1123_subdomain),
     ] {
-        named(text(spec, &[key]), rule, &path.child(key), &mut faults);
+        named(text(spec, &[key]), rule, &path.child(key), &mut errors);
     }
     if let Some(selector) = spec.get("nodeSelector").and_then(Value::as_object) {
-        names::check_labels(selector, &path.child("nodeSelector"), &mut faults);
+        names::check_labels(selector, &path.child("nodeSelector"), &mut errors);
     }
-    hostname_override(spec, path, &mut faults);
-    tolerations(spec, path, &mut faults);
+    hostname_override(spec, path, &mut errors);
+    tolerations(spec, path, &mut errors);
     let mut gates = BTreeSet::new();
     for (i, gate) in items(spec, &["schedulingGates"]).iter().enumerate() {
         let at = path.child("schedulingGates").index(i);
         let name = text(gate, &["name"]);
-        faults.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name, why)));
+        errors.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name, why)));
         if !gates.insert(name) {
-            faults.push(duplicate(&at, name));
+            errors.push(duplicate(&at, name));
         }
     }
     if at(spec, &["hostNetwork"]).and_then(Value::as_bool) == Some(true) {
@@ -113,88 +113,88 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
                 if is_set && number(port, &["hostPort"]) != number(port, &["containerPort"]) {
                     let at = containers.index(i).child("ports").index(j).child("hostPort");
                     let port = number(port, &["hostPort"]);
-                    faults.push(invalid(&at, port, "must match `containerPort` when `hostNetwork` is true"));
+                    errors.push(invalid(&at, port, "must match `containerPort` when `hostNetwork` is true"));
                 }
             }
         }
     }
-    faults
+    errors
 }
 
 const NOT_NEGATIVE: &str = "must be greater than or equal to 0";
 
-pub(crate) fn one_of(value: &str, supported: &[&str], path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn one_of(value: &str, supported: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if value.is_empty() {
-        faults.push(required(path, ""));
+        errors.push(required(path, ""));
     } else if !supported.contains(&value) {
         let mut sorted = supported.to_vec();
         sorted.sort_unstable();
-        faults.push(not_supported(path, value, &sorted));
+        errors.push(not_supported(path, value, &sorted));
     }
 }
 
-fn named(value: &str, rule: fn(&str) -> Vec<String>, path: &Path, faults: &mut Vec<Cause>) {
+fn named(value: &str, rule: fn(&str) -> Vec<String>, path: &Path, errors: &mut Vec<Cause>) {
     if !value.is_empty() {
-        faults.extend(rule(value).iter().map(|why| invalid(path, value, why)));
+        errors.extend(rule(value).iter().map(|why| invalid(path, value, why)));
     }
 }
 
 /// Faults of one container; `init` says whether it is an init container.
-pub(crate) fn container_faults(
+pub(crate) fn container_errors(
     container: &Value,
     init: bool,
     volumes: &Volumes<'_>,
     path: &Path,
-    faults: &mut Vec<Cause>,
+    errors: &mut Vec<Cause>,
 ) {
     let name = text(container, &["name"]);
     if name.is_empty() {
-        faults.push(required(&path.child("name"), ""));
+        errors.push(required(&path.child("name"), ""));
     } else {
-        named(name, names::dns1123_label, &path.child("name"), faults);
+        named(name, names::dns1123_label, &path.child("name"), errors);
     }
     if text(container, &["image"]).is_empty() {
-        faults.push(required(&path.child("image"), ""));
+        errors.push(required(&path.child("image"), ""));
     }
     one_of(
         text(container, &["imagePullPolicy"]),
         &["Always", "IfNotPresent", "Never"],
         &path.child("imagePullPolicy"),
-        faults,
+        errors,
     );
     one_of(
         text(container, &["terminationMessagePolicy"]),
         &["File", "FallbackToLogsOnError"],
         &path.child("terminationMessagePolicy"),
-        faults,
+        errors,
     );
-    ports(container, path, faults);
-    env(container, path, faults);
-    mounts::mounts(container, volumes, path, faults);
-    resources(container, &path.child("resources"), faults);
-    surroundings::container_security(container, path, faults);
+    ports(container, path, errors);
+    env(container, path, errors);
+    mounts::mounts(container, volumes, path, errors);
+    resources(container, &path.child("resources"), errors);
+    surroundings::container_security(container, path, errors);
     let sidecar = init && text(container, &["restartPolicy"]) == "Always";
     for kind in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let Some(probe) = container.get(kind).filter(|p| !p.is_null()) else { continue };
         let at = path.child(kind);
         if init && !sidecar {
-            faults.push(forbidden(&at, "may not be set for init containers without restartPolicy=Always"));
+            errors.push(forbidden(&at, "may not be set for init containers without restartPolicy=Always"));
         } else {
-            probe_faults(probe, kind, &at, faults);
+            probe_errors(probe, kind, &at, errors);
         }
     }
     if init && !sidecar && at(container, &["lifecycle"]).is_some() {
         let detail = "may not be set for init containers without restartPolicy=Always";
-        faults.push(forbidden(&path.child("lifecycle"), detail));
+        errors.push(forbidden(&path.child("lifecycle"), detail));
         return;
     }
     for hook in ["postStart", "preStop"] {
         if let Some(handler) = at(container, &["lifecycle", hook]).filter(|h| !h.is_null()) {
-            handler_faults(
+            handler_errors(
                 handler,
                 &["exec", "httpGet", "tcpSocket", "sleep"],
                 &path.child("lifecycle").child(hook),
-                faults,
+                errors,
             );
         }
     }
@@ -244,33 +244,33 @@ fn env_files(container: &Value, spec: &Value, path: &Path, errors: &mut Vec<Caus
     }
 }
 
-fn ports(container: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn ports(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut known = BTreeSet::new();
     for (i, port) in items(container, &["ports"]).iter().enumerate() {
         let at = path.child("ports").index(i);
         let name = text(port, &["name"]);
         if !name.is_empty() {
-            faults.extend(names::port_name(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+            errors.extend(names::port_name(name).iter().map(|why| invalid(&at.child("name"), name, why)));
             if !known.insert(name) {
-                faults.push(duplicate(&at.child("name"), name));
+                errors.push(duplicate(&at.child("name"), name));
             }
         }
         let number_of = number(port, &["containerPort"]);
         if number_of == 0 {
-            faults.push(required(&at.child("containerPort"), ""));
+            errors.push(required(&at.child("containerPort"), ""));
         } else {
             let why = names::port_number(number_of);
-            faults.extend(why.iter().map(|why| invalid(&at.child("containerPort"), number_of, why)));
+            errors.extend(why.iter().map(|why| invalid(&at.child("containerPort"), number_of, why)));
         }
         if let Some(host) = port.get("hostPort").and_then(Value::as_i64).filter(|p| *p != 0) {
-            faults
+            errors
                 .extend(names::port_number(host).iter().map(|why| invalid(&at.child("hostPort"), host, why)));
         }
-        one_of(text(port, &["protocol"]), &["TCP", "UDP", "SCTP"], &at.child("protocol"), faults);
+        one_of(text(port, &["protocol"]), &["TCP", "UDP", "SCTP"], &at.child("protocol"), errors);
     }
 }
 
-fn host_ports(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn host_ports(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut taken = BTreeSet::new();
     for (i, container) in items(spec, &["containers"]).iter().enumerate() {
         for (j, port) in items(container, &["ports"]).iter().enumerate() {
@@ -281,20 +281,20 @@ fn host_ports(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
             let key = (text(port, &["protocol"]), text(port, &["hostIP"]), host);
             if !taken.insert(key) {
                 let at = path.child("containers").index(i).child("ports").index(j).child("hostPort");
-                faults.push(duplicate(&at, format!("{}/{}/{}", key.0, key.1, key.2)));
+                errors.push(duplicate(&at, format!("{}/{}/{}", key.0, key.1, key.2)));
             }
         }
     }
 }
 
-fn env(container: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn env(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, var) in items(container, &["env"]).iter().enumerate() {
         let at_var = path.child("env").index(i);
         let name = text(var, &["name"]);
         if name.is_empty() {
-            faults.push(required(&at_var.child("name"), ""));
+            errors.push(required(&at_var.child("name"), ""));
         } else {
-            faults.extend(
+            errors.extend(
                 names::env_var_name(name).iter().map(|why| invalid(&at_var.child("name"), name, why)),
             );
         }
@@ -302,45 +302,45 @@ fn env(container: &Value, path: &Path, faults: &mut Vec<Cause>) {
         let at_source = at_var.child("valueFrom");
         let sources: Vec<_> = source.iter().filter(|(_, v)| !v.is_null()).collect();
         if !text(var, &["value"]).is_empty() {
-            faults.push(invalid(&at_source, "", "may not be specified when `value` is not empty"));
+            errors.push(invalid(&at_source, "", "may not be specified when `value` is not empty"));
         }
         match sources.as_slice() {
-            [] => faults.push(invalid(
+            [] => errors.push(invalid(
                 &at_source,
                 "",
                 "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`",
             )),
-            [(kind, settings)] => env_source(kind, settings, &at_source, faults),
-            _ => faults.push(invalid(&at_source, "", "may not have more than one field specified at a time")),
+            [(kind, settings)] => env_source(kind, settings, &at_source, errors),
+            _ => errors.push(invalid(&at_source, "", "may not have more than one field specified at a time")),
         }
     }
     for (i, from) in items(container, &["envFrom"]).iter().enumerate() {
         let at_from = path.child("envFrom").index(i);
-        named(text(from, &["prefix"]), names::env_var_name, &at_from.child("prefix"), faults);
+        named(text(from, &["prefix"]), names::env_var_name, &at_from.child("prefix"), errors);
         for kind in ["configMapRef", "secretRef"] {
             if let Some(settings) = from.get(kind).filter(|s| !s.is_null())
                 && text(settings, &["name"]).is_empty()
             {
-                faults.push(required(&at_from.child(kind).child("name"), ""));
+                errors.push(required(&at_from.child(kind).child("name"), ""));
             }
         }
     }
 }
 
-fn env_source(kind: &str, settings: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn env_source(kind: &str, settings: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let at = path.child(kind);
     match kind {
-        "fieldRef" => downward::field_ref(settings, downward::ENV_FIELDS, &at, faults),
-        "resourceFieldRef" => downward::resource_ref(settings, &at, faults),
+        "fieldRef" => downward::field_ref(settings, downward::ENV_FIELDS, &at, errors),
+        "resourceFieldRef" => downward::resource_ref(settings, &at, errors),
         "configMapKeyRef" | "secretKeyRef" => {
             if text(settings, &["name"]).is_empty() {
-                faults.push(required(&at.child("name"), ""));
+                errors.push(required(&at.child("name"), ""));
             }
             let key = text(settings, &["key"]);
             if key.is_empty() {
-                faults.push(required(&at.child("key"), ""));
+                errors.push(required(&at.child("key"), ""));
             } else {
-                faults
+                errors
                     .extend(names::config_map_key(key).iter().map(|why| invalid(&at.child("key"), key, why)));
             }
         }
@@ -349,48 +349,48 @@ fn env_source(kind: &str, settings: &Value, path: &Path, faults: &mut Vec<Cause>
 }
 
 /// Faults of a container's `resources`.
-pub(crate) fn resources(container: &Value, path: &Path, faults: &mut Vec<Cause>) {
-    let quantities = |kind: &str, faults: &mut Vec<Cause>| -> BTreeMap<String, Quantity> {
+pub(crate) fn resources(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    let quantities = |kind: &str, errors: &mut Vec<Cause>| -> BTreeMap<String, Quantity> {
         let empty = Map::new();
         let listed = at(container, &["resources", kind]).and_then(Value::as_object).unwrap_or(&empty);
         let mut parsed = BTreeMap::new();
         for (name, value) in listed {
             let at = path.child(kind).key(name);
-            faults.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+            errors.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name.as_str(), why)));
             if !name.contains('/') && !STANDARD.contains(&name.as_str()) && !name.starts_with("hugepages-") {
-                faults.push(invalid(
+                errors.push(invalid(
                     &at,
                     name.as_str(),
                     "must be a standard resource type or fully qualified",
                 ));
-                faults.push(invalid(&at, name.as_str(), "must be a standard resource for containers"));
+                errors.push(invalid(&at, name.as_str(), "must be a standard resource for containers"));
             }
             if let Some(quantity) = value.as_str().and_then(|t| Quantity::parse(t).ok()) {
                 if quantity.milli_value() < 0 {
-                    faults.push(invalid(&at, value.clone(), NOT_NEGATIVE));
+                    errors.push(invalid(&at, value.clone(), NOT_NEGATIVE));
                 }
                 if !overcommits(name) && !quantity.is_integer() {
-                    faults.push(invalid(&at, value.clone(), "must be an integer"));
+                    errors.push(invalid(&at, value.clone(), "must be an integer"));
                 }
                 parsed.insert(name.clone(), quantity);
             }
         }
         parsed
     };
-    let limits = quantities("limits", faults);
-    let requests = quantities("requests", faults);
+    let limits = quantities("limits", errors);
+    let requests = quantities("requests", errors);
     for (name, request) in &requests {
         let at = path.child("requests");
         if let Some(limit) = limits.get(name) {
             if request > limit {
                 let detail = format!("must be less than or equal to {name} limit of {limit}");
-                faults.push(invalid(&at, request.to_string(), &detail));
+                errors.push(invalid(&at, request.to_string(), &detail));
             } else if request != limit && !overcommits(name) {
                 let detail = format!("must be equal to {name} limit of {limit}");
-                faults.push(invalid(&at, request.to_string(), &detail));
+                errors.push(invalid(&at, request.to_string(), &detail));
             }
         } else if !overcommits(name) {
-            faults
+            errors
                 .push(required(&path.child("limits"), "Limit must be set for non overcommitable resources"));
         }
     }
@@ -405,7 +405,7 @@ fn overcommits(resource: &str) -> bool {
 }
 
 /// Faults of the `tolerations` of a spec.
-pub(crate) fn tolerations(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(crate) fn tolerations(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, toleration) in items(spec, &["tolerations"]).iter().enumerate() {
         let at = path.child("tolerations").index(i);
         let key = text(toleration, &["key"]);
@@ -413,34 +413,34 @@ pub(crate) fn tolerations(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         if key.is_empty() {
             if operator != "Exists" {
                 let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
-                faults.push(invalid(&at.child("operator"), operator, detail));
+                errors.push(invalid(&at.child("operator"), operator, detail));
             }
         } else {
-            names::check_label_name(key, &at.child("key"), faults);
+            names::check_label_name(key, &at.child("key"), errors);
         }
         match operator {
             "" | "Equal" => {
                 let value = text(toleration, &["value"]);
-                faults.extend(
+                errors.extend(
                     names::label_value(value).iter().map(|why| invalid(&at.child("operator"), value, why)),
                 );
             }
             "Exists" => {
                 if !text(toleration, &["value"]).is_empty() {
                     let detail = "value must be empty when `operator` is 'Exists'";
-                    faults.push(invalid(&at.child("operator"), text(toleration, &["value"]), detail));
+                    errors.push(invalid(&at.child("operator"), text(toleration, &["value"]), detail));
                 }
             }
-            other => faults.push(not_supported(&at.child("operator"), other, &["Equal", "Exists"])),
+            other => errors.push(not_supported(&at.child("operator"), other, &["Equal", "Exists"])),
         }
         let effect = text(toleration, &["effect"]);
         if !["", "NoSchedule", "PreferNoSchedule", "NoExecute"].contains(&effect) {
             let supported = ["NoExecute", "NoSchedule", "PreferNoSchedule"];
-            faults.push(not_supported(&at.child("effect"), effect, &supported));
+            errors.push(not_supported(&at.child("effect"), effect, &supported));
         }
         if toleration.get("tolerationSeconds").is_some_and(|s| !s.is_null()) && effect != "NoExecute" {
             let detail = "effect must be 'NoExecute' when `tolerationSeconds` is set";
-            faults.push(invalid(&at.child("effect"), effect, detail));
+            errors.push(invalid(&at.child("effect"), effect, detail));
         }
     }
 }

@@ -52,19 +52,19 @@ pub(crate) fn settle(pod: &mut Value) {
 }
 
 /// Annotations that name no container or no profile.
-pub(crate) fn faults(pod: &Value) -> Vec<Cause> {
-    let mut faults = Vec::new();
+pub(crate) fn errors(pod: &Value) -> Vec<Cause> {
+    let mut errors = Vec::new();
     for (name, profile) in annotations(pod) {
         let path = Path::new("metadata").child("annotations").key(&format!("{PREFIX}{name}"));
         let is_there = |list: &&str| items(pod, &["spec", list]).iter().any(|c| text(c, &["name"]) == name);
         if !LISTS.iter().any(is_there) {
-            faults.push(invalid(&path, name, "container not found"));
+            errors.push(invalid(&path, name, "container not found"));
         }
         if !matches!(profile, "" | "runtime/default" | "unconfined") && !profile.starts_with("localhost/") {
-            faults.push(invalid(&path, profile, &format!("invalid AppArmor profile name: {profile:?}")));
+            errors.push(invalid(&path, profile, &format!("invalid AppArmor profile name: {profile:?}")));
         }
     }
-    faults
+    errors
 }
 
 #[cfg(test)]
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn an_annotation_names_a_container_and_a_profile() {
-        let words = |pod: &Value| faults(pod).into_iter().map(|f| f.message).collect::<Vec<_>>();
+        let words = |pod: &Value| errors(pod).into_iter().map(|f| f.message).collect::<Vec<_>>();
         assert_eq!(words(&pod("a", "localhost/x")), [""; 0]);
         assert_eq!(words(&pod("c", "unconfined")), ["Invalid value: \"c\": container not found"]);
         let unknown = "Invalid value: \"strict\": invalid AppArmor profile name: \"strict\"";

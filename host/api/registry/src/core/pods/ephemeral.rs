@@ -5,7 +5,7 @@
 
 use super::parts::take_part;
 use crate::core::pod_spec::mounts;
-use crate::core::pod_spec::validation::{container_faults, padded_image};
+use crate::core::pod_spec::validation::{container_errors, padded_image};
 use crate::json::{items, text};
 use crate::{Context, Strategy, at};
 use orlop_apimachinery::field::{Path, duplicate, forbidden, not_found};
@@ -47,7 +47,7 @@ impl Strategy for EphemeralContainers {
             return vec![forbidden(&Path::root(), "static pods do not support ephemeral containers")];
         }
         let path = Path::new("spec").child(LIST);
-        let mut faults = faults(new.get("spec").unwrap_or(&Value::Null), &path);
+        let mut errors = errors(new.get("spec").unwrap_or(&Value::Null), &path);
         let new = items(new, &["spec", LIST]);
         for before in items(old, &["spec", LIST]) {
             let name = text(before, &["name"]);
@@ -56,17 +56,17 @@ impl Strategy for EphemeralContainers {
                 Some(after) if after != before => "changed",
                 Some(_) => continue,
             };
-            faults.push(forbidden(
+            errors.push(forbidden(
                 &path,
                 &format!("existing ephemeral containers \"{name}\" may not be {why}\n"),
             ));
         }
-        faults
+        errors
     }
 }
 
-fn faults(spec: &Value, path: &Path) -> Vec<Cause> {
-    let mut faults = Vec::new();
+fn errors(spec: &Value, path: &Path) -> Vec<Cause> {
+    let mut errors = Vec::new();
     // Faults of the volumes are as old as the pod.
     let volumes = mounts::volumes(spec, &[], &Path::new("spec"), &mut Vec::new());
     let others = ["containers", "initContainers"].into_iter().flat_map(|list| items(spec, &[list]));
@@ -76,33 +76,33 @@ fn faults(spec: &Value, path: &Path) -> Vec<Cause> {
         let at_container = path.index(i);
         let name = text(container, &["name"]);
         if !name.is_empty() && !names.insert(name) {
-            faults.push(duplicate(&at_container.child("name"), name));
+            errors.push(duplicate(&at_container.child("name"), name));
         }
         let is_set = |field: &str| {
             container.get(field).is_some_and(|v| !v.is_null() && *v != json!({}) && *v != json!([]))
         };
         let wrong: Vec<&str> = NOT_ALLOWED.into_iter().filter(|field| is_set(field)).collect();
-        faults.extend(wrong.iter().map(|field| forbidden(&at_container.child(field), CANNOT)));
+        errors.extend(wrong.iter().map(|field| forbidden(&at_container.child(field), CANNOT)));
         // Those are not judged twice.
         let mut rest = container.clone();
         if let Some(rest) = rest.as_object_mut() {
             rest.retain(|field, _| !NOT_ALLOWED.contains(&field.as_str()));
         }
-        container_faults(&rest, false, &volumes, &at_container, &mut faults);
-        padded_image(container, &at_container, &mut faults);
+        container_errors(&rest, false, &volumes, &at_container, &mut errors);
+        padded_image(container, &at_container, &mut errors);
         let target = text(container, &["targetContainerName"]);
         if !target.is_empty() && !others.contains(target) {
-            faults.push(not_found(&at_container.child("targetContainerName"), target));
+            errors.push(not_found(&at_container.child("targetContainerName"), target));
         }
         // What they mount would stay until the pod ends.
         for (j, mount) in items(container, &["volumeMounts"]).iter().enumerate() {
             let at_mount = at_container.child("volumeMounts").index(j);
             let wrong =
                 ["subPath", "subPathExpr"].into_iter().filter(|field| !text(mount, &[field]).is_empty());
-            faults.extend(wrong.map(|field| forbidden(&at_mount.child(field), CANNOT)));
+            errors.extend(wrong.map(|field| forbidden(&at_mount.child(field), CANNOT)));
         }
     }
-    faults
+    errors
 }
 
 #[cfg(test)]

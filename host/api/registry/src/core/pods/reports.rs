@@ -16,7 +16,7 @@ const FIXED: [(&[&str], &str); 2] = [
 ];
 
 /// Faults of a status that `user` wrote.
-pub(super) fn faults(user: &UserInfo, new: &Value, old: &Value) -> Vec<Cause> {
+pub(super) fn errors(user: &UserInfo, new: &Value, old: &Value) -> Vec<Cause> {
     if !user.in_group("system:nodes") {
         return Vec::new();
     }
@@ -44,13 +44,13 @@ mod tests {
         let (old, running) = (pod(json!({"app": "web"}), "Pending"), pod(json!({"app": "web"}), "Running"));
         let relabelled = pod(json!({"app": "api"}), "Running");
         let node = UserInfo::new("system:node:a", ["system:nodes"]);
-        assert_eq!(faults(&node, &running, &old), []);
-        let found = faults(&node, &relabelled, &old);
+        assert_eq!(errors(&node, &running, &old), []);
+        let found = errors(&node, &relabelled, &old);
         assert_eq!(
             found.iter().map(|f| format!("{}: {}", f.field, f.message)).collect::<Vec<_>>(),
             ["metadata.labels: Forbidden: node \"a\" cannot update labels through pod status"]
         );
-        assert_eq!(faults(&UserInfo::master("admin"), &relabelled, &old), []);
-        assert_eq!(faults(&node, &pod(json!({}), "Running"), &pod(Value::Null, "Pending")), []);
+        assert_eq!(errors(&UserInfo::master("admin"), &relabelled, &old), []);
+        assert_eq!(errors(&node, &pod(json!({}), "Running"), &pod(Value::Null, "Pending")), []);
     }
 }

@@ -47,34 +47,34 @@ impl Strategy for Resize {
         if old["os"]["name"] == "windows" {
             return vec![forbidden(&Path::root(), "windows pods cannot be resized")];
         }
-        let mut faults = pod_spec(new, Of::Pod, &path);
+        let mut errors = pod_spec(new, Of::Pod, &path);
         // What an earlier version accepted does not block a resize.
         let before = pod_spec(old, Of::Pod, &path);
-        faults.retain(|fault| !before.contains(fault));
+        errors.retain(|fault| !before.contains(fault));
         let class = qos_class(new);
         if class != qos_class(old) {
-            faults.push(invalid(&path, class, "Pod QOS Class may not change as a result of resizing"));
+            errors.push(invalid(&path, class, "Pod QOS Class may not change as a result of resizing"));
         }
-        resources(new, old, &path, &mut faults);
+        resources(new, old, &path, &mut errors);
         for list in LISTS {
             for (i, (new, old)) in items(new, &[list]).iter().zip(items(old, &[list])).enumerate() {
                 let path = path.child(list).index(i);
-                resources(new, old, &path, &mut faults);
+                resources(new, old, &path, &mut errors);
                 let restarts = items(new, &["resizePolicy"])
                     .iter()
                     .any(|one| one["restartPolicy"] == "RestartContainer");
                 if list == "initContainers" && new != old && restarts && new["restartPolicy"] != "Always" {
                     let detail = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
-                    faults.push(forbidden(&path, detail));
+                    errors.push(forbidden(&path, detail));
                 }
             }
         }
-        faults
+        errors
     }
 }
 
 /// Of a pod as a whole, or of a container.
-fn resources(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn resources(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if new == old {
         return;
     }
@@ -87,7 +87,7 @@ fn resources(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
         };
         let (mut new, mut old) = (amounts(new), amounts(old));
         if old.keys().any(|name| !new.contains_key(name)) {
-            faults.push(forbidden(&resources.child(kind), removed));
+            errors.push(forbidden(&resources.child(kind), removed));
             continue;
         }
         for name in ["cpu", "memory"] {
@@ -95,11 +95,11 @@ fn resources(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
             old.remove(name);
         }
         if new != old {
-            faults.push(forbidden(&resources.child(kind), "only cpu and memory resources are mutable"));
+            errors.push(forbidden(&resources.child(kind), "only cpu and memory resources are mutable"));
         }
     }
     if at(new, &["resources", "claims"]) != at(old, &["resources", "claims"]) {
-        faults.push(forbidden(&resources.child("claims"), "only cpu and memory resources are mutable"));
+        errors.push(forbidden(&resources.child("claims"), "only cpu and memory resources are mutable"));
     }
 }
 

@@ -14,21 +14,21 @@ fn pod(spec: Value) -> Value {
 }
 
 #[track_caller]
-fn faults(spec: Value, expected: &[&str]) {
+fn errors(spec: Value, expected: &[&str]) {
     let found = with(|cx| Pods.validate(cx, &pod(spec)));
     let found: Vec<String> = found.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
     assert_eq!(found, expected);
 }
 
 #[test]
-fn faults_have_upstreams_paths_and_words() {
-    faults(json!({"containers": [{"name": "a", "image": "i"}]}), &[]);
-    faults(json!({}), &["spec.containers: Required value"]);
-    faults(
+fn errors_have_upstreams_paths_and_words() {
+    errors(json!({"containers": [{"name": "a", "image": "i"}]}), &[]);
+    errors(json!({}), &["spec.containers: Required value"]);
+    errors(
         json!({"containers": [{"name": "a"}, {"name": "a", "image": "i"}]}),
         &["spec.containers[0].image: Required value", "spec.containers[1].name: Duplicate value: \"a\""],
     );
-    faults(
+    errors(
         json!({"containers": [{"name": "A", "image": "i"}]}),
         &[
             "spec.containers[0].name: Invalid value: \"A\": a lowercase RFC 1123 label must consist of lower case \
@@ -36,34 +36,34 @@ fn faults_have_upstreams_paths_and_words() {
            or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')",
         ],
     );
-    faults(
+    errors(
         json!({"containers": [{"name": "a", "image": "i", "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "2"}}}]}),
         &[
             "spec.containers[0].resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1",
         ],
     );
-    faults(
+    errors(
         json!({"containers": [{"name": "a", "image": "i", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]}),
         &["spec.containers[0].volumeMounts[0].name: Not found: \"v\""],
     );
-    faults(
+    errors(
         json!({"restartPolicy": "Sometimes", "containers": [{"name": "a", "image": "i"}]}),
         &[
             "spec.restartPolicy: Unsupported value: \"Sometimes\": supported values: \"Always\", \"Never\", \"OnFailure\"",
         ],
     );
-    faults(
+    errors(
         json!({"containers": [{"name": "a", "image": "i", "livenessProbe": {}}]}),
         &["spec.containers[0].livenessProbe: Required value: must specify a handler type"],
     );
-    faults(
+    errors(
         json!({"containers": [{"name": "a", "image": "i"}],
             "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [
                 {"matchExpressions": [{"key": "k", "operator": "In"}]}]}}}}),
         &["spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].\
            matchExpressions[0].values: Required value: must be specified when `operator` is 'In' or 'NotIn'"],
     );
-    faults(
+    errors(
         json!({"containers": [{"name": "a", "image": "i", "ports": [{"containerPort": 80, "hostPort": 81}]}],
             "hostNetwork": true}),
         &[
@@ -82,23 +82,23 @@ fn label_keys_need_a_selector_that_has_them_not() {
         json!({"containers": [{"name": "a", "image": "i"}], "topologySpreadConstraints": [constraint]})
     };
     let selector = json!({"matchExpressions": [{"key": "hash", "operator": "In", "values": ["1"]}]});
-    faults(spread(json!({"labelSelector": selector, "matchLabelKeys": ["hash"]})), &[]);
+    errors(spread(json!({"labelSelector": selector, "matchLabelKeys": ["hash"]})), &[]);
     let at = "spec.topologySpreadConstraints[0].matchLabelKeys";
-    faults(
+    errors(
         spread(json!({"matchLabelKeys": ["hash"]})),
         &[&format!("{at}: Forbidden: must not be specified when labelSelector is not set")],
     );
     let mut twice = selector.clone();
     twice["matchLabels"] = json!({"hash": "1"});
     let both = "Invalid value: \"hash\": exists in both matchLabelKeys and labelSelector";
-    faults(
+    errors(
         spread(json!({"labelSelector": twice, "matchLabelKeys": ["hash"]})),
         &[&format!("{at}[0]: {both}")],
     );
     let affinity = json!({"podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone",
         "labelSelector": twice, "matchLabelKeys": ["hash"], "mismatchLabelKeys": ["hash"]}]}});
     let at = "spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[0]";
-    faults(
+    errors(
         json!({"containers": [{"name": "a", "image": "i"}], "affinity": affinity}),
         &[
             &format!("{at}[0]: {both}"),
@@ -115,20 +115,20 @@ fn downward_references_have_upstreams_words() {
         json!({"containers": [{"name": "a", "image": "i",
         "env": [{"name": "A", "valueFrom": source}]}]})
     };
-    faults(env(json!({"fieldRef": {"fieldPath": "metadata.labels['app']"}})), &[]);
-    faults(
+    errors(env(json!({"fieldRef": {"fieldPath": "metadata.labels['app']"}})), &[]);
+    errors(
         env(json!({"fieldRef": {"fieldPath": "spec.foo"}})),
         &["spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Invalid value: \"spec.foo\": \
            error converting fieldPath: field label not supported: spec.foo"],
     );
-    faults(
+    errors(
         env(json!({"fieldRef": {"fieldPath": "status.phase"}})),
         &["spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Unsupported value: \"status.phase\": \
            supported values: \"metadata.name\", \"metadata.namespace\", \"metadata.uid\", \"spec.nodeName\", \
            \"spec.serviceAccountName\", \"status.hostIP\", \"status.hostIPs\", \"status.podIP\", \"status.podIPs\""],
     );
-    faults(env(json!({"resourceFieldRef": {"resource": "limits.cpu"}})), &[]);
-    faults(
+    errors(env(json!({"resourceFieldRef": {"resource": "limits.cpu"}})), &[]);
+    errors(
         json!({"containers": [{"name": "a", "image": "i"}], "volumes": [{"name": "v", "configMap": {"name": "c",
             "items": [{"key": "k", "path": "../x"}]}}]}),
         &["spec.volumes[0].configMap.items[0].path: Invalid value: \"../x\": must not contain '..'"],
@@ -143,13 +143,13 @@ fn isolation_is_kept_as_asked_for_or_refused_with_upstreams_words() {
         spec
     };
     // What a node can do of it is for the node to say.
-    faults(
+    errors(
         with(json!({"hostUsers": false, "runtimeClassName": "gvisor", "securityContext": {
             "appArmorProfile": {"type": "Localhost", "localhostProfile": "strict"}, "seLinuxOptions": {"level": "s0:c1"},
             "sysctls": [{"name": "net/ipv4/ip_local_port_range", "value": "1 2"}]}})),
         &[],
     );
-    faults(
+    errors(
         with(json!({"hostUsers": false, "hostPID": true, "hostNetwork": true})),
         &[
             "spec.hostNetwork: Forbidden: when `hostUsers` is false",
@@ -160,11 +160,11 @@ fn isolation_is_kept_as_asked_for_or_refused_with_upstreams_words() {
     let at = "spec.securityContext.appArmorProfile";
     let unnamed =
         format!("{at}.localhostProfile: Required value: must be set when AppArmor type is Localhost");
-    faults(profile(json!({"type": "Localhost"})), &[&unnamed]);
+    errors(profile(json!({"type": "Localhost"})), &[&unnamed]);
     let named = format!(
         "{at}.localhostProfile: Invalid value: \"x\": can only be set when AppArmor type is Localhost"
     );
-    faults(profile(json!({"type": "Unconfined", "localhostProfile": "x"})), &[&named]);
+    errors(profile(json!({"type": "Unconfined", "localhostProfile": "x"})), &[&named]);
     let sysctls = |names: &[&str], network: bool| {
         let list: Vec<Value> = names.iter().map(|name| json!({"name": name, "value": "1"})).collect();
         with(json!({"hostNetwork": network, "securityContext": {"sysctls": list}}))
@@ -177,11 +177,11 @@ fn isolation_is_kept_as_asked_for_or_refused_with_upstreams_words() {
         format!("{at}[3].name: Duplicate value: \"kernel.shmmax\""),
     ];
     let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-    faults(sysctls(&["foo-", "bar..", "kernel.shmmax", "kernel.shmmax"], false), &expected);
+    errors(sysctls(&["foo-", "bar..", "kernel.shmmax", "kernel.shmmax"], false), &expected);
     let shared = format!(
         "{at}[0].name: Invalid value: \"net.core.somaxconn\": may not be set when 'hostNetwork' is true"
     );
-    faults(sysctls(&["net.core.somaxconn"], true), &[&shared]);
+    errors(sysctls(&["net.core.somaxconn"], true), &[&shared]);
 }
 
 #[test]

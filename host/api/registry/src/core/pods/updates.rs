@@ -13,17 +13,17 @@ const OTHERS: &str = "pod updates may not change fields other than `spec.contain
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 /// What is wrong with the change from the spec `old` to `new`.
-pub(crate) fn faults(new: &Value, old: &Value) -> Vec<Cause> {
+pub(crate) fn errors(new: &Value, old: &Value) -> Vec<Cause> {
     let path = Path::new("spec");
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     // `old` where only what may change did.
     let mut rest = new.clone();
     for list in ["containers", "initContainers"] {
         let before = items(old, &[list]);
         let after = rest.get_mut(list).and_then(Value::as_array_mut);
         if before.len() != after.as_ref().map_or(0, |a| a.len()) {
-            faults.push(forbidden(&path.child(list), "pod updates may not add or remove containers"));
-            return faults;
+            errors.push(forbidden(&path.child(list), "pod updates may not add or remove containers"));
+            return errors;
         }
         for (after, before) in after.into_iter().flatten().zip(before) {
             copy_field(after, before, "image");
@@ -31,21 +31,21 @@ pub(crate) fn faults(new: &Value, old: &Value) -> Vec<Cause> {
             copy_field(after, before, "imagePullPolicy");
         }
     }
-    deadline(new, old, &path.child("activeDeadlineSeconds"), &mut faults);
-    tolerations(new, old, &path.child("tolerations"), &mut faults);
+    deadline(new, old, &path.child("activeDeadlineSeconds"), &mut errors);
+    tolerations(new, old, &path.child("tolerations"), &mut errors);
     let gates: HashSet<&Value> = items(old, &["schedulingGates"]).iter().collect();
     for (i, gate) in items(new, &["schedulingGates"]).iter().enumerate().filter(|(_, g)| !gates.contains(g)) {
         let name = text(gate, &["name"]);
         let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
-        faults.push(forbidden(&path.child("schedulingGates").index(i).child("name"), &detail));
+        errors.push(forbidden(&path.child("schedulingGates").index(i).child("name"), &detail));
     }
     for field in ["activeDeadlineSeconds", "tolerations", "schedulingGates"] {
         copy_field(&mut rest, old, field);
     }
     if !gates.is_empty() {
-        node_selector(new, old, &path.child("nodeSelector"), &mut faults);
+        node_selector(new, old, &path.child("nodeSelector"), &mut errors);
         copy_field(&mut rest, old, "nodeSelector");
-        node_affinity(new, old, &path.child("affinity").child("nodeAffinity"), &mut faults);
+        node_affinity(new, old, &path.child("affinity").child("nodeAffinity"), &mut errors);
         let mut affinity =
             at(&rest, &["affinity"]).filter(|a| a.is_object()).cloned().unwrap_or_else(|| json!({}));
         copy_field(&mut affinity, at(old, &["affinity"]).unwrap_or(&Value::Null), "nodeAffinity");
@@ -61,26 +61,26 @@ pub(crate) fn faults(new: &Value, old: &Value) -> Vec<Cause> {
         copy_field(&mut rest, old, "terminationGracePeriodSeconds");
     }
     if rest != *old {
-        faults.push(forbidden(&path, OTHERS));
+        errors.push(forbidden(&path, OTHERS));
     }
-    faults
+    errors
 }
 
-fn deadline(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn deadline(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let seconds = |spec: &Value| spec.get("activeDeadlineSeconds").and_then(Value::as_i64);
     match (seconds(new), seconds(old)) {
         (Some(new), Some(old)) if old < new => {
-            faults.push(invalid(path, new, "must be less than or equal to previous value"));
+            errors.push(invalid(path, new, "must be less than or equal to previous value"));
         }
         (None, Some(_)) => {
-            faults.push(invalid(path, Value::Null, "must not update from a positive integer to nil value"));
+            errors.push(invalid(path, Value::Null, "must not update from a positive integer to nil value"));
         }
         _ => {}
     }
 }
 
 /// Tolerations may be added, and how long one holds may change.
-fn tolerations(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn tolerations(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let lasting = |toleration: &Value| {
         let mut toleration = toleration.clone();
         toleration.as_object_mut().map(|t| t.remove("tolerationSeconds"));
@@ -89,29 +89,29 @@ fn tolerations(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
     let after: HashSet<Value> = items(new, &["tolerations"]).iter().map(lasting).collect();
     if !items(old, &["tolerations"]).iter().all(|before| after.contains(&lasting(before))) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
-        faults.push(forbidden(path, detail));
+        errors.push(forbidden(path, detail));
     }
 }
 
-fn node_selector(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn node_selector(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let chosen =
         |spec: &'_ Value| spec.get("nodeSelector").and_then(Value::as_object).cloned().unwrap_or_default();
     let (new, old) = (chosen(new), chosen(old));
     if !old.iter().all(|(key, value)| new.get(key) == Some(value)) {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
-        faults.push(invalid(path, Value::Object(new), detail));
+        errors.push(invalid(path, Value::Object(new), detail));
     }
 }
 
 /// Where nodes were required already, each term may only get more requirements; what is preferred may change.
-fn node_affinity(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn node_affinity(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let terms =
         |spec: &'_ Value| items(spec, &["affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"]).to_vec();
     let (new, old) = (terms(new), terms(old));
     let path = path.child(REQUIRED).child("nodeSelectorTerms");
     if !old.is_empty() && old.len() != new.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        faults.push(invalid(&path, Value::Array(new), detail));
+        errors.push(invalid(&path, Value::Array(new), detail));
         return;
     }
     for (i, (before, after)) in old.iter().zip(new).enumerate() {
@@ -121,7 +121,7 @@ fn node_affinity(new: &Value, old: &Value, path: &Path, faults: &mut Vec<Cause>)
         let is_narrower =
             fields.iter().all(|field| items(&after, &[field]).starts_with(items(before, &[field])));
         if !is_narrower || was_empty && *before != after {
-            faults.push(invalid(
+            errors.push(invalid(
                 &path.index(i),
                 after,
                 "only additions are allowed (no mutations or deletions)",
@@ -136,7 +136,7 @@ mod tests {
 
     #[track_caller]
     fn check(old: Value, new: Value, expected: &[&str]) {
-        let found = faults(&new, &old);
+        let found = errors(&new, &old);
         let found: Vec<String> = found.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
         assert_eq!(found, expected);
     }

@@ -122,7 +122,7 @@ pub(super) fn match_all(quota: &Value, facts: Option<&Facts>) -> bool {
         && items(quota, &["spec", "scopeSelector", "matchExpressions"]).iter().all(selected)
 }
 
-pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let hard = amounts(spec.get("hard"));
     let list = at(spec, &["scopes"]).cloned().unwrap_or_default();
     let here = path.child("scopes");
@@ -130,12 +130,12 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
         // Each error quotes the whole list, and each scope is compared with every resource.
         let mut seen = BTreeSet::new();
         for scope in scopes.iter().filter(|scope| seen.insert(**scope)) {
-            if faults.len() >= MAX_CAUSES {
+            if errors.len() >= MAX_CAUSES {
                 break;
             }
             if !SCOPES.contains(scope) {
                 let value = if path == name_path { shown.clone() } else { (*scope).into() };
-                faults.push(invalid(name_path, value, "unsupported scope"));
+                errors.push(invalid(name_path, value, "unsupported scope"));
             }
             let fits = |name: &str| match *scope {
                 "VolumeAttributesClass" => matches!(name, "persistentvolumeclaims" | "requests.storage"),
@@ -144,11 +144,11 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
             };
             let unfit = hard.keys().filter(|n| SCOPES.contains(scope) && super::is_standard(n) && !fits(n));
             for _ in unfit.take(MAX_CAUSES) {
-                faults.push(invalid(path, shown.clone(), "unsupported scope applied to resource"));
+                errors.push(invalid(path, shown.clone(), "unsupported scope applied to resource"));
             }
         }
         if OPPOSITES.iter().any(|pair| pair.iter().all(|scope| scopes.contains(scope))) {
-            faults.push(invalid(path, shown.clone(), "conflicting scopes"));
+            errors.push(invalid(path, shown.clone(), "conflicting scopes"));
         }
     };
     let scopes: Vec<&str> = items(spec, &["scopes"]).iter().filter_map(Value::as_str).collect();
@@ -165,21 +165,21 @@ pub(super) fn faults(spec: &Value, path: &Path, faults: &mut Vec<Cause>) {
             && operator != "Exists"
         {
             let why = "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
-            faults.push(invalid(&here.child("operator"), operator, why));
+            errors.push(invalid(&here.child("operator"), operator, why));
         }
         let values = items(one, &["values"]);
         match operator {
-            "In" | "NotIn" if values.is_empty() => faults.push(required(
+            "In" | "NotIn" if values.is_empty() => errors.push(required(
                 &here.child("values"),
                 "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector",
             )),
-            "Exists" | "DoesNotExist" if !values.is_empty() => faults.push(invalid(
+            "Exists" | "DoesNotExist" if !values.is_empty() => errors.push(invalid(
                 &here.child("values"),
                 values.to_vec(),
                 "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector",
             )),
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => faults.push(invalid(&here.child("operator"), other, "not a valid selector operator")),
+            other => errors.push(invalid(&here.child("operator"), other, "not a valid selector operator")),
         }
     }
 }

@@ -160,7 +160,7 @@ fn check(spec: Value, expected: &[&str]) {
 }
 
 #[test]
-fn faults_are_named_in_upstreams_words() {
+fn errors_are_named_in_upstreams_words() {
     check(json!({"hard": {"pods": "1", "count/jobs.batch": "1", "requests.example.com/gpu": "1"}}), &[]);
     check(
         json!({"hard": {"gpus": "1", "pods": "1500m", "cpu": "-1"}}),
@@ -212,9 +212,9 @@ fn a_claim_counts_for_each_attributes_class_that_it_refers_to() {
     let scope = json!({"scopeName": "VolumeAttributesClass", "operator": "In", "values": ["gold"]});
     let spec =
         json!({"hard": {"persistentvolumeclaims": "1"}, "scopeSelector": {"matchExpressions": [scope]}});
-    let mut faults = Vec::new();
-    scopes::faults(&spec, &Path::new("spec"), &mut faults);
-    assert_eq!(faults, []);
+    let mut errors = Vec::new();
+    scopes::errors(&spec, &Path::new("spec"), &mut errors);
+    assert_eq!(errors, []);
 
     let full = quota(spec.clone(), spec["hard"].clone(), spec["hard"].clone());
     let claims = [claim("gold", ""), claim("silver", "gold"), claim("silver", "silver"), claim("", "")];

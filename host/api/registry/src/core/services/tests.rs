@@ -14,7 +14,7 @@ fn service(spec: Value) -> Value {
 }
 
 #[track_caller]
-fn faults(spec: Value, expected: &[&str]) {
+fn errors(spec: Value, expected: &[&str]) {
     let found = with(|cx| Services.validate(cx, &service(spec)));
     let found: Vec<String> = found.iter().map(|f| format!("{}: {}", f.field, f.message)).collect();
     assert_eq!(found, expected);
@@ -36,31 +36,31 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn faults_have_upstreams_paths_and_words() {
-    faults(json!({"ports": [{"port": 80}]}), &[]);
-    faults(json!({"clusterIP": "None"}), &[]);
-    faults(json!({}), &["spec.ports: Required value"]);
-    faults(
+fn errors_have_upstreams_paths_and_words() {
+    errors(json!({"ports": [{"port": 80}]}), &[]);
+    errors(json!({"clusterIP": "None"}), &[]);
+    errors(json!({}), &["spec.ports: Required value"]);
+    errors(
         json!({"ports": [{"port": 80}, {"port": 81}]}),
         &["spec.ports[0].name: Required value", "spec.ports[1].name: Required value"],
     );
-    faults(
+    errors(
         json!({"ports": [{"port": 0}]}),
         &[
             "spec.ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive",
             "spec.ports[0].targetPort: Invalid value: 0: must be between 1 and 65535, inclusive",
         ],
     );
-    faults(
+    errors(
         json!({"ports": [{"name": "a", "port": 80}, {"name": "b", "port": 80}]}),
         &["spec.ports[1]: Duplicate value: {\"port\":80,\"protocol\":\"TCP\"}"],
     );
-    faults(
+    errors(
         json!({"type": "Cluster", "ports": [{"port": 80}]}),
         &["spec.type: Unsupported value: \"Cluster\": supported values: \"ClusterIP\", \"ExternalName\", \
            \"LoadBalancer\", \"NodePort\""],
     );
-    faults(
+    errors(
         json!({"ports": [{"port": 80, "nodePort": 30000}]}),
         &["spec.ports[0].nodePort: Forbidden: may not be used when `type` is 'ClusterIP'"],
     );

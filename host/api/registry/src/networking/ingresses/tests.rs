@@ -10,12 +10,12 @@ fn ingress(spec: Value) -> Value {
     json!({"metadata": {"name": "web", "creationTimestamp": "2026-01-01T00:50:00Z"}, "spec": spec})
 }
 
-fn said(faults: Vec<Cause>) -> Vec<String> {
-    faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+fn said(errors: Vec<Cause>) -> Vec<String> {
+    errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
 #[track_caller]
-fn faults(spec: Value, expected: &[&str]) {
+fn errors(spec: Value, expected: &[&str]) {
     assert_eq!(said(with(|cx| Ingresses.validate(cx, &ingress(spec)))), expected);
 }
 
@@ -29,8 +29,8 @@ fn rule(host: &str, path: Value) -> Value {
 
 #[test]
 fn backends_are_services_or_objects() {
-    faults(json!({"defaultBackend": service()}), &[]);
-    faults(json!({}), &["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"]);
+    errors(json!({"defaultBackend": service()}), &[]);
+    errors(json!({}), &["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"]);
     let at = "spec.defaultBackend";
     for (backend, expected) in [
         (json!({}), vec![": Invalid value: \"\": resource or service backend is required"]),
@@ -61,7 +61,7 @@ fn backends_are_services_or_objects() {
     ] {
         let expected: Vec<String> = expected.iter().map(|e| format!("{at}{e}")).collect();
         let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-        faults(json!({"defaultBackend": backend}), &expected);
+        errors(json!({"defaultBackend": backend}), &expected);
     }
 }
 
@@ -92,19 +92,19 @@ fn paths_have_a_type_that_says_what_is_valid() {
     ] {
         let expected: Vec<String> = expected.iter().map(|e| format!("{at}.{e}")).collect();
         let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-        faults(
+        errors(
             rule("a.example.com", json!({"pathType": kind, "path": path, "backend": service()})),
             &expected,
         );
     }
-    faults(json!({"rules": [{"http": {"paths": []}}]}), &["spec.rules[0].http.paths: Required value"]);
+    errors(json!({"rules": [{"http": {"paths": []}}]}), &["spec.rules[0].http.paths: Required value"]);
 }
 
 #[test]
 fn hosts_are_names() {
     let path = json!({"pathType": "Prefix", "path": "/", "backend": service()});
-    faults(rule("*.example.com", path.clone()), &[]);
-    faults(
+    errors(rule("*.example.com", path.clone()), &[]);
+    errors(
         rule("010.0.0.1", path.clone()),
         &["spec.rules[0].host: Invalid value: \"010.0.0.1\": must be a DNS name, not an IP address"],
     );

@@ -24,9 +24,9 @@ impl Tolerated {
     fn of(old: &Value) -> Self {
         let has_bad_secret = |tls: &Value| !secret_name(text(tls, &["secretName"])).is_empty();
         let is_bad_wildcard = |rule: &Value| {
-            let mut faults = Vec::new();
-            http(rule, &Path::root(), &mut faults);
-            text(rule, &["host"]).contains('*') && !faults.is_empty()
+            let mut errors = Vec::new();
+            http(rule, &Path::root(), &mut errors);
+            text(rule, &["host"]).contains('*') && !errors.is_empty()
         };
         Self {
             secret_names: items(old, &["spec", "tls"]).iter().any(has_bad_secret),
@@ -36,80 +36,80 @@ impl Tolerated {
 }
 
 /// Faults of an Ingress; `old` is the stored one, for an update.
-pub(super) fn faults(ingress: &Value, old: Option<&Value>) -> Vec<Cause> {
+pub(super) fn errors(ingress: &Value, old: Option<&Value>) -> Vec<Cause> {
     let tolerated = old.map_or(Tolerated { secret_names: false, wildcard_rules: false }, Tolerated::of);
     let path = Path::new("spec");
     let spec = ingress.get("spec").unwrap_or(&Value::Null);
-    let (rules, mut faults) = (items(spec, &["rules"]), Vec::new());
+    let (rules, mut errors) = (items(spec, &["rules"]), Vec::new());
     let default = given(spec, "defaultBackend");
     if rules.is_empty() && default.is_none() {
         let detail = "either `defaultBackend` or `rules` must be specified";
-        faults.push(invalid(&path, spec.get("rules").cloned().unwrap_or_default(), detail));
+        errors.push(invalid(&path, spec.get("rules").cloned().unwrap_or_default(), detail));
     }
     if let Some(default) = default {
-        backend(default, &path.child("defaultBackend"), &mut faults);
+        backend(default, &path.child("defaultBackend"), &mut errors);
     }
     for (i, rule) in rules.iter().enumerate() {
         let path = path.child("rules").index(i);
         let name = text(rule, &["host"]);
         if !name.is_empty() {
             if is_address(name) {
-                faults.push(invalid(&path.child("host"), name, NO_ADDRESS));
+                errors.push(invalid(&path.child("host"), name, NO_ADDRESS));
             }
-            host(name, &path.child("host"), &mut faults);
+            host(name, &path.child("host"), &mut errors);
         }
         if !(tolerated.wildcard_rules && name.contains('*')) {
-            http(rule, &path, &mut faults);
+            http(rule, &path, &mut errors);
         }
     }
     for (i, tls) in items(spec, &["tls"]).iter().enumerate() {
         let path = path.child("tls").index(i);
         for (i, name) in items(tls, &["hosts"]).iter().enumerate() {
-            host(name.as_str().unwrap_or_default(), &path.child("hosts").index(i), &mut faults);
+            host(name.as_str().unwrap_or_default(), &path.child("hosts").index(i), &mut errors);
         }
         let name = text(tls, &["secretName"]);
         if !tolerated.secret_names {
             let path = path.child("secretName");
-            faults.extend(secret_name(name).iter().map(|why| invalid(&path, name, why)));
+            errors.extend(secret_name(name).iter().map(|why| invalid(&path, name, why)));
         }
     }
     if let Some(class) = class(ingress) {
         let path = path.child("ingressClassName");
-        faults.extend(names::dns1123_subdomain(class).iter().map(|why| invalid(&path, class, why)));
+        errors.extend(names::dns1123_subdomain(class).iter().map(|why| invalid(&path, class, why)));
     }
     let annotation = at(ingress, &["metadata", "annotations", CLASS_ANNOTATION]).and_then(Value::as_str);
     if let (None, Some(annotation), Some(class)) = (old, annotation, class(ingress))
         && annotation != class
     {
         let path = Path::new("annotations").child(CLASS_ANNOTATION);
-        faults.push(invalid(&path, annotation, "must match `ingressClassName` when both are specified"));
+        errors.push(invalid(&path, annotation, "must match `ingressClassName` when both are specified"));
     }
-    faults
+    errors
 }
 
 /// Faults of a changed status. Addresses that are stored already stay valid.
-pub(super) fn status_faults(new: &Value, old: &Value) -> Vec<Cause> {
+pub(super) fn status_errors(new: &Value, old: &Value) -> Vec<Cause> {
     const POINTS: &[&str] = &["status", "loadBalancer", "ingress"];
     let path = Path::new("status").child("loadBalancer").child("ingress");
     let stored: Vec<&str> = items(old, POINTS).iter().map(|point| text(point, &["ip"])).collect();
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for (i, point) in items(new, POINTS).iter().enumerate() {
         let (ip, hostname) = (text(point, &["ip"]), text(point, &["hostname"]));
         if !ip.is_empty() && !stored.contains(&ip) {
-            faults.extend(address_fault(ip).map(|why| invalid(&path.index(i).child("ip"), ip, why)));
+            errors.extend(address_error(ip).map(|why| invalid(&path.index(i).child("ip"), ip, why)));
         }
         if !hostname.is_empty() {
             let path = path.index(i).child("hostname");
-            faults.extend(names::dns1123_subdomain(hostname).iter().map(|why| invalid(&path, hostname, why)));
+            errors.extend(names::dns1123_subdomain(hostname).iter().map(|why| invalid(&path, hostname, why)));
             if is_address(hostname) {
-                faults.push(invalid(&path, hostname, NO_ADDRESS));
+                errors.push(invalid(&path, hostname, NO_ADDRESS));
             }
         }
     }
-    faults
+    errors
 }
 
-fn address_fault(text: &str) -> Option<&'static str> {
+fn address_error(text: &str) -> Option<&'static str> {
     match text.parse::<IpAddr>() {
         Ok(IpAddr::V6(ip)) if ip.to_ipv4_mapped().is_some() => {
             Some("must not be an IPv4-mapped IPv6 address")
@@ -139,19 +139,19 @@ fn secret_name(name: &str) -> Vec<String> {
     if name.is_empty() { Vec::new() } else { names::dns1123_subdomain(name) }
 }
 
-fn host(name: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn host(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     if !name.contains('*') {
-        faults.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(path, name, why)));
+        errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(path, name, why)));
         return;
     }
     if name.len() > names::SUBDOMAIN_MAX {
         let detail = format!("must be no more than {} bytes", names::SUBDOMAIN_MAX);
-        faults.push(invalid(path, name, &detail));
+        errors.push(invalid(path, name, &detail));
     }
     // The rest is shorter than what is allowed for the whole: its length is no fault of its own.
     let is_subdomain = |rest: &str| !rest.is_empty() && rest.split('.').all(is_label);
     if !name.strip_prefix("*.").is_some_and(is_subdomain) {
-        faults.push(invalid(path, name, WILDCARD));
+        errors.push(invalid(path, name, WILDCARD));
     }
 }
 
@@ -160,93 +160,93 @@ fn is_label(label: &str) -> bool {
     !label.is_empty() && !label.starts_with('-') && !label.ends_with('-') && label.bytes().all(is_inner)
 }
 
-fn http(rule: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn http(rule: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let Some(http) = given(rule, "http") else { return };
     let (at, paths) = (path.child("http").child("paths"), items(http, &["paths"]));
     if paths.is_empty() {
-        faults.push(required(&at, ""));
+        errors.push(required(&at, ""));
     }
     for (i, entry) in paths.iter().enumerate() {
-        http_path(entry, &at.index(i), faults);
+        http_path(entry, &at.index(i), errors);
     }
 }
 
-fn http_path(entry: &Value, at: &Path, faults: &mut Vec<Cause>) {
+fn http_path(entry: &Value, at: &Path, errors: &mut Vec<Cause>) {
     let Some(kind) = given(entry, "pathType").and_then(Value::as_str) else {
-        faults.push(required(&at.child("pathType"), "pathType must be specified"));
+        errors.push(required(&at.child("pathType"), "pathType must be specified"));
         return;
     };
     let (path, at_path) = (text(entry, &["path"]), at.child("path"));
     match kind {
         "Exact" | "Prefix" => {
             if !path.starts_with('/') {
-                faults.push(invalid(&at_path, path, "must be an absolute path"));
+                errors.push(invalid(&at_path, path, "must be an absolute path"));
             }
             for part in FORBIDDEN_IN_PATHS.iter().filter(|part| path.contains(**part)) {
-                faults.push(invalid(&at_path, path, &format!("must not contain '{part}'")));
+                errors.push(invalid(&at_path, path, &format!("must not contain '{part}'")));
             }
             for end in FORBIDDEN_AT_THE_END.iter().filter(|end| path.ends_with(**end)) {
-                faults.push(invalid(&at_path, path, &format!("cannot end with '{end}'")));
+                errors.push(invalid(&at_path, path, &format!("cannot end with '{end}'")));
             }
         }
         "ImplementationSpecific" => {
             if !path.is_empty() && !path.starts_with('/') {
-                faults.push(invalid(&at_path, path, "must be an absolute path"));
+                errors.push(invalid(&at_path, path, "must be an absolute path"));
             }
         }
         _ => {
             let kinds = ["Exact", "ImplementationSpecific", "Prefix"];
-            faults.push(not_supported(&at.child("pathType"), kind, &kinds));
+            errors.push(not_supported(&at.child("pathType"), kind, &kinds));
         }
     }
-    backend(entry.get("backend").unwrap_or(&Value::Null), &at.child("backend"), faults);
+    backend(entry.get("backend").unwrap_or(&Value::Null), &at.child("backend"), errors);
 }
 
-fn backend(backend: &Value, path: &Path, faults: &mut Vec<Cause>) {
+fn backend(backend: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let service = match (given(backend, "resource"), given(backend, "service")) {
         (Some(_), Some(_)) => {
-            faults.push(invalid(path, "", "cannot set both resource and service backends"));
+            errors.push(invalid(path, "", "cannot set both resource and service backends"));
             return;
         }
-        (Some(resource), None) => return reference(resource, &path.child("resource"), faults),
+        (Some(resource), None) => return reference(resource, &path.child("resource"), errors),
         (None, None) => {
-            faults.push(invalid(path, "", "resource or service backend is required"));
+            errors.push(invalid(path, "", "resource or service backend is required"));
             return;
         }
         (None, Some(service)) => service,
     };
     let (name, at) = (text(service, &["name"]), path.child("service"));
     if name.is_empty() {
-        faults.push(required(&at.child("name"), ""));
+        errors.push(required(&at.child("name"), ""));
     } else {
-        faults.extend(names::dns1123_label(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+        errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&at.child("name"), name, why)));
     }
     let (name, number) = (text(service, &["port", "name"]), number(service, &["port", "number"]));
     let at = at.child("port");
     match (name, number) {
-        ("", 0) => faults.push(required(path, "port name or number is required")),
+        ("", 0) => errors.push(required(path, "port name or number is required")),
         ("", number) => {
             let why = names::port_number(number);
-            faults.extend(why.iter().map(|why| invalid(&at.child("number"), number, why)));
+            errors.extend(why.iter().map(|why| invalid(&at.child("number"), number, why)));
         }
         (name, 0) => {
-            faults.extend(names::port_name(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+            errors.extend(names::port_name(name).iter().map(|why| invalid(&at.child("name"), name, why)));
         }
-        _ => faults.push(invalid(path, "", "cannot set both port name & port number")),
+        _ => errors.push(invalid(path, "", "cannot set both port name & port number")),
     }
 }
 
 /// Faults of a reference to an object by group, kind and name.
-pub(in crate::networking) fn reference(reference: &Value, path: &Path, faults: &mut Vec<Cause>) {
+pub(in crate::networking) fn reference(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(group) = given(reference, "apiGroup").and_then(Value::as_str) {
         let path = path.child("apiGroup");
-        faults.extend(names::dns1123_subdomain(group).iter().map(|why| invalid(&path, group, why)));
+        errors.extend(names::dns1123_subdomain(group).iter().map(|why| invalid(&path, group, why)));
     }
     for key in ["kind", "name"] {
         let (value, path) = (text(reference, &[key]), path.child(key));
         if value.is_empty() {
-            faults.push(required(&path, ""));
+            errors.push(required(&path, ""));
         }
-        faults.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
+        errors.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
     }
 }

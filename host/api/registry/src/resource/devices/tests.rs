@@ -6,8 +6,8 @@ fn with<T>(f: impl FnOnce(&Context<'_>) -> T) -> T {
     f(&Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 })
 }
 
-fn words(faults: &[Cause]) -> Vec<String> {
-    faults.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
+fn words(errors: &[Cause]) -> Vec<String> {
+    errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
 fn claim(requests: Value) -> Value {

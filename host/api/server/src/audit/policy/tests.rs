@@ -1,8 +1,8 @@
 use super::*;
 
 fn read(text: &str) -> Result<Policy, String> {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("policy.yaml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("policy.yaml");
     std::fs::write(&path, text).unwrap();
     Policy::read(&path).map_err(|e| e.to_string())
 }

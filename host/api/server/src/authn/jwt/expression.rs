@@ -53,7 +53,7 @@ impl Expression {
         about: About,
         is_rule: bool,
         path: &Path,
-        faults: &mut Vec<Cause>,
+        errors: &mut Vec<Cause>,
     ) -> Option<Self> {
         let variable = about.variable();
         let decl = variable.decl.clone();
@@ -62,7 +62,7 @@ impl Expression {
             Ok(program) if is_rule && *program.output() != Type::Bool => "must evaluate to bool".to_owned(),
             Ok(program) => return Some(Self { source: source.to_owned(), program, decl }),
         };
-        faults.push(invalid(path, source, &why));
+        errors.push(invalid(path, source, &why));
         None
     }
 

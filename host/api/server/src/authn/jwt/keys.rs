@@ -17,7 +17,7 @@ const RENEWAL: Duration = Duration::from_secs(600);
 /// Least time between two fetches.
 const PAUSE: Duration = Duration::from_secs(10);
 /// How long a request waits for new keys.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Keys {
     /// `iss`
@@ -84,7 +84,7 @@ impl Keys {
             return Err(unknown());
         }
         self.wanted.notify_one();
-        if !matches!(tokio::time::timeout(PATIENCE, renewed.changed()).await, Ok(Ok(()))) {
+        if !matches!(tokio::time::timeout(TIMEOUT, renewed.changed()).await, Ok(Ok(()))) {
             return Err(unknown());
         }
         let known = renewed.borrow().clone();

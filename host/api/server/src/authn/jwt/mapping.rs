@@ -143,36 +143,36 @@ impl Mappings {
     }
 
     /// Compiles what the configuration says at `path`.
-    pub(super) fn new(body: &JwtBody, path: &Path, faults: &mut Vec<Cause>) -> Self {
-        let (wanted, claim_rules) = claim_rules(body, &path.child("claimValidationRules"), faults);
+    pub(super) fn new(body: &JwtBody, path: &Path, errors: &mut Vec<Cause>) -> Self {
+        let (wanted, claim_rules) = claim_rules(body, &path.child("claimValidationRules"), errors);
         let mappings = path.child("claimMappings");
         let ClaimMappings { username, groups, uid, extra } = &body.claim_mappings;
-        let of_username = source(username, true, &mappings.child("username"), faults);
+        let of_username = source(username, true, &mappings.child("username"), errors);
         let uid = match (uid.claim.as_str(), uid.expression.as_str()) {
             ("", "") => Source::Nowhere,
             (claim, "") => Source::Claim { name: claim.to_owned(), prefix: String::new() },
             ("", expression) => {
                 let path = mappings.child("uid").child("expression");
-                expressed(Expression::compile(expression, About::Claims, false, &path, faults))
+                expressed(Expression::compile(expression, About::Claims, false, &path, errors))
             }
             _ => {
-                faults.push(invalid(&mappings.child("uid"), "", BOTH));
+                errors.push(invalid(&mappings.child("uid"), "", BOTH));
                 Source::Nowhere
             }
         };
-        let groups = source(groups, false, &mappings.child("groups"), faults);
+        let groups = source(groups, false, &mappings.child("groups"), errors);
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
         for (index, one) in extra.iter().enumerate() {
             let path = mappings.child("extra").index(index);
-            check_key(&one.key, &path.child("key"), faults);
+            check_key(&one.key, &path.child("key"), errors);
             if !seen.insert(&one.key) {
-                faults.push(duplicate(&path.child("key"), one.key.clone()));
+                errors.push(duplicate(&path.child("key"), one.key.clone()));
             } else if one.value_expression.is_empty() {
-                faults.push(required(&path.child("valueExpression"), ""));
+                errors.push(required(&path.child("valueExpression"), ""));
             } else {
                 let (source, path) = (&one.value_expression, path.child("valueExpression"));
-                let value = Expression::compile(source, About::Claims, false, &path, faults);
+                let value = Expression::compile(source, About::Claims, false, &path, errors);
                 found.extend(value.map(|value| (one.key.clone(), value)));
             }
         }
@@ -183,10 +183,10 @@ impl Mappings {
             let mut all = rules.chain(found.iter().map(|(_, value)| value)).chain([&**of_name]);
             if !all.any(|expression| expression.reads("email_verified")) {
                 let path = mappings.child("username").child("expression");
-                faults.push(invalid(&path, username.expression.clone(), UNVERIFIED));
+                errors.push(invalid(&path, username.expression.clone(), UNVERIFIED));
             }
         }
-        let user_rules = user_rules(body, &path.child("userValidationRules"), faults);
+        let user_rules = user_rules(body, &path.child("userValidationRules"), errors);
         Self { username: of_username, groups, uid, extra: found, required: wanted, claim_rules, user_rules }
     }
 }
@@ -195,64 +195,64 @@ fn expressed(expression: Option<Expression>) -> Source {
     expression.map_or(Source::Nowhere, |expression| Source::Expression(Box::new(expression)))
 }
 
-fn source(mapping: &Mapping, is_required: bool, path: &Path, faults: &mut Vec<Cause>) -> Source {
+fn source(mapping: &Mapping, is_required: bool, path: &Path, errors: &mut Vec<Cause>) -> Source {
     match (mapping.claim.as_str(), mapping.expression.as_str()) {
         ("", "") => {
             if is_required {
-                faults.push(required(path, EITHER));
+                errors.push(required(path, EITHER));
             }
             Source::Nowhere
         }
         (claim, "") => {
             if mapping.prefix.is_none() {
                 let why = "prefix is required when claim is set. It can be set to an empty string to disable prefixing";
-                faults.push(required(&path.child("prefix"), why));
+                errors.push(required(&path.child("prefix"), why));
             }
             Source::Claim { name: claim.to_owned(), prefix: mapping.prefix.clone().unwrap_or_default() }
         }
         ("", expression) => {
             if let Some(prefix) = &mapping.prefix {
                 let why = "may not be specified when expression is set";
-                faults.push(invalid(&path.child("prefix"), prefix.clone(), why));
+                errors.push(invalid(&path.child("prefix"), prefix.clone(), why));
             }
             let path = path.child("expression");
-            expressed(Expression::compile(expression, About::Claims, false, &path, faults))
+            expressed(Expression::compile(expression, About::Claims, false, &path, errors))
         }
         _ => {
-            faults.push(invalid(path, "", BOTH));
+            errors.push(invalid(path, "", BOTH));
             Source::Nowhere
         }
     }
 }
 
-fn check_key(key: &str, path: &Path, faults: &mut Vec<Cause>) {
+fn check_key(key: &str, path: &Path, errors: &mut Vec<Cause>) {
     if key.is_empty() {
-        return faults.push(required(path, ""));
+        return errors.push(required(path, ""));
     }
     let domain = match key.split_once('/') {
         Some((domain, rest)) if !domain.is_empty() && !rest.is_empty() => domain,
         _ => {
-            return faults.push(invalid(
+            return errors.push(invalid(
                 path,
                 key,
                 "must be a domain-prefixed path (such as \"acme.io/foo\")",
             ));
         }
     };
-    faults.extend(dns1123_subdomain(domain).iter().map(|why| invalid(path, domain, why)));
+    errors.extend(dns1123_subdomain(domain).iter().map(|why| invalid(path, domain, why)));
     if key.chars().any(char::is_uppercase) {
-        faults.push(invalid(path, key, "must be lowercase"));
+        errors.push(invalid(path, key, "must be lowercase"));
     }
     let is_below = |root: &str| {
         domain.strip_suffix(root).is_some_and(|before| before.is_empty() || before.ends_with('.'))
     };
     if is_below("kubernetes.io") || is_below("k8s.io") {
         let why = "k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use";
-        faults.push(invalid(path, key, why));
+        errors.push(invalid(path, key, why));
     }
 }
 
-fn claim_rules(body: &JwtBody, path: &Path, faults: &mut Vec<Cause>) -> (Vec<(String, String)>, Vec<Rule>) {
+fn claim_rules(body: &JwtBody, path: &Path, errors: &mut Vec<Cause>) -> (Vec<(String, String)>, Vec<Rule>) {
     let (mut claims, mut rules) = (Vec::new(), Vec::new());
     let mut seen = BTreeSet::new();
     for (index, rule) in body.claim_validation_rules.iter().enumerate() {
@@ -263,43 +263,43 @@ fn claim_rules(body: &JwtBody, path: &Path, faults: &mut Vec<Cause>) -> (Vec<(St
         };
         let (field, text) = match (rule.claim.as_str(), rule.expression.as_str()) {
             ("", "") => {
-                faults.push(required(&path, EITHER));
+                errors.push(required(&path, EITHER));
                 continue;
             }
             (claim, "") => {
-                faults.extend(unused("message", &rule.message, "claim"));
+                errors.extend(unused("message", &rule.message, "claim"));
                 claims.push((claim.to_owned(), rule.required_value.clone()));
                 ("claim", claim)
             }
             ("", expression) => {
-                faults.extend(unused("requiredValue", &rule.required_value, "expression"));
+                errors.extend(unused("requiredValue", &rule.required_value, "expression"));
                 let at = path.child("expression");
-                let compiled = Expression::compile(expression, About::Claims, true, &at, faults);
+                let compiled = Expression::compile(expression, About::Claims, true, &at, errors);
                 rules.extend(compiled.map(|expression| Rule { expression, message: rule.message.clone() }));
                 ("expression", expression)
             }
             (claim, _) => {
-                faults.push(invalid(&path, claim, BOTH));
+                errors.push(invalid(&path, claim, BOTH));
                 continue;
             }
         };
         if !seen.insert((field, text)) {
-            faults.push(duplicate(&path.child(field), text));
+            errors.push(duplicate(&path.child(field), text));
         }
     }
     (claims, rules)
 }
 
-fn user_rules(body: &JwtBody, path: &Path, faults: &mut Vec<Cause>) -> Vec<Rule> {
+fn user_rules(body: &JwtBody, path: &Path, errors: &mut Vec<Cause>) -> Vec<Rule> {
     let (mut rules, mut seen) = (Vec::new(), BTreeSet::new());
     for (index, rule) in body.user_validation_rules.iter().enumerate() {
         let path = path.index(index).child("expression");
         if rule.expression.is_empty() {
-            faults.push(required(&path, ""));
+            errors.push(required(&path, ""));
         } else if !seen.insert(&rule.expression) {
-            faults.push(duplicate(&path, rule.expression.clone()));
+            errors.push(duplicate(&path, rule.expression.clone()));
         } else {
-            let compiled = Expression::compile(&rule.expression, About::User, true, &path, faults);
+            let compiled = Expression::compile(&rule.expression, About::User, true, &path, errors);
             rules.extend(compiled.map(|expression| Rule { expression, message: rule.message.clone() }));
         }
     }

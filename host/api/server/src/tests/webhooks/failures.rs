@@ -101,7 +101,7 @@ fn a_service_shows_a_certificate_for_its_name() {
         let other = mock_of(certificates(&["hooks.other.svc"], None), |_, request| allow(request)).await;
         let ask = async |mock: &Mock, bundle: &str| {
             let (client, body) = (of_service(bundle), Bytes::from_static(b"{\"request\": {}}"));
-            client.exchange(&f.server.core, &[mock.address], body, PATIENCE).await.map(|answer| answer.status)
+            client.exchange(&f.server.core, &[mock.address], body, TIMEOUT).await.map(|answer| answer.status)
         };
         assert_eq!(ask(&good, &good.bundle).await.unwrap(), 200);
         assert_eq!(

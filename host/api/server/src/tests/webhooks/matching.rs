@@ -54,7 +54,7 @@ fn equivalent_versions_are_shown_as_the_rules_name_them() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, served).await.unwrap();
+        tokio::time::timeout(TIMEOUT, served).await.unwrap();
 
         let mock = mock(|_, request| {
             patch(

@@ -23,9 +23,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Types that the expressions of one policy are checked against.
-const MOST_TYPES: usize = 10;
+const MAX_TYPES: usize = 10;
 /// How deep a type is looked into; some contain themselves.
-const MOST_LEVELS: usize = 12;
+const MAX_LEVELS: usize = 12;
 
 /// Follows the policies until the server is cancelled.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -157,7 +157,7 @@ fn types(core: &Core, spec: &Value) -> Vec<Row> {
             }
         }
     }
-    found.into_values().take(MOST_TYPES).collect()
+    found.into_values().take(MAX_TYPES).collect()
 }
 
 /// The type of objects of a kind.
@@ -172,7 +172,7 @@ fn declared(core: &Core, gvk: &Gvk) -> Option<Decl> {
 fn decl(set: &SchemaSet, shape: &Shape, name: &str, level: usize) -> Decl {
     let inner = |node: &Node, name: &str| decl(set, &node.shape, name, level + 1);
     let of = match shape {
-        _ if level > MOST_LEVELS => Type::Dyn,
+        _ if level > MAX_LEVELS => Type::Dyn,
         Shape::Any | Shape::IntOrString => Type::Dyn,
         Shape::String | Shape::Duration | Shape::Quantity => Type::String,
         Shape::Bytes => Type::Bytes,

@@ -15,9 +15,9 @@ use orlop_client::admission::AdmissionRequest;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const MOST_MESSAGE: usize = 5 * 1024;
-const MOST_ANNOTATION: usize = 10 * 1024;
-const MOST_FAILURES: usize = 50;
+const MAX_MESSAGE: usize = 5 * 1024;
+const MAX_ANNOTATION: usize = 10 * 1024;
+const MAX_FAILURES: usize = 50;
 
 /// A check that failed, or that could not be made.
 struct Failure {
@@ -90,7 +90,7 @@ impl Core {
             }
         }
         if !said.failures.is_empty() {
-            said.failures.truncate(MOST_FAILURES);
+            said.failures.truncate(MAX_FAILURES);
             cx.annotate(
                 "validation.policy.admission.k8s.io/validation_failure",
                 &Value::from(said.failures).to_string(),
@@ -190,7 +190,7 @@ fn judge<'p>(
     for annotation in &expressions.annotations {
         match budget.run(&mut activation, &annotation.program, &annotation.source) {
             Ok(Ok(Cel::String(text))) if !text.trim().is_empty() => {
-                let text: String = text.trim().chars().take(MOST_ANNOTATION).collect();
+                let text: String = text.trim().chars().take(MAX_ANNOTATION).collect();
                 let values = notes.entry(&annotation.key).or_default();
                 if !values.contains(&text) {
                     values.push(text);
@@ -238,7 +238,7 @@ fn message<'a>(
             budget.run(activation, program, "").map_err(|why| format!("failed messageExpression: {why}"))?
     {
         let text = text.trim();
-        if !text.is_empty() && text.len() <= MOST_MESSAGE && !text.contains('\n') {
+        if !text.is_empty() && text.len() <= MAX_MESSAGE && !text.contains('\n') {
             return Ok(text.to_owned());
         }
     }

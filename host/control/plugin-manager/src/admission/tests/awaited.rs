@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// An API that outlives servers, and a file that the plugin `mine` comes from. It is too large for its revision.
 struct Place {
     api: Arc<MemoryApi>,
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
     wasm: Vec<u8>,
 }
 
@@ -28,8 +28,8 @@ impl Place {
     async fn new(failure_policy: &str) -> Self {
         let api = Arc::new(MemoryApi::new());
         api.put(&Gvr::new("", "v1", "namespaces"), json!({ "metadata": { "name": "default" } })).unwrap();
-        let (folder, wasm) = (tempfile::tempdir().unwrap(), large("Mine", admission::DENY));
-        let place = Self { api, folder, wasm };
+        let (directory, wasm) = (tempfile::tempdir().unwrap(), large("Mine", admission::DENY));
+        let place = Self { api, directory, wasm };
         std::fs::write(place.file(), &place.wasm).unwrap();
         let spec = json!({ "source": { "file": place.file() }, "failurePolicy": failure_policy });
         let object = json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin",
@@ -45,7 +45,7 @@ impl Place {
     }
 
     fn file(&self) -> PathBuf {
-        self.folder.path().join("mine.wasm")
+        self.directory.path().join("mine.wasm")
     }
 
     fn server(&self) -> Server {
@@ -73,7 +73,7 @@ impl Place {
 
     /// Brings the file back, as a whole.
     fn deliver(&self) {
-        let fresh = self.folder.path().join("fresh");
+        let fresh = self.directory.path().join("fresh");
         std::fs::write(&fresh, &self.wasm).unwrap();
         std::fs::rename(fresh, self.file()).unwrap();
     }

@@ -22,16 +22,16 @@ pub(crate) fn large(name: &str, body: &str) -> Vec<u8> {
 
 /// A data folder, and a file that plugins come from.
 struct Disk {
-    folder: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Disk {
     fn new() -> Self {
-        Self { folder: tempfile::tempdir().unwrap() }
+        Self { directory: tempfile::tempdir().unwrap() }
     }
 
     fn modules(&self) -> PathBuf {
-        self.folder.path().join("plugin-modules")
+        self.directory.path().join("plugin-modules")
     }
 
     /// Where the module with these bytes is kept.
@@ -40,7 +40,7 @@ impl Disk {
     }
 
     fn source(&self) -> PathBuf {
-        self.folder.path().join("mine.wasm")
+        self.directory.path().join("mine.wasm")
     }
 
     /// The file has these bytes from now on; what the spec says of it.
@@ -159,7 +159,7 @@ async fn what_was_given_up_goes_back_to_what_is_fetched_again() {
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
     let cluster = disk.start(&api).await;
-    let one = disk.folder.path().join("one.wasm");
+    let one = disk.directory.path().join("one.wasm");
     fs::write(&one, &first).unwrap();
     cluster.apply("mine", json!({ "source": { "file": one } }));
     cluster.active_revision("mine", 1).await;

@@ -1,7 +1,7 @@
 //! PreBind, Bind and PostBind, and the ends of what they began.
 
 use super::super::{Engine, State};
-use super::{Cause, From, HOST, LONGEST_WAIT, Record, Stage, Work};
+use super::{Cause, From, HOST, MAX_WAIT, Record, Stage, Work};
 use crate::action::{Action, BindResult};
 use crate::framework::{Binder, Hooks, Verdict};
 use crate::pod::Uid;
@@ -34,7 +34,7 @@ impl Engine {
                 }
                 Ok((Verdict::Allow, _)) => continue,
                 Ok((Verdict::Wait { timeout, message }, _)) => {
-                    let deadline = first + timeout.min(LONGEST_WAIT);
+                    let deadline = first + timeout.min(MAX_WAIT);
                     record.stage = Stage::PreBindWaits(plugin, deadline, message);
                     under_way = true;
                 }
@@ -125,7 +125,7 @@ impl Engine {
                     Verdict::Allow => self.pre_bind(uid, From::After(plugin), now),
                     Verdict::Reject { message } => self.pre_bind_failed(uid, plugin, &message, now),
                     Verdict::Wait { timeout, message } => {
-                        let deadline = record.pre_bind_since.unwrap_or(now) + timeout.min(LONGEST_WAIT);
+                        let deadline = record.pre_bind_since.unwrap_or(now) + timeout.min(MAX_WAIT);
                         record.stage = Stage::PreBindWaits(plugin, deadline, message);
                         if let Some(record) = self.placing.records.remove(uid) {
                             self.put_back(uid, record);

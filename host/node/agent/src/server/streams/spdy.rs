@@ -31,11 +31,11 @@ const CREATION: Duration = Duration::from_secs(30);
 /// What a client may send before it has opened all streams, in events.
 const EARLY: usize = 64;
 /// Longest line with a terminal's size, in bytes.
-const MOST_SIZE: usize = 1024;
+const MAX_SIZE: usize = 1024;
 /// Forwarded connections of one client at a time.
 const CONNECTIONS: usize = 512;
 /// Longest message of a tunnel, in bytes.
-const MOST_MESSAGE: usize = 4 * 1024 * 1024;
+const MAX_MESSAGE: usize = 4 * 1024 * 1024;
 
 /// Writes frames until their senders are gone.
 async fn write(mut writer: impl AsyncWrite + Unpin, mut frames: mpsc::Receiver<Bytes>) {
@@ -214,7 +214,7 @@ impl<R: AsyncRead + Unpin> Incoming<'_, R> {
             let line: Vec<u8> = self.sizes.drain(..=at).collect();
             latest = terminal_size(&line).or(latest);
         }
-        if self.sizes.len() > MOST_SIZE {
+        if self.sizes.len() > MAX_SIZE {
             self.sizes.clear();
         }
         latest.map(Input::Resize)
@@ -241,7 +241,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let config =
-        WebSocketConfig::default().max_message_size(Some(MOST_MESSAGE)).max_frame_size(Some(MOST_MESSAGE));
+        WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE));
     let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
     let (mut sink, messages) = socket.split();
     let reader = StreamReader::new(messages.filter_map(|message| {

@@ -38,7 +38,7 @@ pub(super) const PROTOCOLS: [&str; 5] = [
 ];
 
 /// Longest message that is taken from a client, in bytes, as upstream: some send a whole file as one.
-const MOST_MESSAGE: usize = 32 * 1024 * 1024;
+const MAX_MESSAGE: usize = 32 * 1024 * 1024;
 
 /// SPDY for port-forward inside the messages of a WebSocket.
 pub(super) const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
@@ -106,7 +106,7 @@ impl Wire {
 }
 
 fn limits() -> WebSocketConfig {
-    WebSocketConfig::default().max_message_size(Some(MOST_MESSAGE)).max_frame_size(Some(MOST_MESSAGE))
+    WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE))
 }
 
 fn goodbye() -> Message {

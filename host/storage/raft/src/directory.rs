@@ -172,12 +172,12 @@ pub(crate) fn engine(path: &Path, error: fjall::Error) -> OpenError {
 
 /// A claimed data folder. The claim ends with the last handle to the lock.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct Directory {
     pub(crate) path: PathBuf,
     lock: File,
 }
 
-impl Folder {
+impl Directory {
     /// Creates or claims the folder.
     pub(crate) fn claim(path: &Path) -> Result<Self, OpenError> {
         orlop_durable::create_dir_all(path, 0o777).map_err(io(path))?;
@@ -261,6 +261,6 @@ fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
 }
 
 /// Writes a file such that a crash leaves the old one or the new one.
-pub(crate) fn write_whole(folder: &Path, name: &str, text: &str) -> std::io::Result<()> {
-    orlop_durable::write(folder.join(name), text, orlop_durable::PUBLIC)
+pub(crate) fn write_whole(directory: &Path, name: &str, text: &str) -> std::io::Result<()> {
+    orlop_durable::write(directory.join(name), text, orlop_durable::PUBLIC)
 }

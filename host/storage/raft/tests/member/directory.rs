@@ -18,14 +18,14 @@ struct Running {
     cancel: CancellationToken,
 }
 
-async fn try_open(folder: &Path, options: Options) -> Result<Running, OpenError> {
+async fn try_open(directory: &Path, options: Options) -> Result<Running, OpenError> {
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let store = RaftStore::open(folder, options, tracker.clone(), cancel.clone()).await?;
+    let store = RaftStore::open(directory, options, tracker.clone(), cancel.clone()).await?;
     Ok(Running { store, tracker, cancel })
 }
 
-async fn open(folder: &Path) -> Running {
-    try_open(folder, Options::default()).await.unwrap()
+async fn open(directory: &Path) -> Running {
+    try_open(directory, Options::default()).await.unwrap()
 }
 
 impl Running {
@@ -42,9 +42,9 @@ fn put(key: &str, value: Bytes) -> Txn {
     Txn { success: vec![Op::Put { key: Bytes::copy_from_slice(key.as_bytes()), value }], ..Txn::default() }
 }
 
-async fn refusal(folder: &Path) -> OpenError {
-    match try_open(folder, Options::default()).await {
-        Ok(_) => panic!("{} was opened", folder.display()),
+async fn refusal(directory: &Path) -> OpenError {
+    match try_open(directory, Options::default()).await {
+        Ok(_) => panic!("{} was opened", directory.display()),
         Err(error) => error,
     }
 }
@@ -52,10 +52,10 @@ async fn refusal(folder: &Path) -> OpenError {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_closed_store_opens_again_where_it_was() {
     let temp = tempfile::tempdir().unwrap();
-    let folder = temp.path().join("data");
+    let directory = temp.path().join("data");
     let mut revision = 0;
     for round in 1..=3u64 {
-        let running = open(&folder).await;
+        let running = open(&directory).await;
         assert_eq!(running.store.revision(), revision);
         for n in 0..500 {
             revision = running
@@ -73,7 +73,7 @@ async fn a_closed_store_opens_again_where_it_was() {
         assert!(matches!(closed.range(Range::default()).await, Err(StoreError::Unavailable)));
         assert!(matches!(closed.txn(put("k", Bytes::new())).await, Err(StoreError::Unavailable)));
     }
-    let running = open(&folder).await;
+    let running = open(&directory).await;
     let past = |revision| Range { start: "k0".into(), revision, ..Range::default() };
     assert!(matches!(running.store.range(past(699)).await, Err(StoreError::Compacted { .. })));
     let then = running.store.range(past(700)).await.unwrap();
@@ -82,16 +82,16 @@ async fn a_closed_store_opens_again_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn folders_that_cannot_be_used() {
+async fn directories_that_cannot_be_used() {
     let temp = tempfile::tempdir().unwrap();
-    let folder = temp.path().join("used");
-    let running = open(&folder).await;
-    let error = refusal(&folder).await;
+    let directory = temp.path().join("used");
+    let running = open(&directory).await;
+    let error = refusal(&directory).await;
     assert!(matches!(&error, OpenError::Locked { .. }), "{error}");
     assert!(error.to_string().contains(&format!("in use by process {}", std::process::id())), "{error}");
     running.close().await;
-    std::fs::write(folder.join("format"), "orlop store format 99\n").unwrap();
-    let error = refusal(&folder).await;
+    std::fs::write(directory.join("format"), "orlop store format 99\n").unwrap();
+    let error = refusal(&directory).await;
     assert!(
         error.to_string().contains("has format version 99, this program reads and writes version 1"),
         "{error}"
@@ -109,9 +109,9 @@ async fn folders_that_cannot_be_used() {
     assert!(matches!(refusal(&file).await, OpenError::Io { .. }));
 }
 
-fn damage(folder: &Path) -> usize {
+fn damage(directory: &Path) -> usize {
     let mut damaged = 0;
-    for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+    for entry in std::fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let path = entry.path();
         if path.is_dir() {
             damaged += damage(&path);
@@ -125,17 +125,17 @@ fn damage(folder: &Path) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn corrupt_folders_are_refused() {
+async fn corrupt_directories_are_refused() {
     for part in ["log", "state"] {
         let temp = tempfile::tempdir().unwrap();
-        let folder = temp.path().join("data");
-        let running = open(&folder).await;
+        let directory = temp.path().join("data");
+        let running = open(&directory).await;
         for n in 0..100 {
             running.store.txn(put(&format!("k{n}"), Bytes::from_static(b"v"))).await.unwrap();
         }
         running.close().await;
-        assert!(damage(&folder.join(part)) > 2);
-        let error = refusal(&folder).await;
+        assert!(damage(&directory.join(part)) > 2);
+        let error = refusal(&directory).await;
         assert!(matches!(&error, OpenError::Corrupt { .. }), "{part}: {error:?}");
         assert!(error.to_string().contains("orlop backup restore"), "{error}");
     }
@@ -164,9 +164,9 @@ async fn a_full_disk_refuses_writes_until_there_is_space() {
     let disk = Tmpfs::new(&temp.path().join("disk"), "160m");
     let filler = disk.0.join("filler");
     std::fs::write(&filler, vec![0; 64 << 20]).unwrap();
-    let folder = disk.0.join("data");
+    let directory = disk.0.join("data");
     let options = Options { min_free_bytes: 48 << 20, ..Options::default() };
-    let running = try_open(&folder, options.clone()).await.unwrap();
+    let running = try_open(&directory, options.clone()).await.unwrap();
     let value = Bytes::from(vec![7; 256 << 10]);
     let mut written = 0;
     let error = loop {
@@ -190,7 +190,7 @@ async fn a_full_disk_refuses_writes_until_there_is_space() {
     std::fs::remove_file(&filler).unwrap();
     running.store.txn(put("small", Bytes::from_static(b"x"))).await.unwrap();
     running.close().await;
-    let running = try_open(&folder, options).await.unwrap();
+    let running = try_open(&directory, options).await.unwrap();
     let all =
         running.store.range(Range { start: "".into(), end: "\0".into(), ..Range::default() }).await.unwrap();
     assert_eq!(all.count, written + 1, "all but one of the big ones, the small one and the lease");
@@ -217,9 +217,9 @@ fn noise(seed: u64, length: usize) -> Bytes {
 async fn a_disk_that_objects_have_filled_is_freed_by_deleting_them() {
     let temp = tempfile::tempdir().unwrap();
     let disk = Tmpfs::new(&temp.path().join("disk"), "320m");
-    let folder = disk.0.join("data");
+    let directory = disk.0.join("data");
     let options = Options { min_free_bytes: 32 << 20, ..Options::default() };
-    let running = try_open(&folder, options.clone()).await.unwrap();
+    let running = try_open(&directory, options.clone()).await.unwrap();
     let mut objects = BTreeMap::new();
     let mut seed = 0;
     for round in 0..2 {
@@ -256,7 +256,7 @@ async fn a_disk_that_objects_have_filled_is_freed_by_deleting_them() {
     }
     objects.insert("again".to_owned(), Bytes::new());
     running.close().await;
-    let running = try_open(&folder, options).await.unwrap();
+    let running = try_open(&directory, options).await.unwrap();
     let all = Range { start: "".into(), end: "\0".into(), ..Range::default() };
     let found = running.store.range(all).await.unwrap().kvs;
     assert_eq!(found.len(), objects.len(), "after a restart");
@@ -264,8 +264,8 @@ async fn a_disk_that_objects_have_filled_is_freed_by_deleting_them() {
     running.close().await;
 }
 
-fn size_of(folder: &Path) -> u64 {
-    let files = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
+fn size_of(directory: &Path) -> u64 {
+    let files = std::fs::read_dir(directory).unwrap().map(Result::unwrap);
     files
         .map(|file| match file.file_type().unwrap().is_dir() {
             true => size_of(&file.path()),
@@ -280,34 +280,34 @@ async fn the_log_keeps_only_what_no_snapshot_has() {
     let temp = tempfile::tempdir().unwrap();
     // In memory, where a sync costs nothing.
     let disk = Tmpfs::new(&temp.path().join("disk"), "800m");
-    let folder = disk.0.join("data");
-    let running = open(&folder).await;
+    let directory = disk.0.join("data");
+    let running = open(&directory).await;
     let mut peak = 0;
     for n in 0..600 {
         let key = format!("k{}", n % 10);
         running.store.txn(put(&key, noise(n, 200 << 10))).await.unwrap();
-        peak = peak.max(size_of(&folder.join("log")));
+        peak = peak.max(size_of(&directory.join("log")));
     }
     println!("the log took {} MiB at most for 117 MiB of writes", peak >> 20);
     assert!(peak < 100 << 20, "{peak} bytes");
     running.close().await;
     // A process that was killed while it moved the log: the new files are whole, the old ones have
     // another name already.
-    std::fs::create_dir(folder.join("log.old")).unwrap();
-    std::fs::rename(folder.join("log"), folder.join("log.new")).unwrap();
-    let running = open(&folder).await;
+    std::fs::create_dir(directory.join("log.old")).unwrap();
+    std::fs::rename(directory.join("log"), directory.join("log.new")).unwrap();
+    let running = open(&directory).await;
     assert_eq!(running.store.revision(), 600);
     running.store.txn(put("more", Bytes::new())).await.unwrap();
     running.close().await;
     // One that was killed before the new files were whole.
-    std::fs::create_dir(folder.join("log.new")).unwrap();
-    std::fs::write(folder.join("log.new/version"), "half").unwrap();
-    let running = open(&folder).await;
+    std::fs::create_dir(directory.join("log.new")).unwrap();
+    std::fs::write(directory.join("log.new/version"), "half").unwrap();
+    let running = open(&directory).await;
     assert_eq!(running.store.revision(), 601);
     let last = Range { start: "k9".into(), ..Range::default() };
     assert_eq!(running.store.range(last).await.unwrap().kvs[0].value, noise(599, 200 << 10));
     running.close().await;
-    assert!(!folder.join("log.new").exists() && !folder.join("log.old").exists());
+    assert!(!directory.join("log.new").exists() && !directory.join("log.old").exists());
 }
 
 /// Without a reserve the engine itself hits the end of the disk, in the middle of whatever it does.
@@ -317,9 +317,9 @@ async fn an_engine_that_ran_out_of_space_reads_on_and_loses_nothing() {
     let disk = Tmpfs::new(&temp.path().join("disk"), "64m");
     let filler = disk.0.join("filler");
     std::fs::write(&filler, vec![0; 40 << 20]).unwrap();
-    let folder = disk.0.join("data");
+    let directory = disk.0.join("data");
     let options = Options { min_free_bytes: 0, ..Options::default() };
-    let running = try_open(&folder, options.clone()).await.unwrap();
+    let running = try_open(&directory, options.clone()).await.unwrap();
     let value = Bytes::from((0..256 << 10).map(|n| ((n * 7919) >> 3) as u8).collect::<Vec<_>>());
     let mut written = 0u64;
     let error = loop {
@@ -338,7 +338,7 @@ async fn an_engine_that_ran_out_of_space_reads_on_and_loses_nothing() {
     let error = running.store.txn(put("small", Bytes::new())).await.unwrap_err();
     assert!(error.to_string().contains("restart the program"), "{error}");
     running.close().await;
-    let running = try_open(&folder, options).await.unwrap();
+    let running = try_open(&directory, options).await.unwrap();
     let after = running.store.range(all()).await.unwrap();
     assert!(after.count == written || after.count == written + 1, "{} of {written}", after.count);
     assert!(after.kvs.iter().all(|kv| kv.value == value));
@@ -349,9 +349,9 @@ async fn an_engine_that_ran_out_of_space_reads_on_and_loses_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_keys_open_soon() {
     let temp = tempfile::tempdir().unwrap();
-    let folder = temp.path().join("data");
+    let directory = temp.path().join("data");
     let started = Instant::now();
-    let running = open(&folder).await;
+    let running = open(&directory).await;
     let empty = started.elapsed();
     let mut writes = tokio::task::JoinSet::new();
     for n in 0..10_000 {
@@ -362,7 +362,7 @@ async fn ten_thousand_keys_open_soon() {
     assert_eq!(writes.join_all().await.len(), 10_000);
     running.close().await;
     let started = Instant::now();
-    let running = open(&folder).await;
+    let running = open(&directory).await;
     let full = started.elapsed();
     println!("empty {empty:?}, 10,000 keys {full:?}");
     assert_eq!(running.store.revision(), 10_000);

@@ -6,7 +6,7 @@
 use super::{Key, Keyring, Kind, Slot};
 use crate::PkiError;
 use crate::describe::each;
-use crate::files::{create_folder, read, write, write_changed};
+use crate::files::{create_directory, read, write, write_changed};
 use crate::issue::{authority, signing_key};
 use orlop_record::{Record, RecordError};
 use rcgen::KeyPair;
@@ -27,36 +27,36 @@ impl Keyring {
     ///
     /// # Errors
     /// [`PkiError`]
-    pub fn load(folder: &Path) -> Result<Option<Self>, PkiError> {
-        match Self::of_file(folder)? {
-            None if read(&folder.join("ca.key"))?.is_some() => {
-                Self::first(folder, SystemTime::now()).map(Some)
+    pub fn load(directory: &Path) -> Result<Option<Self>, PkiError> {
+        match Self::of_file(directory)? {
+            None if read(&directory.join("ca.key"))?.is_some() => {
+                Self::first(directory, SystemTime::now()).map(Some)
             }
             known => Ok(known),
         }
     }
 
-    pub(crate) fn load_or_create(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
-        create_folder(folder)?;
-        let Some(known) = Self::of_file(folder)? else { return Self::first(folder, now) };
-        known.export(folder)?;
+    pub(crate) fn load_or_create(directory: &Path, now: SystemTime) -> Result<Self, PkiError> {
+        create_directory(directory)?;
+        let Some(known) = Self::of_file(directory)? else { return Self::first(directory, now) };
+        known.export(directory)?;
         Ok(known)
     }
 
-    fn of_file(folder: &Path) -> Result<Option<Self>, PkiError> {
-        Self::read_file(&folder.join(FILE)).map_err(|error| match error {
+    fn of_file(directory: &Path) -> Result<Option<Self>, PkiError> {
+        Self::read_file(&directory.join(FILE)).map_err(|error| match error {
             RecordError::Damaged { path, line } => PkiError::Keyring { path, line },
             other => other.into(),
         })
     }
 
-    fn first(folder: &Path, now: SystemTime) -> Result<Self, PkiError> {
+    fn first(directory: &Path, now: SystemTime) -> Result<Self, PkiError> {
         let alone = |signing| Slot { signing, next: None, former: Vec::new() };
         let slot =
-            |kind: Kind| authority(folder, kind.name(), kind.common_name(), now).map(Key::of).map(alone);
+            |kind: Kind| authority(directory, kind.name(), kind.common_name(), now).map(Key::of).map(alone);
         let (ca, masters_ca) = (slot(Kind::Ca)?, slot(Kind::MastersCa)?);
-        let tokens = KeyPair::from_pem(&signing_key(folder)?)
-            .map_err(|e| PkiError::Damaged { path: folder.join("sa.key"), why: e.to_string() })?;
+        let tokens = KeyPair::from_pem(&signing_key(directory)?)
+            .map_err(|e| PkiError::Damaged { path: directory.join("sa.key"), why: e.to_string() })?;
         Ok(Self {
             lineage: ca.signing.id(),
             generation: 0,
@@ -71,16 +71,16 @@ impl Keyring {
         })
     }
 
-    pub(crate) fn save(&self, folder: &Path) -> Result<(), PkiError> {
-        self.write_file(&folder.join(FILE))?;
-        self.export(folder)
+    pub(crate) fn save(&self, directory: &Path) -> Result<(), PkiError> {
+        self.write_file(&directory.join(FILE))?;
+        self.export(directory)
     }
 
     /// Writes the PEM files that are derived from the keyring.
-    fn export(&self, folder: &Path) -> Result<(), PkiError> {
+    fn export(&self, directory: &Path) -> Result<(), PkiError> {
         for kind in Kind::ALL {
             let slot = self.slot(kind);
-            let file = |name: &str, ending: &str| folder.join(format!("{name}.{ending}"));
+            let file = |name: &str, ending: &str| directory.join(format!("{name}.{ending}"));
             if kind == Kind::TokenKey {
                 write_changed(
                     &file("sa", "pub"),
@@ -94,7 +94,7 @@ impl Keyring {
             let own = slot.signing.root.as_ref().map_or("", |_| &slot.signing.certificate);
             let text = format!("{own}{}", slot.bundle());
             if kind == Kind::Ca {
-                write_authorities(folder, &text)?;
+                write_authorities(directory, &text)?;
             } else {
                 write_changed(&file(kind.name(), "crt"), &text)?;
             }
@@ -104,16 +104,16 @@ impl Keyring {
 }
 
 /// Replaces `ca.crt`, and remembers what it had.
-pub(crate) fn write_authorities(folder: &Path, pem: &str) -> Result<(), PkiError> {
-    let path = folder.join("ca.crt");
+pub(crate) fn write_authorities(directory: &Path, pem: &str) -> Result<(), PkiError> {
+    let path = directory.join("ca.crt");
     let before = read(&path)?.unwrap_or_default();
     if before == pem {
         return Ok(());
     }
-    let past = read(&folder.join(PAST))?.unwrap_or_default();
+    let past = read(&directory.join(PAST))?.unwrap_or_default();
     let gone: String = each(&before).filter(|one| !pem.contains(one) && !past.contains(one)).collect();
     if !gone.is_empty() {
-        write(&folder.join(PAST), &(past + &gone))?;
+        write(&directory.join(PAST), &(past + &gone))?;
     }
     write(&path, pem)
 }
@@ -121,7 +121,7 @@ pub(crate) fn write_authorities(folder: &Path, pem: &str) -> Result<(), PkiError
 /// All CAs that the cluster of a machine has or had, as PEM; `None` where it is in none. They tell whether a token that still
 /// stands on a command line was of this cluster, and are not to be trusted.
 #[must_use]
-pub fn authorities_ever(folder: &Path) -> Option<String> {
-    let text = |name| read(&folder.join(name)).ok().flatten();
+pub fn authorities_ever(directory: &Path) -> Option<String> {
+    let text = |name| read(&directory.join(name)).ok().flatten();
     Some(format!("{}\n{}", text("ca.crt")?, text(PAST).unwrap_or_default()))
 }

@@ -7,15 +7,15 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-fn create(folder: &Path) -> std::io::Result<()> {
-    orlop_durable::create_dir_all(folder, 0o700)
+fn create(directory: &Path) -> std::io::Result<()> {
+    orlop_durable::create_dir_all(directory, 0o700)
 }
 
 /// Keeps other supervisors out of the folder while the file is open.
-pub(crate) fn claim(folder: &Path) -> Result<File> {
-    let file = create(folder).and_then(|()| File::create(folder.join("lock")));
-    let file = file.with_context(|| format!("cannot use the data folder {}", folder.display()))?;
-    ensure!(file.try_lock().is_ok(), "another supervisor runs on {}", folder.display());
+pub(crate) fn claim(directory: &Path) -> Result<File> {
+    let file = create(directory).and_then(|()| File::create(directory.join("lock")));
+    let file = file.with_context(|| format!("cannot use the data folder {}", directory.display()))?;
+    ensure!(file.try_lock().is_ok(), "another supervisor runs on {}", directory.display());
     Ok(file)
 }
 
