@@ -1,4 +1,4 @@
-//! One master under 5,000 simulated nodes and 150,000 pods of two containers, through the HTTPS API: `docs/size.md`.
+//! One master under 5,000 simulated nodes and 150,000 pods of two containers, through the HTTPS API: `docs/reference/size.md`.
 //!
 //! Run by `cargo xtask bench size`. `ORLOP_NODES=500` takes fewer nodes, and 30 pods for each.
 

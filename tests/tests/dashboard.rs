@@ -105,7 +105,7 @@ fn each_master_tells_why_and_knows_a_login() -> Result<()> {
 }
 
 #[test]
-#[ignore = "it measures, and prints the figures of docs/dashboard.md"]
+#[ignore = "it measures, and prints the figures of docs/operating/dashboard.md"]
 fn the_first_view_of_5000_nodes_over_a_slow_line() -> Result<()> {
     let cluster = Cluster::start()?;
     println!("{}", browse(&cluster, "measure.mjs", cluster.dir())?);

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const FOLDER: &str = "docs/tutorials";
+const FOLDER: &str = "docs/extending/tutorials";
 
 /// Every tutorial has a test of its own below.
 const TUTORIALS: [&str; 7] = [
@@ -172,7 +172,7 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
     }
     let mut pages: Vec<PathBuf> =
         TUTORIALS.iter().map(|t| PathBuf::from(format!("{FOLDER}/{t}.md"))).collect();
-    pages.push("docs/plugins.md".into());
+    pages.push("docs/extending/plugins.md".into());
     for page in pages {
         let blocks = blocks(&fs::read_to_string(repository().join(&page))?);
         for quote in blocks.iter().filter(|b| ["rust", "json", "yaml"].contains(&b.language.as_str())) {

@@ -1,4 +1,4 @@
-//! `docs/api-support.md`: what is served of Kubernetes' API.
+//! `docs/reference/api-support.md`: what is served of Kubernetes' API.
 //!
 //! The types know it, so a test of theirs writes the page and compares it.
 
@@ -17,12 +17,12 @@ fn test() -> Command {
 
 /// Writes the page anew.
 pub(crate) fn write() -> Result<()> {
-    step("writing docs/api-support.md");
+    step("writing docs/reference/api-support.md");
     run(test().env(WRITE, "1"))
 }
 
 /// Fails where the page says something else than what is served.
 pub(crate) fn check() -> Result<()> {
-    step("comparing docs/api-support.md with what is served");
+    step("comparing docs/reference/api-support.md with what is served");
     run(&mut test())
 }

@@ -77,7 +77,7 @@ enum Command {
     Bindings,
     /// Build the pages of the dashboard, after a change in host/ops/dashboard/web
     Dashboard,
-    /// Write docs/api-support.md, after a change of what the API serves
+    /// Write docs/reference/api-support.md, after a change of what the API serves
     ApiSupport,
     /// Run the benchmarks against a release build and print their figures
     Bench {

@@ -6,7 +6,7 @@
 //!
 //! The few functions that matter are answered by name. All others are answered by their type: with an error
 //! where they can return one, else with nothing, 0 or an empty list. So every 0.2.x and every
-//! interface is covered without a copy of its definition; `docs/rationale/wasi.md` says why.
+//! interface is covered without a copy of its definition; `docs/internals/rationale/wasi.md` says why.
 
 use crate::compile::Digest;
 use crate::instance::HostState;

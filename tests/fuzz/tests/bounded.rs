@@ -1,4 +1,4 @@
-//! Some cases of every target, the same in every run; for more see `docs/contributing.md`.
+//! Some cases of every target, the same in every run; for more see `docs/internals/contributing.md`.
 
 use anyhow::Result;
 use orlop_fuzz::{Until, run, targets};

@@ -1,5 +1,5 @@
-//! `docs/api-support.md`: what of Kubernetes' API is served, resource by resource. Also the generated part of
-//! `docs/compatibility.md`.
+//! `docs/reference/api-support.md`: what of Kubernetes' API is served, resource by resource. Also the generated part of
+//! `docs/reference/compatibility.md`.
 //!
 //! `data/kubernetes-v1.36.txt` has the groups, resources and verbs that Kubernetes v1.36 serves where nobody switches on more.
 
@@ -81,12 +81,12 @@ fn page() -> String {
 
 #[test]
 fn the_page_of_the_api_is_current() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/api-support.md");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/api-support.md");
     if std::env::var_os(WRITE).is_some() {
         std::fs::write(&file, page()).unwrap();
     }
     let written = std::fs::read_to_string(&file).unwrap_or_default();
-    assert!(written == page(), "docs/api-support.md is out of date: write it with `cargo xtask api-support`");
+    assert!(written == page(), "docs/reference/api-support.md is out of date: write it with `cargo xtask api-support`");
 }
 
 #[test]
@@ -97,12 +97,12 @@ fn kubernetes_has_as_many_resources_as_it_says() {
     assert_eq!((groups.len(), resources.len(), subresources.len()), (22, 68, 45));
 }
 
-/// The last part of `docs/compatibility.md` is the list of intended differences, without its comments and patterns.
+/// The last part of `docs/reference/compatibility.md` is the list of intended differences, without its comments and patterns.
 #[test]
 fn the_page_of_differences_is_current() {
     const MARK: &str = "<!-- Generated from tests/acceptance/tests/differential/intended.txt by `cargo xtask api-support`. -->\n";
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-    let file = root.join("docs/compatibility.md");
+    let file = root.join("docs/reference/compatibility.md");
     let written = std::fs::read_to_string(&file).unwrap();
     let mut page = format!("{}{MARK}", written.split_once(MARK).expect("the mark is missing").0);
     for line in std::fs::read_to_string(root.join("tests/acceptance/tests/differential/intended.txt"))
@@ -118,5 +118,5 @@ fn the_page_of_differences_is_current() {
     if std::env::var_os(WRITE).is_some() {
         return std::fs::write(&file, page).unwrap();
     }
-    assert!(written == page, "docs/compatibility.md is out of date: write it with `cargo xtask api-support`");
+    assert!(written == page, "docs/reference/compatibility.md is out of date: write it with `cargo xtask api-support`");
 }

@@ -67,7 +67,7 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
         "host firewall",
         dropping.is_empty(),
         &format!(
-            "these nftables chains drop by default and have no rule for orlop0: {}; see \"Host firewalls\" in docs/install.md",
+            "these nftables chains drop by default and have no rule for orlop0: {}; see \"Host firewalls\" in docs/getting-started/install.md",
             dropping.join(", ")
         ),
     );

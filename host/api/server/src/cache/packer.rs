@@ -1,4 +1,4 @@
-//! Packs the texts of objects that have come to rest: see `docs/rationale/texts.md`.
+//! Packs the texts of objects that have come to rest: see `docs/internals/rationale/texts.md`.
 //!
 //! An object is compressed with the text of one that came shortly before it, its *base*, as the dictionary. Neighbours in
 //! time or by key are mostly of one workload, and differ in little more than names, times and addresses.
