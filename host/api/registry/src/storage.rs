@@ -32,7 +32,7 @@ pub(crate) fn rows() -> Vec<Resource> {
 const IMMUTABLE: &str = "field is immutable";
 
 /// What the parameters of a class may have together, in keys and values.
-const MAX_PARAMETERS: usize = 256 << 10;
+const MAX_PARAMETER_BYTES: usize = 256 << 10;
 const MAX_PARAMETERS: usize = 512;
 
 fn flag(object: &Value, path: &[&str]) -> bool {
@@ -61,8 +61,8 @@ fn parameters(class: &Value, errors: &mut Vec<Cause>) {
     if parameters.contains_key("") {
         errors.push(invalid(&path, "", "field can not be empty."));
     }
-    if length(parameters) > MAX_PARAMETERS {
-        errors.push(too_long(&path, MAX_PARAMETERS));
+    if length(parameters) > MAX_PARAMETER_BYTES {
+        errors.push(too_long(&path, MAX_PARAMETER_BYTES));
     }
 }
 

@@ -86,7 +86,10 @@ fn the_page_of_the_api_is_current() {
         std::fs::write(&file, page()).unwrap();
     }
     let written = std::fs::read_to_string(&file).unwrap_or_default();
-    assert!(written == page(), "docs/reference/api-support.md is out of date: write it with `cargo xtask api-support`");
+    assert!(
+        written == page(),
+        "docs/reference/api-support.md is out of date: write it with `cargo xtask api-support`"
+    );
 }
 
 #[test]
@@ -118,5 +121,8 @@ fn the_page_of_differences_is_current() {
     if std::env::var_os(WRITE).is_some() {
         return std::fs::write(&file, page).unwrap();
     }
-    assert!(written == page, "docs/reference/compatibility.md is out of date: write it with `cargo xtask api-support`");
+    assert!(
+        written == page,
+        "docs/reference/compatibility.md is out of date: write it with `cargo xtask api-support`"
+    );
 }

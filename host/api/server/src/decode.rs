@@ -101,7 +101,7 @@ pub(crate) async fn in_turn<T>(size: usize, work: impl FnOnce() -> T) -> T {
 /// 400
 pub(crate) async fn delete_options(cx: &RequestCx, format: Format, body: &Bytes) -> Result<Value, Status> {
     let text = body.clone();
-    let Decoded { value, errors } = aside(body.len(), move || {
+    let Decoded { value, faults: errors } = aside(body.len(), move || {
         read_delete_options(format, &text)
             .map_err(|e| Status::bad_request(format!("the body is not usable as DeleteOptions: {e}")))
     })
@@ -117,7 +117,7 @@ fn read_delete_options(format: Format, body: &[u8]) -> Result<Decoded, String> {
         Format::Protobuf => {
             let envelope = protobuf::envelope(body).map_err(|e| e.to_string())?;
             let value = schema::delete_options(envelope.raw).map_err(|e| e.to_string())?;
-            Decoded { value, errors: Vec::new() }
+            Decoded { value, faults: Vec::new() }
         }
     };
     if decoded.value.is_null() {
@@ -128,17 +128,17 @@ fn read_delete_options(format: Format, body: &[u8]) -> Result<Decoded, String> {
         Some(other) => return Err(format!("it is a {other}")),
     }
     let unknown = schema::normalize_delete_options(&mut decoded.value).map_err(|e| e.to_string())?;
-    decoded.errors.extend(unknown);
+    decoded.faults.extend(unknown);
     Ok(decoded)
 }
 
 /// A YAML body as JSON, with the keys that stand twice. A body without a document is null.
 fn yaml(body: &[u8]) -> Result<Decoded, orlop_yaml::Error> {
     let Some(document) = orlop_yaml::first(body)? else {
-        return Ok(Decoded { value: Value::Null, errors: Vec::new() });
+        return Ok(Decoded { value: Value::Null, faults: Vec::new() });
     };
     let (value, duplicates) = document.to_value()?;
-    Ok(Decoded { value, errors: duplicates.iter().map(ToString::to_string).collect() })
+    Ok(Decoded { value, faults: duplicates.iter().map(ToString::to_string).collect() })
 }
 
 /// The configuration of a server-side apply: YAML, of which JSON is a part. It is checked, but returned as it was written:
@@ -156,7 +156,7 @@ pub(crate) async fn applied(
     let (kind, text) = (kind.clone(), body.clone());
     let read = move || {
         // Nearly all send JSON, which is read many times faster than YAML. Where it has a fault, YAML has the words.
-        let json = decode::parse_json(&text).ok().filter(|decoded| decoded.errors.is_empty());
+        let json = decode::parse_json(&text).ok().filter(|decoded| decoded.faults.is_empty());
         if let Some(decoded) = json
             && let Ok(read) = configuration(&kind, decoded, &text)
         {
@@ -271,13 +271,13 @@ fn read(kind: &Kind, format: Format, body: &[u8]) -> Result<Read, Status> {
             schema::decode_protobuf(gvk, envelope.raw)
         }
     };
-    let Decoded { value, errors } = decoded.map_err(|e| undecodable(gvk, &e, body))?;
+    let Decoded { value, faults: errors } = decoded.map_err(|e| undecodable(gvk, &e, body))?;
     Ok((value, Vec::new(), errors))
 }
 
 fn from_yaml(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Status> {
     let gvk = &kind.gvk;
-    let Decoded { mut value, errors: duplicates } = decoded;
+    let Decoded { mut value, faults: duplicates } = decoded;
     let text = |key: &str| match value.get(key) {
         None | Some(Value::Null) => Ok(""),
         Some(Value::String(text)) => Ok(text.as_str()),

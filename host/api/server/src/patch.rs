@@ -64,7 +64,7 @@ impl Core {
             let creates = target.subresource.is_none();
             return self.update(cx, target, part, creates, query, &transform).await;
         }
-        let Decoded { value: patch, errors } = decode::patch(body).await?;
+        let Decoded { value: patch, faults: errors } = decode::patch(body).await?;
         if kind == PatchType::StrategicMerge {
             check_limits(&patch)?;
         }

@@ -64,7 +64,7 @@ pub(crate) fn decode(kind: &Kind, json: &[u8]) -> Result<Decoded, DecodeError> {
         Some(id) => schemas().decode(id, json),
         None => {
             let mut decoded = orlop_apimachinery::schema::decode::parse_json(json)?;
-            decoded.errors.extend(normalize(kind, &mut decoded.value)?);
+            decoded.faults.extend(normalize(kind, &mut decoded.value)?);
             Ok(decoded)
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! Source: `pkg/registry/storage/{volumeattachment,volumeattributesclass}`, `pkg/apis/storage/validation`.
 
-use super::{IMMUTABLE, MAX_PARAMETERS, driver_name, flag, length, parameters, provisioner};
+use super::{IMMUTABLE, MAX_PARAMETER_BYTES, driver_name, flag, length, parameters, provisioner};
 use crate::core::persistentvolumes::volume_spec;
 use crate::json::text;
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, Strategy, age_cell, at};
@@ -79,8 +79,8 @@ impl Strategy for Attachments {
         let mut errors = Vec::new();
         let path = Path::new("status");
         let metadata = at(new, &["status", "attachmentMetadata"]).and_then(Value::as_object);
-        if metadata.is_some_and(|metadata| length(metadata) > MAX_PARAMETERS) {
-            errors.push(too_long(&path.child("attachmentMetadata"), MAX_PARAMETERS));
+        if metadata.is_some_and(|metadata| length(metadata) > MAX_PARAMETER_BYTES) {
+            errors.push(too_long(&path.child("attachmentMetadata"), MAX_PARAMETER_BYTES));
         }
         for key in ["attachError", "detachError"] {
             if text(new, &["status", key, "message"]).len() > MAX_MESSAGE {

@@ -86,7 +86,7 @@ fn a_driver_keeps_how_its_volumes_live() {
 #[test]
 fn parameters_have_room_to_an_end() {
     let class = |parameters: Value| json!({"driverName": "d", "parameters": parameters});
-    let long = "x".repeat(MAX_PARAMETERS);
+    let long = "x".repeat(MAX_PARAMETER_BYTES);
     for (parameters, expected) in [
         (json!({"a": "b"}), vec![]),
         (json!({}), vec!["parameters: Required value: must contain at least one key/value pair"]),
