@@ -76,7 +76,7 @@ pub(crate) fn decode_protobuf(gvk: &Gvk, raw: &[u8]) -> Result<Decoded, DecodeEr
     let id = of_kind(gvk).ok_or_else(|| broken(format!("{gvk} has no protobuf form")))?;
     let mut value = schemas().decode_protobuf(id, raw).map_err(|e| broken(e.to_string()))?;
     let errors = schemas().normalize(id, &mut value)?;
-    Ok(Decoded { value, errors })
+    Ok(Decoded { value, faults: errors })
 }
 
 const DELETE_OPTIONS: &str = "apimachinery.pkg.apis.meta.v1.DeleteOptions";
