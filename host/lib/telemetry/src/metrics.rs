@@ -2,8 +2,10 @@
 //!
 //! Invariant: no label has values that a client chooses freely.
 
+mod exposition;
 mod process;
 
+pub use exposition::{Exposition, Labels, Sample, SampleValue};
 pub use process::measure_process;
 pub use prometheus::{Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec};
 
