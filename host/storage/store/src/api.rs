@@ -1,4 +1,4 @@
-//! The trait and its vocabulary.
+//! The [`Store`] trait and its request and response types.
 
 use crate::lease::LeaseId;
 use crate::read::Span;
@@ -21,36 +21,36 @@ pub struct KeyValue {
     pub mod_revision: u64,
     /// Number of writes since creation; 1 for a new key, 0 in a `Delete` event.
     pub version: u64,
-    /// The lease with which the key ends; 0 for none.
+    /// The lease that the key is attached to, or 0 for none.
     pub lease: LeaseId,
 }
 
 /// How much of each key a read returns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detail {
-    /// Everything.
+    /// Keys, metadata and values.
     #[default]
     Values,
-    /// Everything but the value.
+    /// Keys and metadata, without values.
     Keys,
-    /// Nothing; keys are counted.
+    /// Only the number of keys.
     Count,
 }
 
-/// A read.
+/// A read request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Range {
     /// First key.
     pub start: Bytes,
-    /// End, exclusive; empty reads just `start`; one zero byte reads everything from `start` on.
+    /// Exclusive end of the range. If empty, only `start` is read; a single zero byte reads all keys from `start` on.
     pub end: Bytes,
-    /// 0 reads the current state; else the state at that revision.
+    /// The revision to read at, or 0 for the current state.
     pub revision: u64,
-    /// At most so many keys; 0 for all.
+    /// Maximum number of keys to return, or 0 for no limit.
     pub limit: usize,
-    /// Skips the read index: may be stale on a member that lags.
+    /// Skips the read index, so the result may be stale on a lagging member.
     pub serializable: bool,
-    /// What is returned of each key.
+    /// How much of each key to return.
     pub detail: Detail,
 }
 
@@ -59,7 +59,7 @@ pub struct Range {
 pub struct RangeResult {
     /// In key order.
     pub kvs: Vec<KeyValue>,
-    /// Whether `limit` cut the result.
+    /// Whether `limit` truncated the result.
     pub more: bool,
     /// Number of keys in the range, regardless of `limit`.
     pub count: u64,
@@ -70,26 +70,26 @@ pub struct RangeResult {
 /// A condition of a transaction; all must hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Compare {
-    /// The key's mod revision is so; 0 means that the key does not exist.
+    /// The key's mod revision equals `revision`; 0 means that the key does not exist.
     ModRevision {
         /// The key.
         key: Bytes,
         /// Its expected mod revision.
         revision: u64,
     },
-    /// A field of each key of a span stands in a relation to an operand. Where the span has no key, a value
-    /// compares to nothing and every other field is 0.
+    /// Compares a field of every key in a span with an operand. If the span is empty, a comparison of values fails and
+    /// every other field counts as 0.
     Field {
         /// The keys.
         span: Span,
-        /// How the field must be, beside the operand.
+        /// The comparison operator.
         relation: Relation,
-        /// The field, and what it is compared with.
+        /// The field and the value to compare it with.
         operand: Operand,
     },
 }
 
-/// How a field must be, beside an operand.
+/// A comparison operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
     /// `=`
@@ -103,7 +103,7 @@ pub enum Relation {
 }
 
 impl Relation {
-    /// All of them, by their numbers in records and in etcd's messages.
+    /// All operators, indexed by their numbers in stored records and in etcd's messages.
     pub const ALL: [Self; 4] = [Self::Equal, Self::Greater, Self::Less, Self::NotEqual];
 
     pub(crate) const fn holds(self, order: Ordering) -> bool {
@@ -116,7 +116,7 @@ impl Relation {
     }
 }
 
-/// A field of [`KeyValue`], and what it is compared with. Clients may compare with negative numbers.
+/// A field of [`KeyValue`] and the value to compare it with. Clients may compare with negative numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operand {
     /// [`KeyValue::version`]
@@ -141,7 +141,7 @@ pub enum Op {
         /// The new value.
         value: Bytes,
     },
-    /// Deletes a key; deleting a missing key is no error and makes no event.
+    /// Deletes a key. Deleting a missing key succeeds and produces no event.
     Delete {
         /// The key.
         key: Bytes,
@@ -151,7 +151,7 @@ pub enum Op {
         /// The key.
         key: Bytes,
     },
-    /// Writes a key with a lease, or keeps its value or its lease; a key that is to keep something must exist.
+    /// Writes a key with a lease, or keeps its current value or lease. The key must exist if either is kept.
     Amend {
         /// The key.
         key: Bytes,
@@ -164,34 +164,34 @@ pub enum Op {
     DeleteRange {
         /// The keys.
         span: Span,
-        /// What is returned of them.
+        /// How much of each deleted key to return.
         detail: Detail,
     },
     /// Reads a range as it is at this point of the transaction, or at an earlier revision.
     Range(Range),
-    /// A transaction within this one. Its compares see the state before the outermost one.
+    /// A nested transaction. Its compares see the state from before the outermost transaction.
     Txn(Txn),
 }
 
-/// Compares and what to do in either case.
+/// A transaction: conditions, and the operations to run when they do or do not hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
     /// All must hold for `success` to run.
     pub compares: Vec<Compare>,
-    /// Runs where all compares hold.
+    /// Runs if all compares hold.
     pub success: Vec<Op>,
     /// Runs otherwise.
     pub failure: Vec<Op>,
 }
 
 impl Txn {
-    /// Steps without a condition.
+    /// Creates an unconditional transaction.
     #[must_use]
     pub fn of(steps: impl Into<Vec<Op>>) -> Self {
         Self { success: steps.into(), ..Self::default() }
     }
 
-    /// Whether `is` holds for a step of either branch, at any depth.
+    /// Returns whether the predicate `is` holds for any operation of either branch, at any depth.
     pub fn any(&self, is: &mut impl FnMut(&Op) -> bool) -> bool {
         self.success.iter().chain(&self.failure).any(|op| match op {
             Op::Txn(inner) => inner.any(is),
@@ -199,7 +199,7 @@ impl Txn {
         })
     }
 
-    /// Whether it changes nothing, however its compares end.
+    /// Returns whether both branches are read-only.
     #[must_use]
     pub fn only_reads(&self) -> bool {
         !self.any(&mut |op| !matches!(op, Op::Get { .. } | Op::Range(_)))
@@ -217,7 +217,7 @@ pub enum OpResult {
     Get(Option<KeyValue>),
     /// What [`Op::Range`] read, or what [`Op::DeleteRange`] deleted.
     Range(RangeResult),
-    /// Of [`Op::Txn`].
+    /// The result of [`Op::Txn`].
     Txn(TxnResult),
 }
 
@@ -246,13 +246,13 @@ pub enum EventKind {
 pub struct Event {
     /// Put or delete.
     pub kind: EventKind,
-    /// The state after; for a delete the key, the delete's revision and an empty value.
+    /// The state after the change. For a delete: the key, the revision of the delete and an empty value.
     pub kv: KeyValue,
-    /// The state before, where there was one.
+    /// The previous state, if the key existed.
     pub prev: Option<KeyValue>,
 }
 
-/// All the events of one or more whole revisions, in order, and how far the watch has come.
+/// All events of one or more complete revisions, in order, and the revision that the watch has reached.
 #[derive(Clone, Debug)]
 pub struct WatchBatch {
     /// In revision order; may be empty in a progress notification.
@@ -261,78 +261,78 @@ pub struct WatchBatch {
     pub revision: u64,
 }
 
-/// A watch. `Err` is its last item. Ends without one where the store shuts down.
+/// A watch stream. An `Err` is always the last item. The stream ends without an error when the store shuts down.
 pub type WatchReceiver = mpsc::Receiver<Result<WatchBatch, StoreError>>;
 
-/// Why the store refused.
+/// Errors returned by the store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The revision was compacted. Not retryable: read the current state.
     #[error("required revision {requested} has been compacted; the oldest is {compacted}")]
     Compacted {
-        /// What was asked for.
+        /// The requested revision.
         requested: u64,
-        /// Reads and watches must ask for more than this.
+        /// Reads and watches must request a revision greater than this.
         compacted: u64,
     },
-    /// The revision lies in the future. Not retryable.
+    /// The revision is in the future. Not retryable.
     #[error("required revision {requested} is a future revision; the current one is {current}")]
     Future {
-        /// What was asked for.
+        /// The requested revision.
         requested: u64,
         /// The newest revision.
         current: u64,
     },
-    /// No quorum or no leader. Retryable; a write may have happened.
+    /// There is no quorum or no leader. Retryable; a write may still have been applied.
     #[error("the store has no leader")]
     Unavailable,
-    /// The reader of a watch is too slow. Watch again from the last revision seen.
+    /// The watch's consumer is too slow. Watch again from the last revision seen.
     #[error("the watch fell behind and was closed")]
     SlowWatcher,
-    /// The disk is nearly full. Writes fail until there is room; reads go on, and so does
-    /// [`Store::urgent_txn`] while there is any left. The operator must act.
+    /// The disk is nearly full. Writes fail until space is freed. Reads continue, and so does [`Store::urgent_txn`]
+    /// while any space is left. The operator must act.
     #[error(
-        "database space exceeded: the disk of the store is nearly full, or its quota is reached; \
-         delete objects or free some space, other writes are refused until then"
+        "database space exceeded: the disk of the store is nearly full, or its quota is reached; delete \
+         objects or free some space; other writes are refused until then"
     )]
     NoSpace,
     /// The request can never succeed: an empty or oversized key, an oversized transaction.
     /// Not retryable.
     #[error("{message}")]
     Invalid {
-        /// What is wrong.
+        /// Why the request is invalid.
         message: String,
     },
-    /// A key that was to keep its value or its lease does not exist. Nothing was changed.
+    /// An operation that keeps a key's value or lease found no such key. Nothing was changed.
     #[error("key not found")]
     KeyNotFound,
-    /// There is no such lease, or it has ended. Nothing was changed.
+    /// The lease does not exist or has expired. Nothing was changed.
     #[error("requested lease not found")]
     LeaseNotFound,
-    /// A lease has that id already.
+    /// A lease with that ID already exists.
     #[error("lease already exists")]
     LeaseExists,
     /// A stored value cannot be decrypted. The operator must act.
     #[error("{message}")]
     Undecryptable {
-        /// Which value, and what to do.
+        /// Names the value and the remedy.
         message: String,
     },
     /// The store has stopped after corruption or an I/O error. The operator must act.
     #[error("the store has stopped: {message}")]
     Poisoned {
-        /// What happened.
+        /// The cause.
         message: String,
     },
 }
 
-/// MVCC key-value store.
+/// An MVCC key-value store.
 ///
-/// Obligations: a write is acknowledged only when a quorum has it on disk; revisions grow by one
-/// for every transaction that writes; all events of one revision reach a watch together.
+/// Implementations must guarantee that a write is acknowledged only when a quorum has it on disk, that the revision
+/// grows by one for every transaction that writes, and that all events of one revision reach a watch together.
 #[async_trait]
 pub trait Store: Send + Sync + 'static {
-    /// Reads a range; linearizable unless it says `serializable`.
+    /// Reads a range. The read is linearizable unless `serializable` is set.
     async fn range(&self, range: Range) -> Result<RangeResult, StoreError>;
 
     /// [`Store::range`], but a value that cannot be decrypted is returned as it is stored and does not fail the read.
@@ -340,31 +340,30 @@ pub trait Store: Send + Sync + 'static {
         self.range(range).await
     }
 
-    /// Runs a transaction. Not cancel-safe: a cancelled one may have happened.
+    /// Runs a transaction. Not cancel-safe: a cancelled transaction may still be applied.
     async fn txn(&self, txn: Txn) -> Result<TxnResult, StoreError>;
 
-    /// [`Store::txn`] for the few writes that must pass while the disk has little room: those that
-    /// lead to deletions, and those that a cluster lives by. They may end the history of all keys.
+    /// Like [`Store::txn`], for the few writes that must succeed while disk space is low: those that lead to deletions,
+    /// and those that keep the cluster running. They may compact the history of all keys.
     async fn urgent_txn(&self, txn: Txn) -> Result<TxnResult, StoreError> {
         self.txn(txn).await
     }
 
-    /// Watches keys from `start` to `end` (exclusive; empty for one key): every event with a
-    /// revision greater than `after`. Progress notifications keep the revision moving where
-    /// other keys change.
+    /// Watches the keys from `start` to `end` (exclusive; empty for a single key), delivering every event with a
+    /// revision greater than `after`. Progress notifications advance the revision when only other keys change.
     async fn watch(&self, start: Bytes, end: Bytes, after: u64) -> Result<WatchReceiver, StoreError>;
 
-    /// The newest revision applied here.
+    /// Returns the newest revision applied on this member.
     fn revision(&self) -> u64;
 
-    /// The newest revision known to be committed: a linearizable read must wait for this one.
+    /// Returns the newest revision known to be committed. A linearizable read must wait for this revision.
     async fn read_index(&self) -> Result<u64, StoreError>;
 
-    /// Forgets superseded states up to `revision`.
+    /// Discards superseded versions up to `revision`.
     async fn compact(&self, revision: u64) -> Result<(), StoreError>;
 
-    /// Asks for a progress notification on every watch that has not yet learnt of the newest
-    /// revision, now instead of within a fraction of a second. A reader that waits until its cache
-    /// has come to [`Store::read_index`] calls this. Never blocks.
+    /// Requests an immediate progress notification on every watch that is behind the newest revision; otherwise it is
+    /// sent within a fraction of a second. Called by readers that wait for their cache to reach [`Store::read_index`].
+    /// Never blocks.
     fn request_progress(&self) {}
 }

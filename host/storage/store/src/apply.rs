@@ -1,8 +1,7 @@
-//! The state machine: a batch of requests and the tables before give the writes, the results and
-//! the events.
+//! The state machine: computes writes, results and events from a batch of requests and the current tables.
 //!
-//! Pure: no clock, randomness, environment or hash order takes part, so the same log gives the same
-//! tables, byte for byte, on every member.
+//! It is pure: it uses no clock, randomness, environment or hash order, so the same log produces the same tables, byte
+//! for byte, on every member.
 
 use crate::api::{
     Detail, Event, EventKind, KeyValue, Op, OpResult, Range, RangeResult, StoreError, Txn, TxnResult,
@@ -18,13 +17,13 @@ use crate::tables::{change_key, decode_current, encode_current, encode_old, old_
 use bytes::Bytes;
 use std::collections::HashMap;
 
-/// Result of one request. One that is refused has changed nothing; one that is no transaction has no results.
+/// The result of one request. A rejected request changes nothing. Only transactions have per-operation results.
 pub type Outcome = Result<TxnResult, StoreError>;
 
-/// What a batch does.
+/// The effects of a batch.
 #[derive(Debug)]
 pub struct Applied {
-    /// The counters after.
+    /// The counters after the batch.
     pub counters: Counters,
     /// To be written in one atomic step. A key occurs at most once per table.
     pub writes: Vec<Write>,
@@ -32,7 +31,7 @@ pub struct Applied {
     pub outcomes: Vec<Outcome>,
     /// In revision order.
     pub events: Vec<Event>,
-    /// In order.
+    /// Lease changes, in order.
     pub leases: Vec<LeaseChange>,
 }
 
@@ -41,15 +40,15 @@ struct Batch<'a> {
     counters: Counters,
     events: Vec<Event>,
     leases: Vec<LeaseChange>,
-    /// The writes of the request at hand, in order.
+    /// The writes of the current request, in order.
     touched: Vec<Touched>,
 }
 
-/// Applies a batch. The caller must make `writes` durable, atomically, before it acknowledges
-/// anything or applies the next batch.
+/// Applies a batch. The caller must make `writes` durable, atomically, before it acknowledges anything or applies the
+/// next batch.
 ///
 /// # Errors
-/// [`TableError`]: the store must stop, since this member cannot follow the log.
+/// On [`TableError`] the store must stop, because this member cannot follow the log.
 pub fn apply(tables: &dyn Tables, counters: Counters, requests: Vec<Request>) -> Result<Applied, TableError> {
     let (events, leases, touched) = Default::default();
     let mut batch = Batch { tables: Overlay::new(tables), counters, events, leases, touched };
@@ -68,8 +67,8 @@ pub fn apply(tables: &dyn Tables, counters: Counters, requests: Vec<Request>) ->
         });
     }
     let Batch { tables, counters: after, events, leases, .. } = batch;
-    // What the same batch compacts is never written: a deletion that comes with a compaction needs no
-    // room for what it deletes.
+    // History that the same batch compacts is never written, so a deletion combined with a compaction needs no space
+    // for the deleted values.
     let mut writes = tables.into_writes(after.compacted);
     if after != counters {
         writes.push(after.write());
@@ -82,8 +81,8 @@ impl Batch<'_> {
         self.tables.get(Table::Current, key)?.map(|record| decode_current(key.clone(), &record)).transpose()
     }
 
-    /// The counters as the request at hand sees them: it has a revision once it has written.
-    fn so_far(&self) -> Counters {
+    /// Returns the counters as the current request sees them: its revision counts once it has written something.
+    fn current_counters(&self) -> Counters {
         Counters { revision: self.counters.revision + u64::from(!self.touched.is_empty()), ..self.counters }
     }
 
@@ -109,11 +108,13 @@ impl Batch<'_> {
         for step in plan.steps {
             results.push(match step {
                 Step::Do(op) => self.op(op)?,
-                Step::Read(past) => OpResult::Range(RangeResult { revision: self.so_far().revision, ..past }),
+                Step::Read(past) => {
+                    OpResult::Range(RangeResult { revision: self.current_counters().revision, ..past })
+                }
                 Step::Within(plan) => OpResult::Txn(self.run(plan)?),
             });
         }
-        Ok(TxnResult { succeeded: plan.succeeded, revision: self.so_far().revision, results })
+        Ok(TxnResult { succeeded: plan.succeeded, revision: self.current_counters().revision, results })
     }
 
     fn op(&mut self, op: Op) -> Result<OpResult, ReadError> {
@@ -128,7 +129,7 @@ impl Batch<'_> {
             Op::Get { key } => OpResult::Get(self.get(&key)?),
             Op::DeleteRange { span, detail } => {
                 let RangeResult { kvs: all, count, .. } =
-                    range(&self.tables, self.so_far(), &Range::from(span))?;
+                    range(&self.tables, self.current_counters(), &Range::from(span))?;
                 let kvs = match detail {
                     Detail::Values => all.clone(),
                     Detail::Keys => {
@@ -137,11 +138,16 @@ impl Batch<'_> {
                     Detail::Count => Vec::new(),
                 };
                 all.into_iter().for_each(|kv| self.set(Some(kv), None));
-                OpResult::Range(RangeResult { kvs, more: false, count, revision: self.so_far().revision })
+                OpResult::Range(RangeResult {
+                    kvs,
+                    more: false,
+                    count,
+                    revision: self.current_counters().revision,
+                })
             }
-            Op::Range(read) => OpResult::Range(range(&self.tables, self.so_far(), &read)?),
-            // A plan has it as a step of its own.
-            Op::Txn(txn) => OpResult::Txn(self.run(plan(&self.tables, self.so_far(), txn)?)?),
+            Op::Range(read) => OpResult::Range(range(&self.tables, self.current_counters(), &read)?),
+            // Not normally reached: a plan represents a nested transaction as a separate step.
+            Op::Txn(txn) => OpResult::Txn(self.run(plan(&self.tables, self.current_counters(), txn)?)?),
         })
     }
 
@@ -165,26 +171,26 @@ impl Batch<'_> {
         Ok(kv)
     }
 
-    /// Makes a revision of what the request at hand has written: one change and one event for each key.
+    /// Turns the current request's writes into a revision, with one change and one event per key.
     fn end_revision(&mut self) {
-        self.counters = self.so_far();
+        self.counters = self.current_counters();
         let revision = self.counters.revision;
-        for (number, (prev, now)) in (0..).zip(once_each(std::mem::take(&mut self.touched))) {
+        for (number, (prev, now)) in (0..).zip(coalesce(std::mem::take(&mut self.touched))) {
             let (kind, kv) = match (now, &prev) {
                 (Some(kv), _) => (EventKind::Put, kv),
                 (None, Some(prev)) => {
                     let key = prev.key.clone();
                     (EventKind::Delete, KeyValue { key, mod_revision: revision, ..KeyValue::default() })
                 }
-                // Created and deleted within the transaction: nobody will ever see it.
+                // Created and deleted within the transaction, so the key is never visible.
                 (None, None) => continue,
             };
             let previous = prev.as_ref().map_or(0, |prev| prev.mod_revision);
             let change = Change { revision, kind, previous, key: &kv.key }.encode();
-            self.tables.write_past(revision, (Table::Changes, change_key(revision, number), Some(change)));
+            self.tables.write_history(revision, (Table::Changes, change_key(revision, number), Some(change)));
             if let Some(prev) = &prev {
                 let old = (Table::Old, old_key(&kv.key, previous), Some(encode_old(prev, revision)));
-                self.tables.write_past(revision, old);
+                self.tables.write_history(revision, old);
             }
             self.events.push(Event { kind, kv, prev });
         }
@@ -226,11 +232,11 @@ impl Batch<'_> {
     }
 }
 
-/// The state of a key before a write, and after.
+/// The state of a key before and after a write.
 type Touched = (Option<KeyValue>, Option<KeyValue>);
 
-/// For each key its first state and its last one, in the order of first writes.
-fn once_each(touched: Vec<Touched>) -> Vec<Touched> {
+/// Returns the first and last state of each key, in the order of first writes.
+fn coalesce(touched: Vec<Touched>) -> Vec<Touched> {
     if touched.len() < 2 {
         return touched;
     }
@@ -256,9 +262,9 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// Members cut their logs into other batches.
+        /// Different members split the same log into different batches.
         #[test]
-        fn batches_change_nothing(requests in prop::collection::vec(crate::arbitrary::request(), 1..20)) {
+        fn batching_does_not_change_the_result(requests in prop::collection::vec(crate::arbitrary::request(), 1..20)) {
             let (mut whole, mut single) = (MemoryTables::default(), MemoryTables::default());
             let at_once = apply(&whole, Counters::default(), requests.clone()).unwrap();
             whole.write(at_once.writes);
@@ -283,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deletion_that_comes_with_a_compaction_writes_nothing_large() {
+    fn deletion_combined_with_compaction_writes_nothing_large() {
         let put = |key: &'static str| Op::Put { key: key.into(), value: vec![b'v'; 10_000].into() };
         let txn = |success| Request::Txn(Txn { success, ..Txn::default() });
         let mut tables = MemoryTables::default();

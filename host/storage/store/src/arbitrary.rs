@@ -1,4 +1,4 @@
-//! Random requests over a few keys and leases, so that they meet.
+//! Generates random requests over a few keys and leases, so that the requests conflict.
 
 use crate::{Compare, Detail, Lease, Op, Operand, Range, Relation, Request, Span, Txn};
 use bytes::Bytes;

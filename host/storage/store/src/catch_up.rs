@@ -1,4 +1,4 @@
-//! Starts watches: live at once where the hub's window reaches back far enough, else from the
+//! Starts watches. A watch goes live immediately if the hub's window reaches back far enough. Otherwise it replays the
 //! history until it does.
 
 use crate::api::{StoreError, WatchBatch, WatchReceiver};
@@ -10,22 +10,22 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Changes read from the history in one step.
+/// Number of changes read from the history in one step.
 const STEP: usize = 2048;
 
-/// Steps after which a watch that still is not live is given up: the store is written faster than
-/// this reader reads.
-const MAX_STEPS_WITHOUT_GAIN: u32 = 64;
+/// Number of steps without progress after which a watch is closed, because the store is written faster than the
+/// consumer reads.
+const MAX_STEPS_WITHOUT_PROGRESS: u32 = 64;
 
 /// Reads the history; see [`crate::history`].
 #[async_trait]
 pub trait ReadHistory: Send + Sync + 'static {
-    /// Events of `span` after a revision, about `max` changes at a time.
+    /// Returns the events of `span` after a revision, about `max` changes at a time.
     async fn history(&self, span: &Span, after: u64, max: usize) -> Result<History, StoreError>;
 }
 
-/// Starts a watch of `span` after revision `after`, which the caller has checked against the
-/// counters. A catch-up runs on `tracker` until it is done or `cancel`.
+/// Starts a watch of `span` after revision `after`, which the caller has checked against the counters. If the watch
+/// must catch up, a task runs on `tracker` until it has done so or `cancel` fires.
 pub fn start_watch(
     hub: &Arc<Hub>,
     history: &Arc<impl ReadHistory>,
@@ -79,7 +79,7 @@ async fn catch_up(
                 distance = distance.min(left);
             }
         }
-        if stuck > MAX_STEPS_WITHOUT_GAIN {
+        if stuck > MAX_STEPS_WITHOUT_PROGRESS {
             let _ = tx.send(Err(StoreError::SlowWatcher)).await;
             return;
         }

@@ -1,44 +1,44 @@
-//! The binary encoding of everything that goes to disk or over the Raft wire.
+//! The binary encoding of all data on disk and in Raft messages.
 //!
-//! Integers are LEB128 varints, byte strings carry their length, every record opens with a version
-//! byte. A decoder returns an error on any input that no encoder wrote; it never panics and never
-//! allocates more than its input is long.
+//! Integers are LEB128 varints, byte strings are length-prefixed, and every record starts with a version byte. A
+//! decoder returns an error for any input that no encoder could have written. It never panics and never allocates more
+//! than the length of its input.
 
 use bytes::Bytes;
 
-/// Why bytes are not a record. Not retryable: the data is corrupt or of a later version.
+/// A record cannot be decoded. Not retryable: the data is corrupt or was written by a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The record ends too early.
     #[error("the record is truncated")]
     Truncated,
-    /// A later version of the program wrote it.
+    /// A newer version of Orlop wrote the record.
     #[error("unknown record version {found}")]
     Version {
         /// The version byte.
         found: u8,
     },
-    /// A tag that no version of the program writes.
+    /// The record contains an unknown tag.
     #[error("unknown tag {found} in {record}")]
     Tag {
-        /// Which record.
+        /// The type of the record.
         record: &'static str,
         /// The tag.
         found: u8,
     },
-    /// An integer of more than 64 bits, or one that does not fit where it stands.
+    /// An integer has more than 64 bits or does not fit its field.
     #[error("an integer is out of range")]
     Integer,
-    /// Transactions within each other, deeper than any that is accepted.
+    /// Transactions are nested more deeply than allowed.
     #[error("the record is nested too deeply")]
     Depth,
     /// Text that is not UTF-8.
     #[error("text is not UTF-8")]
     Text,
     /// Bytes after the end of the record.
-    #[error("the record has {extra} bytes too many")]
+    #[error("the record has {extra} trailing bytes")]
     Trailing {
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
 }
@@ -50,19 +50,19 @@ pub struct Encoder {
 }
 
 impl Encoder {
-    /// An empty record with room for `capacity` bytes.
+    /// Creates an empty record with space for `capacity` bytes.
     #[must_use]
     pub fn with_capacity(capacity: usize) -> Self {
         Self { buf: Vec::with_capacity(capacity) }
     }
 
-    /// One byte.
+    /// Writes one byte.
     pub fn u8(&mut self, v: u8) -> &mut Self {
         self.buf.push(v);
         self
     }
 
-    /// A varint.
+    /// Writes a varint.
     pub fn varint(&mut self, mut v: u64) -> &mut Self {
         while v >= 0x80 {
             self.buf.push((v as u8) | 0x80);
@@ -72,42 +72,42 @@ impl Encoder {
         self
     }
 
-    /// A signed number, as the varint of its bits.
+    /// Writes a signed number as the varint of its bits.
     pub fn signed(&mut self, v: i64) -> &mut Self {
         self.varint(v.cast_unsigned())
     }
 
-    /// One byte, 0 or 1.
+    /// Writes a Boolean as one byte, 0 or 1.
     pub fn flag(&mut self, v: bool) -> &mut Self {
         self.u8(v.into())
     }
 
-    /// Length and bytes.
+    /// Writes length-prefixed bytes.
     pub fn bytes(&mut self, v: &[u8]) -> &mut Self {
         self.varint(v.len() as u64);
         self.buf.extend_from_slice(v);
         self
     }
 
-    /// Bytes without a length: only as the last field.
+    /// Writes bytes without a length. Only valid as the last field.
     pub fn rest(&mut self, v: &[u8]) -> &mut Self {
         self.buf.extend_from_slice(v);
         self
     }
 
-    /// Length so far.
+    /// Returns the number of bytes written so far.
     #[must_use]
     pub fn len(&self) -> usize {
         self.buf.len()
     }
 
-    /// Whether nothing was written.
+    /// Returns whether nothing has been written.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.buf.is_empty()
     }
 
-    /// The record.
+    /// Returns the encoded record.
     #[must_use]
     pub fn finish(self) -> Vec<u8> {
         self.buf
@@ -127,10 +127,10 @@ impl<'a> Decoder<'a> {
         Self { buf }
     }
 
-    /// Reads the version byte that opens a record and checks that it is `known`.
+    /// Reads the leading version byte of a record and checks that it equals `known`.
     ///
     /// # Errors
-    /// [`DecodeError::Version`] where it is another.
+    /// [`DecodeError::Version`] if it differs.
     pub fn version(buf: &'a [u8], known: u8) -> Result<Self, DecodeError> {
         let mut d = Self::new(buf);
         match d.u8()? {
@@ -139,7 +139,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`]
@@ -149,7 +149,7 @@ impl<'a> Decoder<'a> {
         Ok(*first)
     }
 
-    /// A varint.
+    /// Reads a varint.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::Integer`]
@@ -163,22 +163,22 @@ impl<'a> Decoder<'a> {
             }
             v |= bits << shift;
             if byte & 0x80 == 0 {
-                // One value, one encoding: the state must be the same byte for byte.
+                // Each value has exactly one encoding, because the state must be identical byte for byte.
                 return if byte == 0 && shift > 0 { Err(DecodeError::Integer) } else { Ok(v) };
             }
         }
         Err(DecodeError::Integer)
     }
 
-    /// A signed number.
+    /// Reads a signed number.
     ///
     /// # Errors
-    /// As [`Decoder::varint`].
+    /// See [`Decoder::varint`].
     pub fn signed(&mut self) -> Result<i64, DecodeError> {
         self.varint().map(u64::cast_signed)
     }
 
-    /// One byte, 0 or 1.
+    /// Reads a Boolean: one byte, 0 or 1.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::Tag`]
@@ -186,7 +186,7 @@ impl<'a> Decoder<'a> {
         self.one_of("flag", &[false, true])
     }
 
-    /// One byte that is a place in `all`.
+    /// Reads one byte as an index into `all`.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::Tag`]
@@ -195,10 +195,10 @@ impl<'a> Decoder<'a> {
         all.get(usize::from(found)).copied().ok_or(DecodeError::Tag { record, found })
     }
 
-    /// A number, and so many of what `read` reads.
+    /// Reads a count, then calls `read` that many times.
     ///
     /// # Errors
-    /// As [`Decoder::length`], and what `read` returns.
+    /// Those of [`Decoder::length`] and of `read`.
     pub fn list<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, DecodeError>,
@@ -211,16 +211,16 @@ impl<'a> Decoder<'a> {
         Ok(all)
     }
 
-    /// A varint that counts or measures something that is still to come.
+    /// Reads a varint that gives the count or length of the data that follows.
     ///
     /// # Errors
-    /// [`DecodeError::Truncated`] where it is larger than the rest of the input.
+    /// [`DecodeError::Truncated`] if it exceeds the remaining input.
     pub fn length(&mut self) -> Result<usize, DecodeError> {
         let n = usize::try_from(self.varint()?).map_err(|_| DecodeError::Integer)?;
         if n > self.buf.len() { Err(DecodeError::Truncated) } else { Ok(n) }
     }
 
-    /// Length and bytes.
+    /// Reads length-prefixed bytes.
     ///
     /// # Errors
     /// [`DecodeError::Truncated`], [`DecodeError::Integer`]
@@ -231,23 +231,23 @@ impl<'a> Decoder<'a> {
         Ok(head)
     }
 
-    /// Length and bytes, copied: what is kept must not pin the buffer that it came in.
+    /// Reads and copies length-prefixed bytes, so that a long-lived value does not keep the input buffer alive.
     ///
     /// # Errors
-    /// As [`Decoder::bytes`].
+    /// See [`Decoder::bytes`].
     pub fn owned(&mut self) -> Result<Bytes, DecodeError> {
         self.bytes().map(Bytes::copy_from_slice)
     }
 
-    /// Length and text.
+    /// Reads a length-prefixed string.
     ///
     /// # Errors
-    /// As [`Decoder::bytes`], and [`DecodeError::Text`].
+    /// Those of [`Decoder::bytes`], and [`DecodeError::Text`].
     pub fn text(&mut self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::Text)
     }
 
-    /// Everything that is left.
+    /// Returns the remaining input.
     #[must_use]
     pub const fn rest(self) -> &'a [u8] {
         self.buf

@@ -1,7 +1,7 @@
-//! Commands: what a log entry asks of the state machine.
+//! The commands that a log entry carries to the state machine.
 //!
-//! One entry carries a batch of requests, so that many writers share one append and one
-//! `fdatasync`. Version 1 of the encoding; see `codec`.
+//! One entry carries a batch of requests, so that many writers share one append and one `fdatasync`. This is version 1
+//! of the encoding; see `codec`.
 
 use crate::api::{Compare, Detail, Op, Operand, Range, Relation, Txn};
 use crate::codec::{DecodeError, Decoder, Encoder};
@@ -26,7 +26,7 @@ const OP_RANGE: u8 = 6;
 const OP_TXN: u8 = 7;
 const DETAILS: [Detail; 3] = [Detail::Values, Detail::Keys, Detail::Count];
 
-/// The revision of a compaction that forgets the whole past, whatever the newest revision is.
+/// A compaction revision that discards all history, whatever the newest revision is.
 pub const NEWEST: u64 = u64::MAX;
 
 /// One request of a batch.
@@ -34,24 +34,24 @@ pub const NEWEST: u64 = u64::MAX;
 pub enum Request {
     /// Runs a transaction.
     Txn(Txn),
-    /// Forgets superseded states up to a revision.
+    /// Discards superseded versions up to a revision.
     Compact {
         /// The revision, or [`NEWEST`].
         revision: u64,
     },
-    /// Makes a lease.
+    /// Creates a lease.
     Grant(Lease),
-    /// Ends a lease, and deletes its keys in one revision.
+    /// Revokes a lease and deletes its keys in one revision.
     Revoke {
         /// The lease.
         id: LeaseId,
-        /// Only where it has this [`Lease::nonce`].
+        /// If set, the lease is revoked only if it has this [`Lease::nonce`].
         nonce: Option<u64>,
     },
 }
 
 impl Request {
-    /// Whether it may take more room than it frees.
+    /// Returns whether the request may use more disk space than it frees.
     #[must_use]
     pub fn adds(&self) -> bool {
         match self {
@@ -83,7 +83,7 @@ pub fn encode_batch(requests: &[Request]) -> Vec<u8> {
     e.finish()
 }
 
-/// Roughly how long a request is in a batch, in bytes.
+/// Estimates the encoded size of a request, in bytes.
 #[must_use]
 pub fn size_hint(request: &Request) -> usize {
     match request {
@@ -150,7 +150,7 @@ fn put_op<'e>(e: &'e mut Encoder, op: &Op) -> &'e mut Encoder {
 /// Decodes a batch. Keys and values are copied out of `buf`.
 ///
 /// # Errors
-/// [`DecodeError`] where `buf` is not what [`encode_batch`] writes.
+/// [`DecodeError`] if `buf` was not written by [`encode_batch`].
 pub fn decode_batch(buf: &[u8]) -> Result<Vec<Request>, DecodeError> {
     let mut d = Decoder::version(buf, VERSION)?;
     let requests = d.list(|d| {
@@ -232,7 +232,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn batches_survive_the_round_trip_and_no_part_of_one_is_one(requests in vec(request(), 0..5)) {
+        fn batches_round_trip_and_truncated_batches_are_rejected(requests in vec(request(), 0..5)) {
             let record = encode_batch(&requests);
             prop_assert_eq!(decode_batch(&record).unwrap(), requests);
             for end in 0..record.len() {
@@ -241,7 +241,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_decoded_has_one_encoding(requests in vec(request(), 1..3), at: prop::sample::Index, byte: u8) {
+        fn decoded_batches_have_a_unique_encoding(requests in vec(request(), 1..3), at: prop::sample::Index, byte: u8) {
             let mut record = encode_batch(&requests);
             *at.get_mut(&mut record) = byte;
             if let Ok(requests) = decode_batch(&record) {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn depth_has_a_bound() {
+    fn nesting_depth_is_limited() {
         let record = [&b"\x01\x01\x01"[..], &b"\0\x01\x07".repeat(100_000)].concat();
         assert_eq!(decode_batch(&record), Err(DecodeError::Depth));
     }

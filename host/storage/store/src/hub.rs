@@ -1,12 +1,11 @@
-//! Fan-out of events to watches.
+//! Fans events out to watches.
 //!
-//! A watch is live (in a group of watches of the same keys) or catching up from the history; it
-//! joins where the hub's window of recent events begins at or before the watch's place, under the
-//! lock under which events are published, so nothing is lost or sent twice.
+//! A watch is either live (in a group of watches of the same keys) or catching up from the history. It goes live once
+//! the hub's window of recent events covers its position. That happens under the same lock as publishing, so no event
+//! is lost or sent twice.
 //!
-//! An event costs its own groups only: groups of one key and groups of a prefix are found by hash.
-//! Watches of other keys learn that the revision moved by progress notifications, sent for many
-//! revisions at once.
+//! An event only touches the groups that match it: single-key and prefix groups are found by hash. Other watches learn
+//! of new revisions through progress notifications, each of which covers many revisions.
 
 use crate::api::{Event, StoreError, WatchBatch};
 use crate::read::Span;
@@ -18,23 +17,23 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
-/// Batches that wait for a slow reader before its watch is closed.
+/// Number of batches buffered for a slow consumer before its watch is closed.
 pub const WATCH_BUFFER: usize = 1024;
 
-/// Most events in the window of recent events.
+/// Maximum number of events in the window of recent events.
 const WINDOW_EVENTS: usize = 8192;
 
-/// Most bytes of keys and values in the window of recent events.
+/// Maximum total size of keys and values in the window of recent events, in bytes.
 const WINDOW_BYTES: usize = 4 << 20;
 
-/// How long other watches may wait to learn of a new revision.
+/// Maximum delay before unaffected watches are notified of a new revision.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 type Sender = mpsc::Sender<Result<WatchBatch, StoreError>>;
 
 struct Watcher {
     tx: Sender,
-    /// The revision that the reader knows of, once it has read all that was sent.
+    /// The last revision sent to the consumer.
     sent: u64,
 }
 
@@ -65,7 +64,7 @@ struct State {
     closed: Option<Option<String>>,
 }
 
-/// The hub. One per store.
+/// Distributes events to watches. Each store has one.
 pub struct Hub {
     state: Mutex<State>,
     nothing: Arc<[Event]>,
@@ -103,19 +102,19 @@ impl Routes {
     }
 }
 
-/// What [`Hub::join`] did.
+/// The result of [`Hub::join`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Joined {
     /// The watch is live.
     Live,
-    /// The events up to this revision must come from the history first.
+    /// The events up to this revision must first be read from the history.
     History(u64),
-    /// The reader is gone, too slow, or the hub is closed.
+    /// The consumer is gone or too slow, or the hub is closed.
     Ended,
 }
 
 impl Hub {
-    /// A hub of a store at `revision`.
+    /// Creates the hub of a store that is at `revision`.
     #[must_use]
     pub fn new(revision: u64) -> Self {
         let state = State {
@@ -133,7 +132,7 @@ impl Hub {
         Self { state: Mutex::new(state), nothing: Arc::from([]), progress: Notify::new() }
     }
 
-    /// Publishes the events of whole revisions, the last of which is `revision`. In revision order.
+    /// Publishes the events of complete revisions up to `revision`. Must be called in revision order.
     pub fn publish(&self, events: Vec<Event>, revision: u64) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -181,12 +180,12 @@ impl Hub {
         }
     }
 
-    /// Makes a watch of `span` live that has seen everything up to `after`.
+    /// Tries to add a live watch of `span` that has seen all events up to `after`.
     pub fn join(&self, span: &Span, after: u64, tx: &Sender) -> Joined {
         let mut state = self.state.lock();
         if let Some(reason) = &state.closed {
             if let Some(message) = reason {
-                // The reader learns the reason where there is room; else it sees the end.
+                // The consumer receives the error if its buffer has space. Otherwise the stream just ends.
                 let _ = tx.try_send(Err(StoreError::Poisoned { message: message.clone() }));
             }
             return Joined::Ended;
@@ -214,7 +213,7 @@ impl Hub {
         Joined::Live
     }
 
-    /// Tells every watch that has not heard of the newest revision about it.
+    /// Sends a progress notification to every watch that is behind the newest revision.
     pub fn send_progress(&self) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -226,7 +225,7 @@ impl Hub {
                 if watcher.tx.is_closed() {
                     return false;
                 }
-                // A reader with a full buffer has other things to learn first.
+                // Skip consumers with a backlog: they have events to process first.
                 if watcher.sent < batch.revision && watcher.tx.capacity() > WATCH_BUFFER / 2 {
                     return deliver(watcher, &batch);
                 }
@@ -257,8 +256,8 @@ impl Hub {
         }
     }
 
-    /// Begins anew at `revision`, as after a snapshot from another member: every watch ends with
-    /// `SlowWatcher` and must be made again.
+    /// Restarts at `revision`, for example after installing a snapshot from another member. Every watch ends with
+    /// `SlowWatcher` and must be recreated.
     pub fn reset(&self, revision: u64) {
         let mut state = self.state.lock();
         state.revision = revision;
@@ -268,7 +267,7 @@ impl Hub {
         state.end_all(|| StoreError::SlowWatcher);
     }
 
-    /// Ends all watches: with `Poisoned` where there is a reason, else without an error.
+    /// Ends all watches, with `Poisoned` if a reason is given and without an error otherwise.
     pub fn close(&self, reason: Option<String>) {
         let mut state = self.state.lock();
         if let Some(message) = &reason {
@@ -281,14 +280,14 @@ impl Hub {
         state.closed.get_or_insert(reason);
     }
 
-    /// Number of live watches.
+    /// Returns the number of live watches.
     #[must_use]
     pub fn watchers(&self) -> usize {
         self.state.lock().groups.values().map(|g| g.watchers.len()).sum()
     }
 }
 
-/// Sends, keeping the last place of the buffer for an error. `false` where the watch has ended.
+/// Sends a batch, reserving the last slot of the buffer for an error. Returns `false` if the watch has ended.
 fn deliver(watcher: &mut Watcher, batch: &WatchBatch) -> bool {
     if watcher.tx.capacity() <= 1 {
         let _ = watcher.tx.try_send(Err(StoreError::SlowWatcher));
@@ -308,7 +307,7 @@ fn deliver(watcher: &mut Watcher, batch: &WatchBatch) -> bool {
 }
 
 impl State {
-    /// Cuts whole revisions only: a watch joins after a revision, never within one.
+    /// Drops only complete revisions, because a watch joins after a revision, never within one.
     fn trim_window(&mut self) {
         while self.window.len() > WINDOW_EVENTS || self.window_bytes > WINDOW_BYTES {
             let Some(first) = self.window.front().map(|e| e.kv.mod_revision) else { break };
@@ -366,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_nobody_reads_is_closed() {
+    fn unread_watch_is_closed() {
         let (hub, (tx, mut rx)) = (Hub::new(0), mpsc::channel(WATCH_BUFFER));
         hub.join(&Span::all(), 0, &tx);
         (1..=WATCH_BUFFER as u64).for_each(|revision| hub.publish(vec![event(revision)], revision));
@@ -378,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_is_ahead_of_the_hub_hears_nothing_twice() {
+    fn watch_ahead_of_the_hub_receives_no_duplicates() {
         let (hub, (tx, mut rx)) = (Hub::new(0), mpsc::channel(WATCH_BUFFER));
         assert_eq!(hub.join(&Span::all(), 2, &tx), Joined::Live);
         hub.publish(vec![event(1)], 1);

@@ -1,5 +1,5 @@
-//! Leases as the state machine has them: that they exist, and which keys they hold. When one ends is the
-//! [`crate::Lessor`]'s affair, since that takes a clock.
+//! The state machine's view of leases: which leases exist and which keys are attached to them. Expiry needs a
+//! clock, so [`crate::Lessor`] handles it.
 //!
 //! | key in `Meta` | record |
 //! |---|---|
@@ -16,26 +16,26 @@ const VERSION: u8 = 1;
 const LEASE: &[u8] = b"lease/";
 const LEASED: &[u8] = b"leased/";
 
-/// Id of a lease; 0 stands for none.
+/// The ID of a lease; 0 means no lease.
 pub type LeaseId = i64;
 
 /// A lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lease {
-    /// Its id.
+    /// The lease's ID.
     pub id: LeaseId,
-    /// Seconds for which it lasts after each renewal.
+    /// Time to live after each renewal, in seconds.
     pub ttl: u64,
-    /// Tells it from an earlier lease with the same id, whose expiry may still be on its way.
+    /// Distinguishes the lease from an earlier one with the same ID, whose revocation may still be in flight.
     pub nonce: u64,
 }
 
 /// What happened to a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseChange {
-    /// It begins.
+    /// The lease was granted.
     Granted(Lease),
-    /// It has ended.
+    /// The lease expired or was revoked.
     Revoked(LeaseId),
 }
 
@@ -59,7 +59,7 @@ impl Lease {
         tables.get(Table::Meta, &key)?.map(|record| Self::decode(&key, &record)).transpose()
     }
 
-    /// All that there are.
+    /// Loads all leases.
     ///
     /// # Errors
     /// [`TableError`]
@@ -83,14 +83,14 @@ impl Lease {
     }
 }
 
-/// What is written where a key goes from one lease to another.
+/// Returns the writes that move a key from one lease to another.
 pub(crate) fn move_key(key: &[u8], from: LeaseId, to: LeaseId) -> impl Iterator<Item = Write> {
     let both =
         [(from, None), (to, Some(Vec::new()))].into_iter().filter(move |(id, _)| *id != 0 && from != to);
     both.map(|(id, record)| (Table::Meta, place(LEASED, id, key), record))
 }
 
-/// The keys of a lease, in order.
+/// Returns the keys attached to a lease, in order.
 ///
 /// # Errors
 /// [`TableError`]

@@ -1,37 +1,37 @@
-//! When leases end. Each member knows all leases, but only the leader's deadlines count: renewals go to it and
-//! are in no log, so a new leader gives each lease its whole time again. A lease may end late, never early.
+//! Lease expiry. Every member knows all leases, but only the leader's deadlines apply. Renewals go to the leader and
+//! are not logged, so a new leader resets each lease to its full TTL. A lease may expire late, but never early.
 
 use crate::lease::{Lease, LeaseChange, LeaseId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a lease lasts.
+/// The remaining lifetime of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Remaining {
-    /// From now on.
+    /// Time until the lease expires.
     pub left: Duration,
-    /// Seconds after each renewal.
+    /// Time to live after each renewal, in seconds.
     pub ttl: u64,
 }
 
-/// See the module. It reads no clock.
+/// Tracks lease deadlines. The caller supplies the current time.
 #[derive(Default)]
 pub struct Lessor {
     leases: BTreeMap<LeaseId, (Lease, Instant)>,
     deadlines: BTreeSet<(Instant, LeaseId)>,
-    /// The term of leadership that the deadlines are of.
+    /// The leader term that the deadlines belong to.
     term: Option<u64>,
 }
 
 impl Lessor {
-    /// Knows these leases and no others.
+    /// Replaces all tracked leases.
     pub fn reset(&mut self, leases: Vec<Lease>, now: Instant) {
         *self = Self::default();
         leases.into_iter().for_each(|lease| self.start(lease, now));
     }
 
-    /// Follows the state machine.
+    /// Applies a lease change from the state machine.
     pub fn change(&mut self, change: LeaseChange, now: Instant) {
         match change {
             LeaseChange::Granted(lease) => self.start(lease, now),
@@ -47,13 +47,13 @@ impl Lessor {
 
     fn start(&mut self, lease: Lease, now: Instant) {
         self.forget(lease.id);
-        // No clock has room for every number, and none runs for centuries.
+        // Cap the TTL at several centuries, so that the addition cannot overflow.
         let deadline = now + Duration::from_secs(lease.ttl.min(1 << 34));
         self.leases.insert(lease.id, (lease, deadline));
         self.deadlines.insert((deadline, lease.id));
     }
 
-    /// Called by the leader of `term` before it asks anything.
+    /// The leader of `term` must call this before any query.
     pub fn lead(&mut self, term: u64, now: Instant) {
         if self.term != Some(term) {
             self.reset(self.leases.values().map(|(lease, _)| *lease).collect(), now);
@@ -61,27 +61,27 @@ impl Lessor {
         }
     }
 
-    /// Gives a lease its whole time again, unless it is over.
+    /// Resets a lease to its full TTL, unless it has expired.
     pub fn renew(&mut self, id: LeaseId, now: Instant) -> Option<Remaining> {
         let (lease, _) = *self.leases.get(&id).filter(|(_, deadline)| now < *deadline)?;
         self.start(lease, now);
         self.remaining(id, now)
     }
 
-    /// `None` where there is no such lease.
+    /// Returns `None` if the lease does not exist.
     #[must_use]
     pub fn remaining(&self, id: LeaseId, now: Instant) -> Option<Remaining> {
         let (lease, deadline) = self.leases.get(&id)?;
         Some(Remaining { left: deadline.saturating_duration_since(now), ttl: lease.ttl })
     }
 
-    /// The leases that are over, those first that have been so for longest.
+    /// Returns the expired leases, earliest deadline first.
     pub fn expired(&self, now: Instant) -> impl Iterator<Item = Lease> {
         let over = self.deadlines.iter().take_while(move |(deadline, _)| *deadline <= now);
         over.filter_map(|(_, id)| Some(self.leases.get(id)?.0))
     }
 
-    /// All leases.
+    /// Returns the IDs of all leases.
     pub fn ids(&self) -> impl Iterator<Item = LeaseId> {
         self.leases.keys().copied()
     }
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lease_that_is_over_stays_so_until_another_member_leads() {
+    fn expired_lease_stays_expired_until_the_leader_changes() {
         let (mut lessor, begin) = (Lessor::default(), Instant::now());
         let at = |seconds| begin + Duration::from_secs(seconds);
         let over = |lessor: &Lessor, now| lessor.expired(now).map(|lease| lease.id).collect::<Vec<_>>();

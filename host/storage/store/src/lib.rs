@@ -1,12 +1,11 @@
-//! The store: MVCC with etcd's semantics behind one trait.
+//! An MVCC key-value store with the semantics of the etcd v3 API.
 //!
-//! One revision counter for the whole store; create revision, mod revision and version per key;
-//! transactions with compares; watch from any revision that is not compacted; compaction; leases.
-//! Source of the semantics: the etcd v3 API.
+//! The store has one revision counter. Each key has a create revision, a mod revision and a version. It supports
+//! transactions with compares, watches from any revision that is not compacted, compaction and leases.
 //!
-//! [`Store`] is what the API server sees. The rest is what a backend is made of: commands and their
-//! encoding, the pure [`apply`], reads over [`Tables`], and the [`Hub`] that feeds watches. Where
-//! the tables lie and how commands get an order is the backend's affair.
+//! The API server uses the [`Store`] trait. The rest of the crate provides the building blocks of a backend: commands
+//! and their encoding, the pure [`apply`] function, reads over [`Tables`], and the [`Hub`] that feeds watches. The
+//! backend decides where the tables are stored and how commands are ordered.
 #![forbid(unsafe_code)]
 
 mod api;

@@ -1,21 +1,21 @@
-//! How large a transaction may be.
+//! Size limits for transactions.
 
 use crate::api::{Compare, Op, Operand, StoreError, Txn};
 
-/// Longest key, in bytes. An escaped key and its revision must fit the storage engine's limit.
+/// Maximum key length, in bytes. An escaped key and its revision must fit the storage engine's limit.
 pub const MAX_KEY: usize = 16 * 1024;
 
-/// Largest transaction, in bytes: etcd's default limit of a request is 1.5 MiB; this leaves room
-/// for an object of that size and its compares.
+/// Maximum transaction size, in bytes. etcd's default request limit is 1.5 MiB; this leaves space for an object of that
+/// size and its compares.
 pub const MAX_TXN: usize = 2 * 1024 * 1024;
 
-/// Most steps of a transaction, compares included.
+/// Maximum number of operations in a transaction, including compares.
 pub const MAX_OPS: usize = 4096;
 
-/// Most transactions within each other, the outermost included.
+/// Maximum nesting depth of transactions, including the outermost.
 pub const MAX_DEPTH: usize = 16;
 
-/// What a transaction amounts to.
+/// The measured size of a transaction.
 #[derive(Default)]
 pub(crate) struct Weight {
     pub(crate) steps: usize,
@@ -67,7 +67,7 @@ pub(crate) fn weigh(txn: &Txn) -> Weight {
     weight
 }
 
-/// Checks a transaction before it is proposed. What passes can be applied on every member.
+/// Validates a transaction before it is proposed. A valid transaction can be applied on every member.
 ///
 /// # Errors
 /// [`StoreError::Invalid`]

@@ -1,4 +1,4 @@
-//! A store in memory, for tests: the same state machine, tables and hub as on disk, without a log.
+//! An in-memory store for tests. It uses the same state machine, tables and hub as the on-disk store, without a log.
 
 use crate::api::{Range, RangeResult, Store, StoreError, Txn, TxnResult, WatchReceiver};
 use crate::apply::{Outcome, apply};
@@ -51,7 +51,7 @@ impl MemoryTables {
         }
     }
 
-    /// Number of records of a table.
+    /// Returns the number of records in a table.
     #[must_use]
     pub fn len(&self, table: Table) -> usize {
         self.table(table).len()
@@ -88,7 +88,7 @@ struct State {
     counters: Counters,
 }
 
-/// A store in memory. Loses everything with its last `Arc`.
+/// An in-memory store. Its data is lost when the last `Arc` is dropped.
 pub struct MemoryStore {
     state: RwLock<State>,
     hub: Arc<Hub>,
@@ -105,7 +105,7 @@ fn store_error(error: ReadError) -> StoreError {
 }
 
 impl MemoryStore {
-    /// An empty store whose tasks run on `tracker` until `cancel`.
+    /// Creates an empty store whose tasks run on `tracker` until `cancel` fires.
     #[must_use]
     pub fn new(tracker: TaskTracker, cancel: CancellationToken) -> Arc<Self> {
         let hub = Arc::new(Hub::new(0));
@@ -121,7 +121,7 @@ impl MemoryStore {
 
     fn apply(&self, request: Request) -> Outcome {
         let poisoned = |message: String| StoreError::Poisoned { message };
-        // Through the encoding, as in a log.
+        // Round-trip through the encoding, as a log would.
         let requests = decode_batch(&encode_batch(&[request])).map_err(|e| poisoned(e.to_string()))?;
         let mut state = self.state.write();
         let mut applied =
@@ -136,7 +136,7 @@ impl MemoryStore {
         }
         state.counters = applied.counters;
         self.hub.publish(applied.events, applied.counters.revision);
-        applied.outcomes.pop().ok_or_else(|| poisoned("a request without an outcome".to_owned()))?
+        applied.outcomes.pop().ok_or_else(|| poisoned("the request produced no result".to_owned()))?
     }
 }
 

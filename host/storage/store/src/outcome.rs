@@ -1,7 +1,6 @@
-//! Outcomes and errors as records, for members that answer each other's requests. Version 1; see
-//! `codec`.
+//! Encodes results and errors for requests that one member forwards to another. This is version 1; see `codec`.
 //!
-//! The reader has the request, so its keys and what it puts are not repeated.
+//! The receiver still has the request, so its keys and written values are not repeated.
 
 use crate::api::{KeyValue, Op, OpResult, RangeResult, StoreError, Txn, TxnResult};
 use crate::apply::Outcome;
@@ -45,7 +44,7 @@ pub fn encode_outcome(outcome: &Outcome, request: &Request) -> Vec<u8> {
 /// Decodes the outcome of `request`.
 ///
 /// # Errors
-/// [`DecodeError`] where `record` is not what [`encode_outcome`] writes for it.
+/// [`DecodeError`] if `record` was not written by [`encode_outcome`] for this request.
 pub fn decode_outcome(record: &[u8], request: &Request) -> Result<Outcome, DecodeError> {
     let mut d = Decoder::version(record, VERSION)?;
     let outcome = match (d.u8()?, request) {
@@ -58,7 +57,7 @@ pub fn decode_outcome(record: &[u8], request: &Request) -> Result<Outcome, Decod
     Ok(outcome)
 }
 
-/// The result of a request that is no transaction.
+/// Returns the result of a request that is not a transaction.
 pub(crate) const fn done(revision: u64) -> TxnResult {
     TxnResult { succeeded: true, revision, results: Vec::new() }
 }
@@ -67,7 +66,7 @@ fn put_numbers<'e>(e: &'e mut Encoder, kv: &KeyValue) -> &'e mut Encoder {
     e.varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version).signed(kv.lease)
 }
 
-/// `value` is `None` where it follows the numbers.
+/// `value` is `None` if the value is encoded after the numbers.
 fn get_state(d: &mut Decoder<'_>, key: Bytes, value: Option<&Bytes>) -> Result<KeyValue, DecodeError> {
     let (create_revision, mod_revision, version, lease) =
         (d.varint()?, d.varint()?, d.varint()?, d.signed()?);
@@ -93,7 +92,7 @@ fn put_result(e: &mut Encoder, result: &TxnResult, txn: &Txn) {
                 }
             }
             (OpResult::Txn(result), Op::Txn(txn)) => put_result(e, result, txn),
-            // No state machine answers so, and no reader accepts what is left.
+            // The state machine never produces this combination, and the decoder rejects the incomplete record.
             (OpResult::Txn(_), _) => {}
         }
     }
@@ -148,7 +147,7 @@ pub fn put_error(e: &mut Encoder, error: &StoreError) {
 /// Reads an error.
 ///
 /// # Errors
-/// [`DecodeError`] where it is not what [`put_error`] writes.
+/// [`DecodeError`] if the input was not written by [`put_error`].
 pub fn get_error(d: &mut Decoder<'_>) -> Result<StoreError, DecodeError> {
     Ok(match d.u8()? {
         COMPACTED => StoreError::Compacted { requested: d.varint()?, compacted: d.varint()? },
@@ -177,7 +176,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_the_state_machine_answers_survives_the_round_trip(
+        fn outcomes_round_trip(
             requests in proptest::collection::vec(request(), 1..12)
         ) {
             let applied =
@@ -193,7 +192,7 @@ mod tests {
         }
 
         #[test]
-        fn decoders_take_any_bytes(
+        fn decoders_never_panic(
             mut record in proptest::collection::vec(any::<u8>(), 0..40), request in request()
         ) {
             if let Some(first) = record.first_mut() { *first = VERSION; }
@@ -202,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn every_error_survives_the_round_trip() {
+    fn errors_round_trip() {
         for error in [
             StoreError::Compacted { requested: 1, compacted: 300 },
             StoreError::Future { requested: 9, current: 3 },

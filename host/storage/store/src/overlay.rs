@@ -1,4 +1,4 @@
-//! Tables with the writes of a batch laid over them, so that its later requests see the earlier ones.
+//! Layers a batch's pending writes over the tables, so that later requests in the batch see earlier ones.
 
 use crate::tables::{Table, TableError, Tables, Visit, Write};
 use bytes::Bytes;
@@ -8,39 +8,40 @@ use std::ops::{Bound, ControlFlow};
 
 struct Written {
     record: Option<Bytes>,
-    /// The revision after whose compaction nobody may ask for it.
+    /// Once this revision is compacted, the record can no longer be read.
     until: u64,
 }
 
-/// See the module.
+/// The tables plus the pending writes of a batch.
 pub struct Overlay<'a> {
     below: &'a dyn Tables,
     written: BTreeMap<Table, BTreeMap<Vec<u8>, Written>>,
-    /// The last record of `Current` that was read from below: a key is mostly compared, then written.
+    /// Caches the last `Current` record read from the underlying tables, because a key is usually compared and then
+    /// written.
     last_read: RefCell<(Vec<u8>, Option<Bytes>)>,
 }
 
 impl<'a> Overlay<'a> {
-    /// Nothing is written yet.
+    /// Creates an overlay without writes.
     #[must_use]
     pub fn new(below: &'a dyn Tables) -> Self {
         Self { below, written: BTreeMap::new(), last_read: RefCell::default() }
     }
 
-    /// Hides what lies below.
+    /// Adds a write, which shadows the underlying record.
     pub fn write(&mut self, write: Write) {
-        self.write_past(u64::MAX, write);
+        self.write_history(u64::MAX, write);
     }
 
-    /// Writes what a compaction to the revision `until` would remove.
-    pub(crate) fn write_past(&mut self, until: u64, (table, key, record): Write) {
+    /// Adds a history record that a compaction to revision `until` would remove.
+    pub(crate) fn write_history(&mut self, until: u64, (table, key, record): Write) {
         self.written
             .entry(table)
             .or_default()
             .insert(key, Written { record: record.map(Bytes::from), until });
     }
 
-    /// All that was written and outlives a compaction to `compacted`.
+    /// Returns the writes that survive a compaction to `compacted`.
     pub(crate) fn into_writes(self, compacted: u64) -> Vec<Write> {
         let mut writes = Vec::with_capacity(self.written.values().map(BTreeMap::len).sum::<usize>() + 1);
         for (table, written) in self.written {
@@ -80,7 +81,7 @@ impl Tables for Overlay<'_> {
         let bounds = (Bound::Included(start), end.map_or(Bound::Unbounded, Bound::Excluded));
         let mut above = written.range::<[u8], _>(bounds).peekable();
         let mut flow = ControlFlow::Continue(());
-        // Visits what was written up to a record from below, and that record where nothing hides it.
+        // Visits the pending writes up to an underlying record, then that record unless a write shadows it.
         let mut merge = |below: Option<(&[u8], &[u8])>| {
             let mut hidden = false;
             while flow.is_continue()

@@ -1,32 +1,32 @@
-//! Going through more keys than fit in memory with their values.
+//! Paginated iteration over spans whose values do not all fit in memory.
 
 use crate::api::{Detail, KeyValue, Op, Range, Store, StoreError, Txn};
 use crate::limits::MAX_TXN;
 use crate::read::Span;
 
-/// Keys of a page, and of a transaction: etcd takes 128 steps unless it is told otherwise.
+/// Keys per page and per transaction. By default etcd allows 128 operations in a transaction.
 const KEYS: usize = 100;
 
-/// The keys that a span had at first, each as it is when its page is read.
+/// Iterates over the keys that a span had at the start. Each value is current when its page is read.
 pub struct Pages<'a> {
     store: &'a dyn Store,
     keys: std::vec::IntoIter<KeyValue>,
 }
 
 impl<'a> Pages<'a> {
-    /// Lists the keys.
+    /// Lists the keys of `span`.
     ///
     /// # Errors
-    /// As [`Store::range`].
+    /// See [`Store::range`].
     pub async fn of(store: &'a dyn Store, span: Span) -> Result<Self, StoreError> {
         let keys = store.range(Range { detail: Detail::Keys, ..span.into() }).await?.kvs;
         Ok(Self { store, keys: keys.into_iter() })
     }
 
-    /// `None` after the last one.
+    /// Returns the next page, or `None` after the last.
     ///
     /// # Errors
-    /// As [`Store::range`].
+    /// See [`Store::range`].
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, StoreError> {
         let Some(start) = self.keys.next().map(|kv| kv.key) else { return Ok(None) };
         let last = self.keys.by_ref().take(KEYS - 1).last().map_or_else(|| start.clone(), |kv| kv.key);
@@ -35,11 +35,11 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// Writes all keys of one store to another, but for those with leases, whose owners make them again. Returns how
-/// many.
+/// Copies all keys from one store to another and returns their number. Keys with leases are skipped, because their
+/// owners recreate them.
 ///
 /// # Errors
-/// Those of either store.
+/// Errors of either store.
 pub async fn copy(from: &dyn Store, to: &dyn Store) -> Result<usize, StoreError> {
     let (mut pages, mut count) = (Pages::of(from, Span::all()).await?, 0);
     while let Some(page) = pages.next().await? {

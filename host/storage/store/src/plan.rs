@@ -1,5 +1,4 @@
-//! What a transaction will do, worked out before it changes anything: which branches it takes, and whether a
-//! step of them must be refused.
+//! Plans a transaction before it changes anything: which branches it takes, and whether any operation must be rejected.
 
 use crate::api::{Compare, Op, Operand, RangeResult, Relation, StoreError, Txn};
 use crate::lease::Lease;
@@ -12,10 +11,10 @@ pub(crate) struct Plan {
     pub(crate) steps: Vec<Step>,
 }
 
-/// A step that cannot be refused any more.
+/// An operation that has been checked and can no longer be rejected.
 pub(crate) enum Step {
     Do(Op),
-    /// A read of the past, which no step changes.
+    /// A read at an earlier revision, which no operation can affect.
     Read(RangeResult),
     Within(Plan),
 }

@@ -1,5 +1,5 @@
-//! Reads: ranges at any revision that is not compacted, the history for watches, and what a
-//! compaction may remove.
+//! Reads: ranges at any revision that is not compacted, the history for watches, and the records that a compaction may
+//! remove.
 
 use crate::api::{Detail, Event, EventKind, KeyValue, Range, RangeResult, StoreError};
 use crate::codec::Encoder;
@@ -13,10 +13,10 @@ use std::ops::ControlFlow;
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The request's fault.
+    /// The request was rejected.
     #[error(transparent)]
     Refused(StoreError),
-    /// The store's fault: it must stop.
+    /// The tables cannot be read. The store must stop.
     #[error(transparent)]
     Table(#[from] TableError),
 }
@@ -26,7 +26,7 @@ pub enum ReadError {
 pub struct Span {
     /// First key.
     pub start: Bytes,
-    /// End as in [`Range::end`].
+    /// The end, as in [`Range::end`].
     pub end: Bytes,
 }
 
@@ -43,7 +43,7 @@ impl Span {
         Self { start: key, end: Bytes::new() }
     }
 
-    /// The keys that begin with `prefix`.
+    /// The keys that start with `prefix`.
     #[must_use]
     pub fn below(prefix: Bytes) -> Self {
         let mut end = prefix.to_vec();
@@ -55,26 +55,26 @@ impl Span {
         Self { start: prefix, end: end.into() }
     }
 
-    /// Whether each key of `other` is in it.
+    /// Returns whether the span contains every key of `other`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
         let ends_within = !self.is_single() && (self.is_open() || !other.is_open() && other.end <= self.end);
         self.contains(&other.start) && (other.is_single() || ends_within)
     }
 
-    /// Whether it is one key.
+    /// Returns whether the span is a single key.
     #[must_use]
     pub fn is_single(&self) -> bool {
         self.end.is_empty()
     }
 
-    /// Whether it has no end.
+    /// Returns whether the span has no upper bound.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.end.as_ref() == [0]
     }
 
-    /// Whether `key` is in it.
+    /// Returns whether the span contains `key`.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         if self.is_single() {
@@ -83,7 +83,7 @@ impl Span {
         key >= self.start.as_ref() && (self.is_open() || key < self.end.as_ref())
     }
 
-    /// The prefix of which it holds all keys, where there is one.
+    /// Returns the prefix if the span consists of exactly the keys with that prefix.
     #[must_use]
     pub fn prefix(&self) -> Option<&[u8]> {
         if self.is_single() {
@@ -136,7 +136,7 @@ pub fn range(tables: &dyn Tables, counters: Counters, range: &Range) -> Result<R
         _ => range.limit,
     };
     let (mut kvs, mut count) = (Vec::new(), 0u64);
-    // Each table gives its keys in order, so the first ones of all are among the first ones of each.
+    // Each table yields its keys in order, so the first keys overall are among the first keys of each table.
     for table in [Table::Old, Table::Current] {
         let before = kvs.len();
         states(tables, table, counters, &span, revision, &mut |key, state| {
@@ -154,8 +154,8 @@ pub fn range(tables: &dyn Tables, counters: Counters, range: &Range) -> Result<R
     Ok(RangeResult { kvs, more, count, revision: counters.revision })
 }
 
-/// Visits the states of `Old` or `Current` that were valid at `revision`, in key order: those that were written
-/// by then, and superseded later or never. A key has at most one of them in both tables.
+/// Visits, in key order, the versions in `Old` or `Current` that were valid at `revision`: written at or before it, and
+/// superseded later or never. A key has at most one such version across both tables.
 pub(crate) fn states(
     tables: &dyn Tables,
     table: Table,
@@ -194,14 +194,14 @@ pub(crate) fn states(
     tables.get(Table::Current, &span.start)?.map(|record| each(&span.start, &record)).transpose().map(drop)
 }
 
-/// A checksum of all keys as they were at `revision`. Members that agree have the same, whatever they have
+/// Computes a checksum of all keys at `revision`. Consistent members return the same checksum, however far each has
 /// compacted.
 ///
 /// # Errors
 /// [`ReadError`]
 pub fn hash(tables: &dyn Tables, counters: Counters, revision: u64) -> Result<u32, ReadError> {
     check_revision(counters, revision).map_err(ReadError::Refused)?;
-    // A sum, since it must not matter in which table a state lies by now.
+    // Use a sum, so that it does not matter which table currently holds a version.
     let mut sum = 0u32;
     for table in [Table::Old, Table::Current] {
         states(tables, table, counters, &Span::all(), revision, &mut |key, state| {
@@ -217,20 +217,20 @@ pub fn hash(tables: &dyn Tables, counters: Counters, revision: u64) -> Result<u3
     Ok(sum)
 }
 
-/// Bytes of values after which a part of the history ends.
+/// A page of history ends once its values reach this many bytes.
 const HISTORY_BYTES: usize = 1 << 20;
 
-/// A part of the history.
+/// A page of history.
 #[derive(Debug)]
 pub struct History {
     /// Events in revision order, whole revisions only.
     pub events: Vec<Event>,
-    /// Every event up to this revision is in this part or an earlier one.
+    /// Every event up to this revision is in this page or an earlier one.
     pub revision: u64,
 }
 
-/// Events of keys in `span` with a revision greater than `after`, about `max` changes (of any key)
-/// at a time.
+/// Returns the events of keys in `span` with a revision greater than `after`. Scans about `max` changes (of any key)
+/// per call.
 ///
 /// # Errors
 /// [`ReadError`]
@@ -290,15 +290,15 @@ fn event(tables: &dyn Tables, change: &Change<'_>) -> Result<Event, TableError> 
 /// One step of a compaction.
 #[derive(Debug, Default)]
 pub struct Garbage {
-    /// Removals; to be made in one atomic step.
+    /// Removals, to be applied atomically.
     pub writes: Vec<Write>,
-    /// The changes up to this revision are gone once `writes` are made.
+    /// Once `writes` are applied, the changes up to this revision are gone.
     pub collected: u64,
 }
 
-/// What the next step of a compaction removes: about `max` changes after the revision `collected`
-/// and up to `compacted`, and the states that they superseded. Begins with `collected` 0 and is
-/// done when that reaches `compacted`.
+/// Computes the next step of a compaction. It removes about `max` changes after revision `collected` and up to
+/// `compacted`, and the versions that they superseded. Start with `collected` 0; the compaction is complete when it
+/// reaches `compacted`.
 ///
 /// # Errors
 /// [`TableError`]

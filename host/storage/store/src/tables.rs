@@ -1,14 +1,14 @@
-//! The tables of the state machine: byte strings in key order, and the records in them.
+//! The state machine's tables, which map ordered byte strings to records.
 //!
 //! | table | key | record |
 //! |---|---|---|
 //! | `Current` | the key | its state |
 //! | `Old` | the key (escaped), mod revision | a superseded state and the revision that superseded it |
-//! | `Changes` | revision, number within the revision | which key changed, and the state's place before |
-//! | `Meta` | a name | counters; leases, and which keys they hold |
+//! | `Changes` | revision, number within the revision | the key that changed and its previous mod revision |
+//! | `Meta` | a name | counters, leases and the keys attached to leases |
 //!
-//! A change at revision *s* names the state that it superseded, so compaction to *c* is: for each
-//! change up to *c*, remove that state from `Old`, then the change. Nothing else is ever searched.
+//! Each change identifies the state that it superseded. To compact to revision *c*, remove that state from `Old` for
+//! each change up to *c*, then remove the change. No other search is needed.
 
 use crate::api::{Detail, EventKind, KeyValue};
 use crate::codec::{DecodeError, Decoder, Encoder};
@@ -17,27 +17,27 @@ use bytes::Bytes;
 use std::ops::ControlFlow;
 
 const VERSION: u8 = 1;
-/// Of a state with a lease, which follows the version.
+/// The version byte of a state that has a lease. The lease ID follows the key's version.
 const VERSION_LEASED: u8 = 2;
 
 /// A table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
-    /// The newest state of every living key.
+    /// The newest state of every existing key.
     Current,
     /// Superseded states that a read at an earlier revision may need.
     Old,
-    /// The log of changes, which watches catch up from.
+    /// The change log, from which watches catch up.
     Changes,
     /// Counters and leases.
     Meta,
 }
 
 impl Table {
-    /// All of them, in the order in which a snapshot holds them.
+    /// All tables, in snapshot order.
     pub const ALL: [Self; 4] = [Self::Current, Self::Old, Self::Changes, Self::Meta];
 
-    /// Name on disk.
+    /// Returns the table's name on disk.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -52,12 +52,12 @@ impl Table {
 /// Why a table could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum TableError {
-    /// A record is not what this program writes. The store stops; the operator must act.
+    /// A record cannot be decoded. The store stops; the operator must act.
     #[error("a record in the table {table} is corrupt")]
     Corrupt {
         /// Name of the table.
         table: &'static str,
-        /// What is wrong with it.
+        /// The decoding error.
         #[source]
         source: DecodeError,
     },
@@ -66,21 +66,21 @@ pub enum TableError {
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-/// Called for each record of a scan; ends it with `Break`.
+/// Called for each record of a scan. Return `Break` to stop.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, TableError> + 'a;
 
-/// Reads tables. All reads of one `Tables` see one state.
+/// Read access to the tables. All reads through one `Tables` see the same state.
 pub trait Tables {
-    /// One record, copied.
+    /// Returns a copy of one record.
     ///
     /// # Errors
     /// [`TableError`]
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError>;
 
-    /// The records from `start` to `end` (exclusive; `None` for all), in key order.
+    /// Visits the records from `start` to `end` (exclusive; `None` for no bound), in key order.
     ///
     /// # Errors
-    /// [`TableError`], and what `visit` returns.
+    /// [`TableError`], or any error from `visit`.
     fn scan(
         &self,
         table: Table,
@@ -90,7 +90,7 @@ pub trait Tables {
     ) -> Result<(), TableError>;
 }
 
-/// One write of a [`crate::Applied`]; `None` removes.
+/// One write of an [`crate::Applied`]. A value of `None` removes the record.
 pub type Write = (Table, Vec<u8>, Option<Vec<u8>>);
 
 pub(crate) fn corrupt(table: Table) -> impl FnOnce(DecodeError) -> TableError {
@@ -115,7 +115,7 @@ fn open_state(record: &[u8]) -> Result<(LeaseId, Decoder<'_>), DecodeError> {
     }
 }
 
-/// A state as it lies in a table; nothing is copied.
+/// A key's state, borrowed from a table record.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct State<'a> {
     pub(crate) create_revision: u64,
@@ -135,7 +135,7 @@ impl State<'_> {
 
 // === Current ===
 
-/// Record of [`Table::Current`].
+/// Encodes a record of [`Table::Current`].
 pub(crate) fn encode_current(kv: &KeyValue) -> Vec<u8> {
     let mut e = begin_state(kv);
     e.varint(kv.create_revision).varint(kv.mod_revision).varint(kv.version).rest(&kv.value);
@@ -158,7 +158,7 @@ pub(crate) fn decode_current(key: Bytes, record: &Bytes) -> Result<KeyValue, Tab
     Ok(KeyValue { value: record.slice_ref(state.value), ..state.into_kv(key, Detail::Keys) })
 }
 
-/// A record of [`Table::Current`] whose revisions are higher by `by`.
+/// Returns a record of [`Table::Current`] with its revisions increased by `by`.
 ///
 /// # Errors
 /// [`TableError::Corrupt`]
@@ -171,9 +171,9 @@ pub fn raised(record: Vec<u8>, by: u64) -> Result<Vec<u8>, TableError> {
 
 // === Old ===
 
-/// Escapes a key so that the order of escaped keys, whatever follows them, is the order of the keys.
-pub(crate) fn escape(key: &[u8], room: usize) -> Vec<u8> {
-    let mut out = Vec::with_capacity(key.len() + room);
+/// Escapes a key so that escaped keys sort like the original keys, whatever suffix follows them.
+pub(crate) fn escape(key: &[u8], extra_capacity: usize) -> Vec<u8> {
+    let mut out = Vec::with_capacity(key.len() + extra_capacity);
     for &b in key {
         out.push(b);
         if b == 0 {
@@ -203,7 +203,7 @@ fn unescape(encoded: &[u8]) -> Result<(Vec<u8>, &[u8]), DecodeError> {
     }
 }
 
-/// Key in [`Table::Old`].
+/// Returns a key of [`Table::Old`].
 pub(crate) fn old_key(key: &[u8], mod_revision: u64) -> Vec<u8> {
     let mut out = escape(key, 10);
     out.extend_from_slice(&[0, 0]);
@@ -211,7 +211,7 @@ pub(crate) fn old_key(key: &[u8], mod_revision: u64) -> Vec<u8> {
     out
 }
 
-/// Record of [`Table::Old`].
+/// Encodes a record of [`Table::Old`].
 pub(crate) fn encode_old(kv: &KeyValue, superseded_by: u64) -> Vec<u8> {
     let mut e = begin_state(kv);
     e.varint(superseded_by).varint(kv.create_revision).varint(kv.version).rest(&kv.value);
@@ -245,7 +245,7 @@ impl<'a> Old<'a> {
 
 // === Changes ===
 
-/// Key in [`Table::Changes`].
+/// Returns a key of [`Table::Changes`].
 pub(crate) fn change_key(revision: u64, number: u32) -> Vec<u8> {
     let mut out = Vec::with_capacity(12);
     out.extend_from_slice(&revision.to_be_bytes());
@@ -258,7 +258,7 @@ pub(crate) fn change_key(revision: u64, number: u32) -> Vec<u8> {
 pub(crate) struct Change<'a> {
     pub(crate) revision: u64,
     pub(crate) kind: EventKind,
-    /// Mod revision of the state before; 0 where there was none.
+    /// The mod revision of the previous state, or 0 if the key did not exist.
     pub(crate) previous: u64,
     pub(crate) key: &'a [u8],
 }
@@ -299,12 +299,12 @@ const COUNTERS: &[u8] = b"counters";
 pub struct Counters {
     /// Revision of the last transaction that wrote.
     pub revision: u64,
-    /// Reads below this revision, and watches after an earlier one, are refused.
+    /// Reads below this revision, and watches that start below it, are rejected.
     pub compacted: u64,
 }
 
 impl Counters {
-    /// Reads them; both 0 in an empty store.
+    /// Loads the counters. Both are 0 in an empty store.
     ///
     /// # Errors
     /// [`TableError`]
@@ -319,7 +319,7 @@ impl Counters {
         read().map_err(corrupt(Table::Meta))
     }
 
-    /// Their record.
+    /// Returns the write that stores the counters.
     #[must_use]
     pub fn write(self) -> Write {
         let mut e = Encoder::with_capacity(16);
@@ -342,13 +342,13 @@ mod tests {
         fn escaped_keys_keep_their_order(a in key(), b in key(), ra in any::<u64>(), rb in any::<u64>()) {
             let (ea, eb) = (old_key(&a, ra), old_key(&b, rb));
             prop_assert_eq!(ea.cmp(&eb), a.cmp(&b).then(ra.cmp(&rb)));
-            // The bounds of a scan are escaped keys without what follows.
+            // Scan bounds are escaped keys without a suffix.
             prop_assert_eq!(ea < escape(&b, 0), a < b);
             prop_assert_eq!(unescape(&ea).unwrap(), (a, &ra.to_be_bytes()[..]));
         }
 
         #[test]
-        fn decoders_take_any_bytes(k in proptest::collection::vec(any::<u8>(), 0..20), v in proptest::collection::vec(any::<u8>(), 0..20)) {
+        fn decoders_never_panic(k in proptest::collection::vec(any::<u8>(), 0..20), v in proptest::collection::vec(any::<u8>(), 0..20)) {
             let _ = Old::decode(&k, &v).map(Old::into_kv);
             let _ = Change::decode(&k, &v);
             let _ = decode_current(Bytes::new(), &v.into());

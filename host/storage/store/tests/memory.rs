@@ -1,4 +1,4 @@
-//! The suite over the store in memory.
+//! Runs the store test suite against the in-memory store.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
