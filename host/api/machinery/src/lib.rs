@@ -4,10 +4,12 @@
 #![forbid(unsafe_code)]
 
 pub mod apply;
+pub mod duration;
 pub mod error_chain;
 pub mod extent;
 pub mod field;
 pub mod gvk;
+pub mod json;
 pub mod local_path;
 pub mod managed_fields;
 pub mod names;
@@ -15,9 +17,11 @@ pub mod object;
 pub mod patch;
 pub mod quantity;
 pub mod raw;
+pub mod resources;
 pub mod schema;
 pub mod selector;
 pub mod status;
+pub mod toleration;
 pub mod user;
 
 pub use error_chain::ErrorChain;

@@ -139,6 +139,16 @@ impl Quantity {
         Ok(Self { nanos: if negative { -magnitude } else { magnitude }, format })
     }
 
+    /// Parses a JSON string or number. Returns `None` for other values and for invalid quantities.
+    #[must_use]
+    pub fn from_value(value: &serde_json::Value) -> Option<Self> {
+        match value {
+            serde_json::Value::String(text) => Self::parse(text).ok(),
+            serde_json::Value::Number(number) => Self::parse(&number.to_string()).ok(),
+            _ => None,
+        }
+    }
+
     /// The suffix family.
     #[must_use]
     pub const fn format(self) -> Format {

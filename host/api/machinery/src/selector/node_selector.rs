@@ -48,18 +48,45 @@ impl NodeRequirement {
         Ok(Self { key, operator, values })
     }
 
-    fn matches(&self, value: Option<&str>) -> bool {
-        let listed = |value: &str| self.values.iter().any(|v| v.as_ref() == value);
-        let number = |text: Option<&str>| text.and_then(|t| t.parse::<i64>().ok());
-        let pair = || number(value).zip(number(self.values.first().map(AsRef::as_ref)));
+    /// Returns whether the requirement has the number and type of values that its operator needs.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
         match self.operator {
-            Operator::In | Operator::Equals => value.is_some_and(listed),
-            Operator::NotIn | Operator::NotEquals => !value.is_some_and(listed),
-            Operator::Exists => value.is_some(),
-            Operator::DoesNotExist => value.is_none(),
+            Operator::In | Operator::Equals | Operator::NotIn | Operator::NotEquals => {
+                !self.values.is_empty()
+            }
+            Operator::Exists | Operator::DoesNotExist => self.values.is_empty(),
+            Operator::GreaterThan | Operator::LessThan => {
+                matches!(&self.values[..], [value] if value.parse::<i64>().is_ok())
+            }
+        }
+    }
+
+    /// Returns whether the operator is a negation, and therefore matches nodes without the label.
+    #[must_use]
+    pub const fn is_negated(&self) -> bool {
+        matches!(self.operator, Operator::NotIn | Operator::NotEquals | Operator::DoesNotExist)
+    }
+
+    /// Returns whether a label value satisfies the operator's positive form: `In` for `NotIn`, and `Exists`
+    /// for `DoesNotExist`. A label index uses this to find nodes, and then applies [`Self::is_negated`].
+    #[must_use]
+    pub fn selects(&self, value: &str) -> bool {
+        let pair = || value.parse::<i64>().ok().zip(self.values.first()?.parse::<i64>().ok());
+        match self.operator {
+            Operator::In | Operator::Equals | Operator::NotIn | Operator::NotEquals => {
+                self.values.iter().any(|v| v.as_ref() == value)
+            }
+            Operator::Exists | Operator::DoesNotExist => true,
             Operator::GreaterThan => pair().is_some_and(|(l, r)| l > r),
             Operator::LessThan => pair().is_some_and(|(l, r)| l < r),
         }
+    }
+
+    /// Returns whether a node satisfies the requirement, given its value for the key.
+    #[must_use]
+    pub fn matches(&self, value: Option<&str>) -> bool {
+        value.is_some_and(|value| self.selects(value)) != self.is_negated()
     }
 }
 
@@ -74,6 +101,19 @@ impl NodeSelectorTerm {
             items.map(NodeRequirement::from_value).collect::<Result<Vec<_>, _>>()
         };
         Ok(Self { expressions: list("matchExpressions")?, fields: list("matchFields")? })
+    }
+
+    /// Returns whether the term is non-empty and well formed. The scheduler skips all other terms.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        let is_name_field = |field: &NodeRequirement| {
+            field.key.as_ref() == "metadata.name"
+                && field.values.len() == 1
+                && matches!(field.operator, Operator::In | Operator::NotIn)
+        };
+        (!self.expressions.is_empty() || !self.fields.is_empty())
+            && self.expressions.iter().all(NodeRequirement::is_valid)
+            && self.fields.iter().all(is_name_field)
     }
 
     /// Whether a node of this name and labels fits the term.

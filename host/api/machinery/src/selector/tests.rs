@@ -116,6 +116,21 @@ fn node_selectors_select() {
     assert!(!empty.matches("n1", node(&[])));
 }
 
+#[test]
+fn malformed_node_selector_terms_are_invalid() {
+    let is_valid = |list: &str, key: &str, operator: &str, values: &[&str]| {
+        let term = json!({list: [{"key": key, "operator": operator, "values": values}]});
+        node_selector::NodeSelectorTerm::from_value(&term).unwrap().is_valid()
+    };
+    assert!(is_valid("matchExpressions", "a", "Gt", &["1"]));
+    assert!(!is_valid("matchExpressions", "a", "Gt", &["x"]));
+    assert!(!is_valid("matchExpressions", "a", "NotIn", &[]));
+    assert!(!is_valid("matchExpressions", "a", "Exists", &["x"]));
+    assert!(is_valid("matchFields", "metadata.name", "NotIn", &["n"]));
+    assert!(!is_valid("matchFields", "metadata.uid", "In", &["n"]));
+    assert!(!node_selector::NodeSelectorTerm::default().is_valid());
+}
+
 proptest! {
     #[test]
     fn parsing_never_panics(text in "[a-z=!,()<> ./\\-\\\\]{0,24}") {
