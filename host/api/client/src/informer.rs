@@ -7,6 +7,9 @@
 //! be quick (put a key on a queue, apply a delta to a table) and never block.
 
 mod reflector;
+mod services;
+
+pub use services::{ServiceCaches, ServiceInformers, ServiceSubscriber};
 
 use crate::api::{ApiClient, ListOptions};
 use orlop_apimachinery::{Gvr, Object};

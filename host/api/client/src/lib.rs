@@ -23,6 +23,6 @@ pub use api::{
 };
 pub use events::{EventRecorder, EventSource, Occurrence, RecorderOptions};
 pub use https::{HttpsClient, HttpsConfig, ServerAddress};
-pub use informer::{Cache, Delta, IndexFn, Informer};
+pub use informer::{Cache, Delta, IndexFn, Informer, ServiceCaches, ServiceInformers, ServiceSubscriber};
 pub use lease::{Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 pub use workqueue::{RateLimits, WorkQueue};
