@@ -34,12 +34,14 @@ mod paths;
 mod pool;
 mod servers;
 mod token;
+mod transport;
 mod watch;
 
 pub use address::{AddressError, ServerAddress};
 pub use kubeconfig::KubeconfigError;
 pub use masters::former_masters;
 pub use token::TokenSource;
+pub use transport::{Transport, TransportError};
 pub use watch::{MAX_LINE, WatchDecoder};
 
 use crate::api::{
@@ -127,9 +129,25 @@ pub enum ConfigError {
     },
 }
 
+/// The source of a client's connections.
+#[derive(Debug)]
+enum Backend {
+    Pool(Box<Pool>),
+    Transport(Arc<dyn Transport>),
+}
+
+impl Backend {
+    fn pool(&self) -> Option<&Pool> {
+        match self {
+            Self::Pool(pool) => Some(pool),
+            Self::Transport(_) => None,
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Shared {
-    pool: Pool,
+    backend: Backend,
     token: Option<TokenSource>,
     user_agent: HeaderValue,
     headers: HeaderMap,
@@ -154,7 +172,12 @@ impl HttpsClient {
             .map_err(|_| ConfigError::UserAgent { text: config.user_agent })?;
         let tasks = Tasks { tracker: config.tracker, cancel: config.cancel };
         Ok(Self(Arc::new(Shared {
-            pool: Pool::new(config.servers, config.server_name, &config.tls, tasks),
+            backend: Backend::Pool(Box::new(Pool::new(
+                config.servers,
+                config.server_name,
+                &config.tls,
+                tasks,
+            ))),
             token: config.token,
             user_agent,
             headers: config.headers,
@@ -166,7 +189,9 @@ impl HttpsClient {
     /// Uses other TLS settings, or the same ones after their certificates were exchanged, from the next request on. Watches
     /// go on as they are.
     pub fn set_tls(&self, tls: &ClientConfig) {
-        self.0.pool.set_tls(tls);
+        if let Some(pool) = self.0.backend.pool() {
+            pool.set_tls(tls);
+        }
     }
 
     /// Asks for a path that is no resource; the answer as it came.

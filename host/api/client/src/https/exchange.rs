@@ -6,7 +6,7 @@
 
 use super::connection::{Connection, is_unsent};
 use super::objects::refusal;
-use super::{Shared, TokenSource};
+use super::{Backend, Shared, TokenSource, Transport, TransportError};
 use crate::api::ApiError;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Response, header};
@@ -65,6 +65,9 @@ enum Failure {
 impl Shared {
     /// The whole answer.
     pub(super) async fn whole(&self, request: &Request<'_>) -> Result<Bytes, ApiError> {
+        if let Backend::Transport(transport) = &self.backend {
+            return self.retry(request, || self.send_through(&**transport, request)).await;
+        }
         self.retry(request, || async {
             let mut opened = self.once(request).await?;
             let body = self.body(opened.response.body_mut(), MAX_ANSWER).await;
@@ -111,13 +114,15 @@ impl Shared {
     }
 
     async fn once(&self, request: &Request<'_>) -> Result<Opened, Failure> {
-        let connection = self.pool.connection().await.map_err(|unreachable| Failure::Unreachable {
+        let pool = self.backend.pool().ok_or_else(|| Failure::Unreachable {
+            message: "a client with an external transport cannot stream responses".to_owned(),
+            is_final: true,
+        })?;
+        let connection = pool.connection().await.map_err(|unreachable| Failure::Unreachable {
             message: unreachable.message,
             is_final: unreachable.is_final,
         })?;
-        let message = self.message(request, &connection).map_err(|e| {
-            Failure::Refused(Status::bad_request(format!("the request cannot be sent: {e}")), None)
-        })?;
+        let message = self.message(request, &connection.address).map_err(invalid_request)?.map(Full::new);
         let begun = Instant::now();
         let answer = timeout(self.deadline, connection.send(message)).await;
         let code = answer.as_ref().ok().and_then(|answer| answer.as_ref().ok()).map(Response::status);
@@ -127,7 +132,7 @@ impl Shared {
             Ok(Err(error)) if is_unsent(&error) => return Err(Failure::Unsent(said(&connection, &error))),
             Ok(Err(error)) => return Err(Failure::Lost(said(&connection, &error))),
             Err(_) => {
-                self.pool.unwell(&connection, begun);
+                pool.unwell(&connection, begun);
                 let seconds = self.deadline.as_secs_f32();
                 return Err(Failure::Lost(format!("{}: no answer within {seconds} s", connection.address)));
             }
@@ -141,32 +146,34 @@ impl Shared {
             return Ok(Opened { response, connection });
         }
         match code {
-            502 | 503 => self.pool.unwell(&connection, begun),
+            502 | 503 => pool.unwell(&connection, begun),
             _ => connection.well(),
         }
-        let wait =
-            response.headers().get(header::RETRY_AFTER).and_then(|v| v.to_str().ok()?.parse::<u16>().ok());
         let body = self.body(response.body_mut(), MAX_REFUSAL).await.unwrap_or_default();
-        let is_read = request.method.is_safe();
-        let after = match (code, wait) {
-            (429 | 503, Some(wait)) => Some(wait),
-            (500..=599, Some(wait)) if is_read => Some(wait),
-            // Of a server that starts or stops, or a proxy without a server.
-            (502 | 503, None) if is_read => Some(0),
-            _ => None,
-        };
-        let after = after.map(|seconds| Duration::from_secs(seconds.into()));
-        Err(Failure::Refused(refusal(code, wait, &body), after))
+        Err(rejection(request, &response, &body))
+    }
+
+    /// Makes one attempt through an external transport.
+    async fn send_through(&self, transport: &dyn Transport, request: &Request<'_>) -> Result<Bytes, Failure> {
+        let message = self.message(request, &"").map_err(invalid_request)?;
+        let response = transport.send(message).await.map_err(|error| match error {
+            TransportError::NotSent(message) => Failure::Unsent(message),
+            TransportError::Interrupted(message) => Failure::Lost(message),
+        })?;
+        if response.status().is_success() {
+            return Ok(response.into_body());
+        }
+        Err(rejection(request, &response, response.body()))
     }
 
     fn message(
         &self,
         request: &Request<'_>,
-        to: &Connection,
-    ) -> Result<http::Request<Full<Bytes>>, http::Error> {
+        origin: &impl std::fmt::Display,
+    ) -> Result<http::Request<Bytes>, http::Error> {
         let mut message = http::Request::builder()
             .method(request.method.clone())
-            .uri(format!("{}{}", to.address, request.target))
+            .uri(format!("{origin}{}", request.target))
             .header(header::USER_AGENT, self.user_agent.clone())
             .header(header::ACCEPT, HeaderValue::from_static(request.accept));
         for (name, value) in &self.headers {
@@ -180,7 +187,7 @@ impl Shared {
             bearer.set_sensitive(true);
             message = message.header(header::AUTHORIZATION, bearer);
         }
-        message.body(Full::new(request.body.clone()))
+        message.body(request.body.clone())
     }
 
     /// Reads a body to its end. It may last as long as something comes.
@@ -207,4 +214,23 @@ impl Shared {
 
 fn said(connection: &Connection, error: &hyper::Error) -> String {
     format!("{}: {}", connection.address, ErrorChain(error))
+}
+
+fn invalid_request(error: http::Error) -> Failure {
+    Failure::Refused(Status::bad_request(format!("the request cannot be sent: {error}")), None)
+}
+
+/// Decodes an error response, and decides whether and when to retry.
+fn rejection<B>(request: &Request<'_>, response: &Response<B>, body: &[u8]) -> Failure {
+    let code = response.status().as_u16();
+    let wait = response.headers().get(header::RETRY_AFTER).and_then(|v| v.to_str().ok()?.parse::<u16>().ok());
+    let is_read = request.method.is_safe();
+    let after = match (code, wait) {
+        (429 | 503, Some(wait)) => Some(wait),
+        (500..=599, Some(wait)) if is_read => Some(wait),
+        // The server is starting or stopping, or a proxy has no backend.
+        (502 | 503, None) if is_read => Some(0),
+        _ => None,
+    };
+    Failure::Refused(refusal(code, wait, body), after.map(|seconds| Duration::from_secs(seconds.into())))
 }

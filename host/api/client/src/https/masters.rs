@@ -104,7 +104,9 @@ impl HttpsClient {
                 // Without any ready one the old ones are the best guess.
                 if !masters.is_empty() && masters != known {
                     tracing::info!(count = masters.len(), "the masters of the cluster are known");
-                    shared.pool.learn(&masters);
+                    if let Some(pool) = shared.backend.pool() {
+                        pool.learn(&masters);
+                    }
                     told(&masters);
                     known = masters;
                 }
