@@ -48,7 +48,7 @@ fn clients(machines: &Machines, members: u8, port: u16) -> Result<Vec<Client>> {
         .cycle()
         .take(CONNECTIONS.next_multiple_of(members.into()))
         .map(|at| format!("https://{}:{port}", machines.address(at)));
-    urls.map(|url| Endpoint::remote(&url, Some(&tls)).map(Client::of).map_err(Error::msg)).collect()
+    urls.map(|url| Endpoint::remote(&url, Some(&tls)).map(Client::of).map_err(Error::new)).collect()
 }
 
 fn etcd(machines: &Machines, members: u8) -> Result<Vec<Running>> {

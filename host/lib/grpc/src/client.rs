@@ -1,4 +1,4 @@
-//! Calls.
+//! The gRPC client.
 
 use crate::codec::{Raw, decode};
 use crate::endpoint::Endpoint;
@@ -19,7 +19,8 @@ use tonic::{Request, Status, Streaming};
 
 type Messages = Request<BoxStream<'static, Vec<u8>>>;
 
-/// A client of one server. It connects when it is first used, and again after the server was away. Clones share the connection.
+/// A client of one server. It connects on first use and reconnects after the connection is lost. Clones share the
+/// connection.
 #[derive(Clone)]
 pub struct Client(Arc<(Endpoint, Mutex<Option<SendRequest<Body>>>)>);
 
@@ -28,33 +29,33 @@ fn single(message: Vec<u8>) -> Messages {
 }
 
 impl Client {
-    /// Of a unix socket. Touches nothing yet.
+    /// Creates a client for a Unix socket, without connecting.
     pub fn new(socket: impl Into<PathBuf>) -> Self {
         Self::of(Endpoint::unix(socket.into()))
     }
 
-    /// Touches nothing yet.
+    /// Creates a client for `endpoint`, without connecting.
     pub fn of(endpoint: Endpoint) -> Self {
         Self(Arc::new((endpoint, Mutex::new(None))))
     }
 
-    /// Where the server listens: its socket, or its URL.
+    /// Returns the server's socket path or URL.
     pub fn socket(&self) -> &Path {
         &self.0.0.name
     }
 
-    /// Connects, unless it is connected: a call that fails here was certainly not sent.
+    /// Connects unless already connected. If this fails, the caller knows that no request was sent.
     ///
     /// # Errors
-    /// `Unavailable`, with the reason.
+    /// `Unavailable`, with the cause.
     pub async fn connect(&self) -> Result<(), Status> {
         self.sender().await.map(drop)
     }
 
-    /// Calls `method`, which is `/package.Service/Name`.
+    /// Makes a unary call to `method`, which has the form `/package.Service/Name`.
     ///
     /// # Errors
-    /// What the server says; `Unavailable` without one; `DeadlineExceeded` after `limit`.
+    /// The server's status, `Unavailable` if the server is unreachable, or `DeadlineExceeded` after `limit`.
     pub async fn call<A: Message + Default>(
         &self,
         method: &str,
@@ -64,10 +65,10 @@ impl Client {
         decode(self.once(method, request.encode_to_vec(), limit).await?)
     }
 
-    /// Calls a method that answers many times.
+    /// Makes a server-streaming call.
     ///
     /// # Errors
-    /// What the server says; `Unavailable` without one.
+    /// The server's status, or `Unavailable` if the server is unreachable.
     pub async fn watch<A: Message + Default + 'static>(
         &self,
         method: &str,
@@ -77,10 +78,10 @@ impl Client {
         Ok(answers.map(|bytes| decode(bytes?)).boxed())
     }
 
-    /// Calls a method that is asked many times and answers many times, with `metadata`.
+    /// Makes a bidirectional streaming call with `metadata`.
     ///
     /// # Errors
-    /// What the server says; `Unavailable` without one.
+    /// The server's status, or `Unavailable` if the server is unreachable.
     pub async fn converse<A: Message + Default + 'static>(
         &self,
         method: &str,
@@ -106,10 +107,11 @@ impl Client {
             let mut answers = self.begin(method, request).await?;
             match (answers.try_next().await?, answers.try_next().await?) {
                 (Some(answer), None) => Ok(answer),
-                _ => Err(Status::internal(format!("{method} must have one answer"))),
+                _ => Err(Status::internal(format!("{method} must return exactly one response"))),
             }
         };
-        let late = move |_| Err(Status::deadline_exceeded(format!("no answer to {method} within {limit:?}")));
+        let late =
+            move |_| Err(Status::deadline_exceeded(format!("no response to {method} within {limit:?}")));
         tokio::time::timeout(limit, answer).map(move |answer| answer.unwrap_or_else(late)).boxed()
     }
 
@@ -124,7 +126,7 @@ impl Client {
             let service = tower::service_fn(move |request| sender.send_request(request));
             let grpc = tonic::client::Grpc::with_origin(service, endpoint.origin.clone());
             Ok(grpc
-                .max_decoding_message_size(endpoint.most())
+                .max_decoding_message_size(endpoint.max_message_size())
                 .streaming(request, path, Raw)
                 .await?
                 .into_inner())

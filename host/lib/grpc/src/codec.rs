@@ -1,4 +1,4 @@
-//! Messages pass through the library as bytes, so that it is compiled once and not for each of them.
+//! A codec that passes messages through tonic as bytes, so that tonic is compiled once and not for each message type.
 
 use prost::Message;
 use prost::bytes::{Buf, BufMut, Bytes};
@@ -14,7 +14,7 @@ pub(crate) fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
     M::decode(bytes).map_err(|e| Status::internal(e.to_string()))
 }
 
-/// Leaves messages as they are.
+/// Passes encoded messages through unchanged.
 pub(crate) struct Raw;
 
 impl Codec for Raw {

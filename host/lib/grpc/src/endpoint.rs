@@ -1,4 +1,4 @@
-//! Where a server is, and how it is reached.
+//! The address of a gRPC server and the transport that connects to it.
 
 use crate::socket;
 use http::Uri;
@@ -15,12 +15,29 @@ use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tonic::body::Body;
 
-/// How long another machine may take to take a call, or to answer a ping.
+/// How long a remote host may take to accept a connection or to answer a ping.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// How often it is pinged while calls wait. etcd hangs up on those who do it twice as often.
-const PING: Duration = Duration::from_secs(10);
+/// The keepalive interval while calls are open. etcd disconnects clients that ping twice as often.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// Why a URL cannot be used as an [`Endpoint`]. The operator must correct the configuration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EndpointError {
+    /// The URL has an unsupported scheme, no port, or a path.
+    #[error("`{url}` is not of the form https://HOST:PORT")]
+    InvalidUrl {
+        /// The rejected URL.
+        url: String,
+    },
+    /// The URL is `https`, but there is no TLS configuration.
+    #[error("`{url}` requires a CA certificate file")]
+    MissingCa {
+        /// The rejected URL.
+        url: String,
+    },
+}
+
+/// The address of a gRPC server: a Unix socket or a URL.
 #[derive(Clone)]
 pub struct Endpoint {
     pub(crate) name: PathBuf,
@@ -35,12 +52,12 @@ impl Endpoint {
         Self { name: socket, origin: Uri::from_static("http://localhost"), remote: None, tls: None }
     }
 
-    /// `https://HOST:PORT`, or `http://HOST:PORT`, which has no use for `tls`.
+    /// Parses `https://HOST:PORT` or `http://HOST:PORT`. The latter ignores `tls`.
     ///
     /// # Errors
-    /// What is wrong, in words.
-    pub fn remote(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, String> {
-        let wrong = || format!("`{url}` is not of the form https://HOST:PORT");
+    /// If the URL is invalid, or if it is `https` and `tls` is `None`.
+    pub fn remote(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, EndpointError> {
+        let wrong = || EndpointError::InvalidUrl { url: url.to_owned() };
         let origin: Uri = url.trim().parse().map_err(|_| wrong())?;
         let (host, port) =
             origin.host().zip(origin.port_u16()).filter(|_| origin.path() == "/").ok_or_else(wrong)?;
@@ -49,7 +66,7 @@ impl Endpoint {
             Some("http") => None,
             Some("https") => {
                 let mut config =
-                    ClientConfig::clone(tls.ok_or_else(|| format!("`{url}` needs the file of its CA"))?);
+                    ClientConfig::clone(tls.ok_or_else(|| EndpointError::MissingCa { url: url.to_owned() })?);
                 config.alpn_protocols = vec![b"h2".to_vec()];
                 Some((Arc::new(config).into(), host.clone().try_into().map_err(|_| wrong())?))
             }
@@ -58,9 +75,9 @@ impl Endpoint {
         Ok(Self { name: url.into(), origin, remote: Some((host, port)), tls })
     }
 
-    /// Largest answer in bytes. Both outputs of a command in a container have 16 MiB each at most; a page of etcd's keys
-    /// has what it has.
-    pub(crate) const fn most(&self) -> usize {
+    /// Returns the maximum response size in bytes. The stdout and stderr of a command in a container are at most 16 MiB
+    /// each. A page of etcd keys has no fixed limit.
+    pub(crate) const fn max_message_size(&self) -> usize {
         if self.remote.is_some() { i32::MAX as usize } else { 33 << 20 }
     }
 
@@ -69,8 +86,8 @@ impl Endpoint {
         let Some((host, port)) = &self.remote else {
             return handshake(&builder, socket::connect(&self.name).await?).await;
         };
-        builder.timer(TokioTimer::new()).keep_alive_interval(PING).keep_alive_timeout(TIMEOUT);
-        // A stream that nobody reads must not use up the window of the others.
+        builder.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL).keep_alive_timeout(TIMEOUT);
+        // A stream that is not being read must not exhaust the flow-control window of the other streams.
         builder.initial_stream_window_size(4 << 20).initial_connection_window_size(256 << 20);
         let connected = async {
             let tcp = TcpStream::connect((host.as_str(), *port)).await?;
@@ -96,7 +113,7 @@ async fn handshake(
 ) -> io::Result<SendRequest<Body>> {
     let stream: Box<dyn Io> = Box::new(stream);
     let (sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    // It ends with the last clone of the sender.
+    // The task ends when the last clone of the sender is dropped.
     tokio::spawn(connection);
     Ok(sender)
 }

@@ -1,18 +1,21 @@
-//! gRPC: with container runtimes, storage drivers and device plugins over unix sockets, and with etcd and its clients.
+//! gRPC for container runtimes, CSI drivers and device plugins over Unix sockets, and for etcd and its clients.
 //!
-//! Messages are declared by [`messages!`], with only the fields that somebody reads or writes: no compiler of protobuf is needed.
+//! Messages are declared with [`messages!`] and contain only the fields that Orlop uses, so no protobuf compiler is
+//! needed.
 #![forbid(unsafe_code)]
 
 mod client;
 mod codec;
 mod endpoint;
 mod messages;
+mod once;
 mod server;
 mod single;
 mod socket;
 
 pub use client::Client;
-pub use endpoint::Endpoint;
+pub use endpoint::{Endpoint, EndpointError};
+pub use once::OneShotCall;
 pub use server::{Call, Reply, Requests, answer, serve};
 pub use single::serve_single;
 pub use socket::listen;
@@ -22,7 +25,7 @@ pub use tonic::{Code, Status};
 /// `map<string, string>`
 pub type Map = std::collections::BTreeMap<String, String>;
 
-/// A failure as Go's programs word it, which is what people search for.
+/// Formats a status as Go programs do, because users search for that text.
 pub fn describe(status: &Status) -> String {
     format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
 }

@@ -1,7 +1,7 @@
-//! A short way to declare messages of protobuf.
+//! Macros that declare protobuf messages.
 
-/// Declares structs that are messages: `Name { field: Type = NUMBER, }`. An enumeration is an `i32`, a message in another one an
-/// `Option`, and so is each field of a `oneof`. `pub:` before all makes them public. The crate that uses this depends on `prost`.
+/// Declares message structs: `Name { field: Type = NUMBER, }`. An enum is an `i32`. A nested message and each field of
+/// a `oneof` is an `Option`. A leading `pub:` makes all structs public. The calling crate must depend on `prost`.
 #[macro_export]
 macro_rules! messages {
     (pub: $($(#[$doc:meta])* $name:ident { $($fields:tt)* })*) => {
@@ -12,7 +12,7 @@ macro_rules! messages {
     };
 }
 
-/// Moves one field after the other into the brackets, with its encoding.
+/// Moves the fields into the brackets one at a time and adds the encoding attribute of each.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! message {

@@ -1,4 +1,4 @@
-//! Answers calls.
+//! The gRPC server.
 
 use crate::codec::{Raw, decode};
 use futures::future::BoxFuture;
@@ -15,38 +15,38 @@ use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::{Request, Response, Status, Streaming};
 
-/// What a client asks.
+/// An incoming call.
 pub struct Call {
-    /// The last part of its path.
+    /// The last segment of the request path.
     pub method: String,
     request: Bytes,
 }
 
 impl Call {
-    /// Its message.
+    /// Decodes the request message.
     ///
     /// # Errors
-    /// Where it is another one.
+    /// If the message is not a valid `M`.
     pub fn request<M: Message + Default>(&self) -> Result<M, Status> {
         decode(self.request.clone())
     }
 }
 
-/// What it is told.
+/// The response to a call.
 pub struct Reply(BoxStream<'static, Result<Vec<u8>, Status>>);
 
 impl Reply {
-    /// One message.
+    /// Responds with one message.
     pub fn one(message: &impl Message) -> Self {
         Self(stream::iter([Ok(message.encode_to_vec())]).boxed())
     }
 
-    /// Messages as they come.
+    /// Responds with a stream of messages.
     pub fn many(messages: impl Stream<Item: Message> + Send + 'static) -> Self {
         Self::until_failure(messages.map(Ok))
     }
 
-    /// Messages as they come, and maybe a failure that ends them.
+    /// Responds with a stream of messages that may end with an error status.
     pub fn until_failure<M: Message>(
         messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
     ) -> Self {
@@ -54,44 +54,51 @@ impl Reply {
     }
 }
 
-/// What a client asks, message by message.
+/// The stream of request messages of a call.
 pub struct Requests(Streaming<Bytes>);
 
 impl Requests {
-    /// `None` after the last one. Cancel-safe.
+    /// Returns the next message, or `None` after the last one. Cancel-safe.
     ///
     /// # Errors
-    /// Where it is too large or another one, or the client has gone.
+    /// If the message is too large or not a valid `M`, or if the client has disconnected.
     pub async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, Status> {
         self.0.message().await?.map(decode).transpose()
     }
 
-    /// The only one.
+    /// Returns the message of a unary call.
     ///
     /// # Errors
-    /// As [`Requests::next`], and where there is none.
+    /// As [`Requests::next`], and if there is no message.
     pub async fn one<M: Message + Default>(mut self) -> Result<M, Status> {
-        self.next().await?.ok_or_else(|| Status::internal("the call has no message"))
+        self.next().await?.ok_or_else(|| Status::internal("the call has no request message"))
     }
 }
 
-/// Answers one call on a connection of the caller's. A message has at most `most` bytes.
+/// Handles one call on a connection that the caller manages. A message may have at most `max_message_size` bytes.
 pub async fn answer(
     request: http::Request<hyper::body::Incoming>,
-    most: usize,
+    max_message_size: usize,
     handler: impl FnOnce(Requests) -> BoxFuture<'static, Result<Reply, Status>> + Send,
 ) -> http::Response<Body> {
     let mut handler = Some(handler);
     let service = tower::service_fn(move |request: Request<Streaming<Bytes>>| {
         let reply = handler.take().map(|handler| handler(Requests(request.into_inner())));
-        async move { Ok(Response::new(reply.ok_or_else(|| Status::internal("a call was made twice"))?.await?.0)) }
+        async move {
+            Ok(Response::new(
+                reply.ok_or_else(|| Status::internal("the call handler was invoked twice"))?.await?.0,
+            ))
+        }
     });
-    tonic::server::Grpc::new(Raw).max_decoding_message_size(most).streaming(service, request).await
+    tonic::server::Grpc::new(Raw)
+        .max_decoding_message_size(max_message_size)
+        .streaming(service, request)
+        .await
 }
 
 pub(crate) type Handler = Arc<dyn Fn(Call) -> Result<Reply, Status> + Send + Sync>;
 
-/// Serves until it is dropped, and its connections with it.
+/// Serves calls until the future is dropped, which also closes its connections.
 pub async fn serve(
     listener: UnixListener,
     handler: impl Fn(Call) -> Result<Reply, Status> + Send + Sync + 'static,
@@ -108,7 +115,7 @@ pub(crate) async fn accept<F: Future<Output = ()> + Send + 'static>(
     loop {
         match listener.accept().await {
             Ok((stream, _)) => drop(connections.spawn(serve(stream))),
-            // Out of descriptors.
+            // The process is out of file descriptors.
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
         while connections.try_join_next().is_some() {}
@@ -128,7 +135,7 @@ pub(crate) async fn connection(
         });
         async move { Ok::<_, Infallible>(tonic::server::Grpc::new(Raw).server_streaming(answer, request).await) }
     });
-    // How a client leaves is its own business.
+    // It does not matter how a client disconnects.
     let _ = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
         .serve_connection(TokioIo::new(stream), service)
         .await;

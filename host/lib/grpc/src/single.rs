@@ -1,6 +1,7 @@
-//! A service of one method, for clients in Go that send the path of the socket as `:authority`, which `h2` refuses.
+//! A single-method service for Go clients that send the socket path as `:authority`, which `h2` rejects.
 //!
-//! With one method the headers of a call say nothing, so each block of them is replaced by a sound one, unread.
+//! With only one method, the request headers carry no information. Each header block is therefore replaced with a valid
+//! one without being parsed.
 
 use crate::server::{Call, Handler, Reply, accept, connection};
 use std::io;
@@ -14,10 +15,10 @@ const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
-/// `:method POST`, `:scheme http` and `:path /`, by their numbers in the static table of HPACK.
+/// `:method POST`, `:scheme http` and `:path /`, as indexes into the HPACK static table.
 const BLOCK: [u8; 3] = [0x83, 0x86, 0x84];
 
-/// As [`crate::serve`]; [`Call::method`] is empty.
+/// Like [`crate::serve`], but [`Call::method`] is empty.
 pub async fn serve_single(
     listener: UnixListener,
     handler: impl Fn(Call) -> Result<Reply, Status> + Send + Sync + 'static,
@@ -36,7 +37,7 @@ pub async fn serve_single(
     .await;
 }
 
-/// Ends with an error when either side does. Holds no frame in memory.
+/// Returns an error when either side closes or fails. Never buffers a whole frame.
 pub(crate) async fn replace_headers(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,

@@ -1,4 +1,4 @@
-//! Unix sockets in folders of any depth: an address has 107 bytes at most.
+//! Unix sockets with paths of any length, although a socket address is limited to 107 bytes.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use tokio::net::{UnixListener, UnixStream};
 
-/// A short name of `path`, good for as long as the folder is held.
+/// Returns a short alias of `path` that is valid for as long as the returned directory stays open.
 fn short(path: &Path) -> io::Result<(File, PathBuf)> {
     let (directory, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
     let directory = File::open(directory)?;
@@ -20,10 +20,10 @@ pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(path).await
 }
 
-/// Listens for this user alone, in place of a socket that nobody serves any more.
+/// Listens on a socket that only the current user can access. Replaces a stale socket file.
 ///
 /// # Errors
-/// `AddrInUse` where somebody does; else what the system says.
+/// `AddrInUse` if another server listens on the socket, or the error of the system call.
 pub fn listen(path: &Path) -> io::Result<UnixListener> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     let (_directory, path) = short(path)?;

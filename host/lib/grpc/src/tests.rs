@@ -15,7 +15,7 @@ fn word() -> Word {
 }
 
 #[tokio::test]
-async fn a_client_outlives_its_server() {
+async fn a_client_reconnects_after_its_server_restarts() {
     assert_eq!(word().encode_to_vec(), [0x0a, 2, b'a', b'b', 0x1a, 2, 1, 2]);
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("deep".repeat(40)).join("s.sock");
@@ -40,7 +40,7 @@ async fn a_client_outlives_its_server() {
 }
 
 #[tokio::test]
-async fn a_path_may_be_the_authority() {
+async fn a_socket_path_is_accepted_as_the_authority() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("s.sock");
     let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
@@ -61,7 +61,7 @@ async fn a_path_may_be_the_authority() {
 
 proptest::proptest! {
     #[test]
-    fn any_bytes_end_and_grow_by_a_third_at_most(bytes in proptest::collection::vec(0u8..2, 0..200)) {
+    fn header_replacement_terminates_and_grows_input_by_at_most_a_third(bytes in proptest::collection::vec(0u8..2, 0..200)) {
         let mut out = Vec::new();
         single::replace_headers(&bytes[..], &mut out).now_or_never().unwrap().unwrap_err();
         assert!(out.len() <= bytes.len() * 4 / 3);

@@ -44,7 +44,7 @@ fn blocks<'a>(text: &'a str, indent: &str, keyword: &str) -> Vec<(&'a str, &'a s
     text.split(&end).filter_map(block).collect()
 }
 
-/// Whether the text has the interface in quotes, or a wildcard that matches it.
+/// Returns whether the text contains the quoted interface name or a wildcard that matches it.
 fn names(text: &str, interface: &str) -> bool {
     let matches = |name: &str| {
         name == interface || name.strip_suffix('*').is_some_and(|prefix| interface.starts_with(prefix))

@@ -1,4 +1,5 @@
-//! What a machine lacks, in the words of its package manager. Without dependencies: it runs before anything is compiled.
+//! Finds missing prerequisites of a host and names them for its package manager. The crate has no dependencies, because
+//! it runs before anything else is compiled.
 #![forbid(unsafe_code)]
 
 pub mod firewall;
@@ -7,10 +8,10 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Packages that are not called as in Debian.
+/// Packages whose names differ from Debian's.
 type Names = &'static [(&'static str, &'static str)];
 
-/// Program, its arguments, and its names.
+/// Each package manager with its install arguments and its package names.
 const MANAGERS: [(&str, &str, Names); 6] = [
     ("apt-get", "install", &[]),
     ("dnf", "install", &[("nfs-common", "nfs-utils"), ("iptables", "iptables-nft")]),
@@ -27,20 +28,20 @@ fn path() -> Vec<PathBuf> {
     env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect()
 }
 
-/// Whether this process can run a program by its name.
+/// Returns whether this process can run a binary by its name.
 #[must_use]
 pub fn is_on_path(name: &str) -> bool {
     path().iter().any(|directory| directory.join(name).is_file())
 }
 
-/// Where a program is: on the PATH, or where root would find it.
+/// Finds a binary on the `PATH` or in the directories that root's `PATH` would contain.
 #[must_use]
 pub fn which(name: &str) -> Option<PathBuf> {
     let usual = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin"].map(PathBuf::from);
     path().iter().chain(&usual).map(|directory| directory.join(name)).find(|file| file.is_file())
 }
 
-/// The command that installs packages here, which are named as in Debian.
+/// Returns the command that installs `packages` on this host. The packages are given by their Debian names.
 #[must_use]
 pub fn install(packages: &[&str]) -> String {
     install_with(packages, |manager| which(manager).is_some())
@@ -60,7 +61,7 @@ fn install_with(packages: &[&str], is_there: impl Fn(&str) -> bool) -> String {
     format!("{manager} {verb} {}", own.join(" "))
 }
 
-/// Whether Rust can build plugins.
+/// Returns whether the Rust target for plugins is installed.
 #[must_use]
 pub fn has_wasm_target() -> bool {
     let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
@@ -68,7 +69,7 @@ pub fn has_wasm_target() -> bool {
     said.is_ok_and(|out| Path::new(String::from_utf8_lossy(&out.stdout).trim()).is_dir())
 }
 
-/// For build scripts: stops the build of a release that would fail later, with all that is missing.
+/// For build scripts: fails a release build early and lists all missing prerequisites.
 pub fn check_build() {
     println!("cargo::rerun-if-changed=build.rs");
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
@@ -76,7 +77,7 @@ pub fn check_build() {
             println!("cargo::error=make is missing: {}", install(&["make"]));
         }
         if !has_wasm_target() {
-            println!("cargo::error=Rust cannot build the plugins yet: rustup target add {WASM}");
+            println!("cargo::error=the Rust target for plugins is not installed: rustup target add {WASM}");
         }
     }
 }
@@ -84,7 +85,7 @@ pub fn check_build() {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn each_manager_has_its_own_words() {
+    fn each_package_manager_gets_its_own_command() {
         let with =
             |manager| super::install_with(&["iptables", "iptables", "nfs-common"], |name| name == manager);
         assert_eq!(with("apt-get"), "apt-get install iptables nfs-common");

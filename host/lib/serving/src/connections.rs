@@ -1,8 +1,8 @@
-//! The open connections of a listener, and which one is closed when a new one finds no room.
+//! Tracks the open connections of a listener and chooses which one to close when the listener is full.
 //!
-//! A connection is *pending* until its client is authenticated. Pending connections are closed first, oldest first, from the
-//! source that has the most. If there are few, the source with the most connections gives one up. So one source can use
-//! all free capacity, as a load balancer or NAT gateway must, but cannot keep another source out.
+//! A connection is *pending* until its client is authenticated. Pending connections are closed first, oldest first,
+//! from the source that has the most. If few are pending, the source with the most connections loses one. One source
+//! can therefore use all free capacity, as a load balancer or NAT gateway must, but cannot lock out another source.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -1,11 +1,11 @@
-//! HTTPS servers: connections, their limits, and how they end.
+//! HTTPS serving: accepting connections, limiting them, and graceful shutdown.
 //!
-//! The API server and the node agent both stand on this. Whoever answers the requests of a connection is a service,
-//! an `axum::Router` for the most part, made when the connection is there, so that it knows its [`Peer`]. What a
-//! request may do is the service's business.
+//! The API server and the node agent both use this crate. A service, usually an `axum::Router`, handles the requests of
+//! a connection. It is created for each connection so that it knows its [`Peer`]. Authorization is the service's
+//! responsibility.
 //!
-//! Invariant: every task is on the caller's tracker, and ends within [`Limits::drain`] of the cancellation unless a
-//! service does not.
+//! Invariant: every task runs on the caller's tracker and ends within [`Limits::drain`] of the cancellation, unless the
+//! service blocks it.
 #![forbid(unsafe_code)]
 
 mod connections;
@@ -33,34 +33,35 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Longest TLS handshake.
-const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Pause after a connection that could not be accepted: out of file descriptors, mostly.
+/// The TLS handshake timeout.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// How many connections may wait to be accepted.
+/// The listen backlog.
 const BACKLOG: u32 = 4096;
-/// For how long a new connection is expected to bring a request, which a server that ends still answers.
-const NEW: Duration = Duration::from_secs(2);
-/// Bytes of the request line and headers of HTTP/1 that [`serve`] reads.
+/// How long a server that is shutting down waits for the first request of a new connection.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum size of an HTTP/1 request line and headers in [`serve`].
 const MAX_HEADER_BYTES: usize = 128 << 10;
-/// Size of the header list of HTTP/2 that [`connection`] accepts. Browsers send tens of kilobytes of cookies.
+/// The maximum size of an HTTP/2 header list in [`connection`]. Browsers send tens of kilobytes of cookies.
 pub const MAX_HEADER_LIST_BYTES: u32 = 64 << 10;
-/// Header fields of one HTTP/1 message that [`connection`] accepts.
+/// The maximum number of header fields of an HTTP/1 message in [`connection`].
 pub const MAX_HEADER_FIELDS: usize = 512;
 
-/// What clients may take of a server.
+/// Limits on the resources that clients can use.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Open connections, and at most half of the process's file descriptors. When they are used up, a new connection
-    /// displaces one of the source that has the most, unauthenticated ones first.
+    /// The maximum number of open connections, capped at half of the process's file descriptors. At the limit, a new
+    /// connection evicts one from the source that has the most, unauthenticated ones first.
     pub connections: usize,
-    /// How long a connection stays open without [`Peer::welcome`], plus `drain` for a request in progress. `None` for no limit.
-    pub patience: Option<Duration>,
+    /// How long a connection may stay open without [`Peer::mark_authenticated`], plus `drain` for a request in progress. `None`
+    /// means no limit.
+    pub authentication_timeout: Option<Duration>,
     /// How long requests may take to finish once the server is cancelled.
     pub drain: Duration,
-    /// How long a connection of HTTP/1 may rest between two requests, or take for the headers of one.
+    /// How long an HTTP/1 connection may be idle between requests, or take to send the headers of one.
     pub idle: Duration,
-    /// Requests at a time on one connection of HTTP/2.
+    /// The maximum number of concurrent streams on an HTTP/2 connection.
     pub streams: u32,
 }
 
@@ -68,7 +69,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             connections: 65_536,
-            patience: None,
+            authentication_timeout: None,
             drain: Duration::from_secs(5),
             idle: Duration::from_hours(1),
             streams: 250,
@@ -76,35 +77,35 @@ impl Default for Limits {
     }
 }
 
-/// The other end of a connection.
+/// The client of a connection.
 #[derive(Debug, Default)]
 pub struct Peer {
-    /// Its address.
+    /// The client's IP address.
     pub address: Option<IpAddr>,
-    /// The certificates that it has shown. The handshake has seen that it has the key of the first one; who it is, is for
-    /// the service to say.
+    /// The certificate chain that the client presented. The handshake only proves possession of the first certificate's
+    /// key. The service must verify the chain.
     pub certificates: Vec<CertificateDer<'static>>,
-    welcome: AtomicBool,
+    is_authenticated: AtomicBool,
     guard: Arc<Guard>,
     connection: Option<Handle>,
 }
 
 impl Peer {
-    /// A peer at `address` that has shown `certificates`.
+    /// Creates a peer at `address` that presented `certificates`.
     #[must_use]
     pub fn new(address: Option<IpAddr>, certificates: Vec<CertificateDer<'static>>) -> Self {
         Self { address, certificates, ..Self::default() }
     }
 
-    /// Lets no byte pass either way once `is_allowed` says no, also of streams that are under way. It is asked for each
-    /// read and write. Only the first call counts.
-    pub fn stays_while(&self, is_allowed: impl Fn() -> bool + Send + Sync + 'static) {
+    /// Fails all I/O on the connection, including running streams, once `is_allowed` returns `false`. It is called for
+    /// each read and write. Only the first call of this method takes effect.
+    pub fn allow_while(&self, is_allowed: impl Fn() -> bool + Send + Sync + 'static) {
         self.guard.set(is_allowed);
     }
 
-    /// A client on this connection is authenticated: the connection may stay open.
-    pub fn welcome(&self) {
-        if !self.welcome.swap(true, Ordering::Relaxed)
+    /// Marks the connection as authenticated, which allows it to stay open.
+    pub fn mark_authenticated(&self) {
+        if !self.is_authenticated.swap(true, Ordering::Relaxed)
             && let Some(connection) = &self.connection
         {
             connection.authenticated();
@@ -112,10 +113,10 @@ impl Peer {
     }
 }
 
-/// Listens at an address; `[::]` takes IPv4, too.
+/// Listens on an address. `[::]` also accepts IPv4.
 ///
 /// # Errors
-/// With the address in its words.
+/// If the address cannot be bound. The message includes the address.
 pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     let bind = || {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
@@ -129,7 +130,7 @@ pub fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     bind().map_err(|error| std::io::Error::new(error.kind(), format!("cannot listen on {address}: {error}")))
 }
 
-/// Listens at a port of all addresses, of both families where the kernel has them.
+/// Listens on a port on all addresses, for both IP families if the kernel supports them.
 ///
 /// # Errors
 /// As [`bind`].
@@ -137,8 +138,8 @@ pub fn bind_everywhere(port: u16) -> std::io::Result<TcpListener> {
     bind((Ipv6Addr::UNSPECIFIED, port).into()).or_else(|_| bind((Ipv4Addr::UNSPECIFIED, port).into()))
 }
 
-/// Serves HTTPS on `listener` until `cancel`. `service` makes what answers the requests of one connection. A certificate
-/// that the resolver in `tls` exchanges counts from the next connection on.
+/// Serves HTTPS on `listener` until `cancel`. `service` creates the request handler for each connection. If the
+/// resolver in `tls` changes its certificate, new connections use the new one.
 pub async fn serve<S, B>(
     listener: TcpListener,
     tls: Arc<rustls::ServerConfig>,
@@ -158,7 +159,7 @@ pub async fn serve<S, B>(
     let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
     let connections =
         Connections::new(limits.connections.min(usize::try_from(files / 2).unwrap_or(usize::MAX)));
-    // Those that wait at the end are served, too: their clients think that they are connected.
+    // Connections in the backlog are served at shutdown too, because their clients consider them established.
     let mut last = BACKLOG;
     while last > 0 {
         let accepted = tokio::select! {
@@ -171,7 +172,7 @@ pub async fn serve<S, B>(
             Ok(accepted) => accepted,
             Err(_) if cancel.is_cancelled() => return,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -186,18 +187,18 @@ pub async fn serve<S, B>(
             let (ended, evicted) = (until.clone(), slot.evicted.clone());
             let served = async move {
                 let given_up = async {
-                    tokio::time::sleep(NEW).await;
+                    tokio::time::sleep(FIRST_REQUEST_TIMEOUT).await;
                     until.cancelled().await;
                 };
-                // Boxed, so that the task does not keep its room for as long as the connection lasts.
-                let greeted = Box::pin(async {
+                // Boxed, so that the task does not keep the handshake's memory for the lifetime of the connection.
+                let accepted = Box::pin(async {
                     tokio::select! {
                         biased;
-                        greeted = handshake(stream, &acceptor, &slot.handle) => greeted,
+                        accepted = handshake(stream, &acceptor, &slot.handle) => accepted,
                         () = given_up => None,
                     }
                 });
-                let Some((stream, peer)) = greeted.await else { return };
+                let Some((stream, peer)) = accepted.await else { return };
                 let service = service(&peer);
                 serve_connection(stream, Some(slot), &peer, service, limits, on, until).await;
             };
@@ -217,7 +218,7 @@ async fn handshake(
 ) -> Option<(tokio_rustls::server::TlsStream<TcpStream>, Arc<Peer>)> {
     prepare(&stream);
     let address = stream.peer_addr().ok().map(|a| a.ip());
-    match tokio::time::timeout(HANDSHAKE, acceptor.accept(stream)).await {
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
         Ok(Ok(stream)) => {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
             let peer = Peer { connection: Some(connection.clone()), ..Peer::new(address, certificates) };
@@ -231,16 +232,17 @@ async fn handshake(
     }
 }
 
-/// Sends without delay, and notices a peer that has vanished without a word: an idle stream would otherwise be held for ever.
+/// Enables `TCP_NODELAY` and TCP keepalive. Without keepalive, an idle stream of a vanished peer would stay open
+/// forever.
 pub fn prepare(stream: &TcpStream) {
     let alive = TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10));
     let set = stream.set_nodelay(true).and_then(|()| SockRef::from(stream).set_tcp_keepalive(&alive));
     if let Err(error) = set {
-        tracing::debug!(%error, "a connection could not be tuned");
+        tracing::debug!(%error, "failed to set socket options");
     }
 }
 
-/// Spawns what HTTP/2 needs beside the connection, tracked.
+/// An executor that spawns HTTP/2 stream tasks on a tracker.
 #[derive(Clone)]
 struct Tracked(TaskTracker);
 
@@ -253,7 +255,7 @@ where
     }
 }
 
-/// Serves one connection, HTTP/1.1 or HTTP/2, that is open already. [`serve`] does this for each that it accepts.
+/// Serves one established HTTP/1.1 or HTTP/2 connection. [`serve`] calls this for each connection that it accepts.
 pub async fn connection<I, S, B>(
     stream: I,
     peer: &Peer,
@@ -303,7 +305,7 @@ async fn serve_connection<I, S, B>(
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams)
         .keep_alive_interval(Duration::from_secs(30));
-    let (asked, new_until) = (Arc::new(Notify::new()), tokio::time::Instant::now() + NEW);
+    let (asked, new_until) = (Arc::new(Notify::new()), tokio::time::Instant::now() + FIRST_REQUEST_TIMEOUT);
     let service = service_fn({
         let asked = asked.clone();
         move |request| {
@@ -317,7 +319,7 @@ async fn serve_connection<I, S, B>(
     );
     let mut connection = std::pin::pin!(connection);
     let ended = tokio::select! {
-        // A request that has come is read before the connection counts as idle.
+        // Read a request that has already arrived before treating the connection as idle.
         biased;
         ended = connection.as_mut() => ended,
         () = cancel.cancelled() => {
@@ -335,12 +337,12 @@ async fn serve_connection<I, S, B>(
                 Err(_) => return,
             }
         }
-        () = overstays(peer, limits.patience) => {
+        () = authentication_deadline(peer, limits.authentication_timeout) => {
             connection.as_mut().graceful_shutdown();
             let finished = async {
                 tokio::time::sleep(limits.drain).await;
                 // The request in progress may be the first with valid credentials.
-                if peer.welcome.load(Ordering::Relaxed) {
+                if peer.is_authenticated.load(Ordering::Relaxed) {
                     cancel.cancelled().await;
                 }
             };
@@ -351,15 +353,15 @@ async fn serve_connection<I, S, B>(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection ended");
+        tracing::debug!(%error, "connection closed with an error");
     }
 }
 
-/// Returns when a connection has been there for `patience` and nobody on it was let in.
-async fn overstays(peer: &Peer, patience: Option<Duration>) {
-    if let Some(patience) = patience {
-        tokio::time::sleep(patience).await;
-        if !peer.welcome.load(Ordering::Relaxed) {
+/// Returns when a connection has been open for `authentication_timeout` without an authenticated request.
+async fn authentication_deadline(peer: &Peer, authentication_timeout: Option<Duration>) {
+    if let Some(authentication_timeout) = authentication_timeout {
+        tokio::time::sleep(authentication_timeout).await;
+        if !peer.is_authenticated.load(Ordering::Relaxed) {
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! Connections from their first byte to their end, without TLS.
+//! Tests of the connection lifecycle, without TLS.
 
 use super::*;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ struct Server {
     cancel: CancellationToken,
 }
 
-/// A server on whose connection a request is let in where it is `known`, and answered when `answers` says so.
+/// Starts a server that authenticates requests if `known` is set, and responds when `answers` allows it.
 async fn server(limits: Limits, known: bool) -> Server {
     let (ours, theirs) = tokio::io::duplex(4096);
     let (asked, answers) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -25,7 +25,7 @@ async fn server(limits: Limits, known: bool) -> Server {
     let (of_service, seen, go) = (peer.clone(), asked.clone(), answers.clone());
     let service = service_fn(move |_: Request<Incoming>| {
         if known {
-            of_service.welcome();
+            of_service.mark_authenticated();
         }
         let (seen, go) = (seen.clone(), go.clone());
         async move {
@@ -42,9 +42,9 @@ async fn server(limits: Limits, known: bool) -> Server {
 }
 
 #[tokio::test]
-async fn strangers_may_not_stay() {
+async fn unauthenticated_connections_time_out() {
     let moment = Duration::from_millis(20);
-    let limits = Limits { patience: Some(moment), drain: moment, ..Limits::default() };
+    let limits = Limits { authentication_timeout: Some(moment), drain: moment, ..Limits::default() };
     let mut of_stranger = server(limits, false).await;
     let asked = of_stranger.sender.send_request(Request::new(Empty::new()));
     assert!(tokio::time::timeout(SOON, asked).await.unwrap().is_err(), "the connection ends");
@@ -62,7 +62,7 @@ async fn strangers_may_not_stay() {
 }
 
 #[tokio::test]
-async fn requests_under_way_end_well() {
+async fn requests_in_progress_finish_during_shutdown() {
     let mut s = server(Limits::default(), true).await;
     let cancelled = async {
         s.asked.notified().await;
@@ -86,7 +86,7 @@ async fn requests_under_way_end_well() {
 }
 
 #[tokio::test]
-async fn a_new_connection_gets_its_first_answer_from_a_server_that_ends() {
+async fn a_new_connection_gets_its_first_response_during_shutdown() {
     let mut s = server(Limits::default(), true).await;
     s.cancel.cancel();
     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -101,10 +101,10 @@ async fn a_new_connection_gets_its_first_answer_from_a_server_that_ends() {
 }
 
 #[tokio::test]
-async fn silence_and_incomplete_headers_end_the_connection() {
+async fn idle_connections_and_incomplete_headers_time_out() {
     use tokio::io::AsyncWriteExt;
     let moment = Duration::from_millis(20);
-    let limits = Limits { patience: Some(moment), drain: moment, ..Limits::default() };
+    let limits = Limits { authentication_timeout: Some(moment), drain: moment, ..Limits::default() };
     for sent in ["", "PRI * HTTP/2.0\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "GET / HTTP/1.1\r\nhost: a"] {
         let (mut ours, theirs) = tokio::io::duplex(4096);
         ours.write_all(sent.as_bytes()).await.unwrap();

@@ -1,15 +1,15 @@
-//! Frames of SPDY/3.1: an eight-byte head each, then a payload.
+//! SPDY/3.1 frames: an eight-byte header followed by a payload.
 
 use bytes::Bytes;
 
-/// Length of a frame's head in bytes.
+/// The length of a frame header in bytes.
 pub(crate) const HEAD: usize = 8;
-/// The sender ends its half of the stream.
+/// The flag with which the sender half-closes a stream.
 pub(crate) const FIN: u8 = 1;
 
 const VERSION: u16 = 3;
 const CONTROL: u16 = 0x8000;
-/// The highest bit of a stream's number is reserved.
+/// The highest bit of a stream ID is reserved.
 const ID: u32 = 0x7fff_ffff;
 
 /// Type of a control frame.
@@ -43,7 +43,7 @@ impl Kind {
     }
 }
 
-/// Why a stream is reset.
+/// The status code of a `RST_STREAM` frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Reset {
@@ -51,10 +51,10 @@ pub enum Reset {
     RefusedStream = 3,
 }
 
-/// What a frame's head says. Lengths are at most 2^24 - 1.
+/// A parsed frame header. Lengths are at most 2^24 - 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Head {
-    /// `kind` is `None` where this side does not know the type.
+    /// `kind` is `None` for an unknown frame type.
     Control {
         kind: Option<Kind>,
         flags: u8,
@@ -84,13 +84,13 @@ impl Head {
     }
 }
 
-/// Reads the number of a stream off the front of a payload.
+/// Splits the stream ID from the front of a payload.
 pub(crate) fn stream_id(payload: &[u8]) -> Option<(u32, &[u8])> {
     let (first, rest) = payload.split_first_chunk::<4>()?;
     Some((u32::from_be_bytes(*first) & ID, rest))
 }
 
-/// A control frame. `parts` are together shorter than 2^24 bytes.
+/// Encodes a control frame. The total length of `parts` must be below 2^24 bytes.
 pub(crate) fn control(kind: Kind, flags: u8, parts: &[&[u8]]) -> Bytes {
     let length: usize = parts.iter().map(|p| p.len()).sum();
     let mut out = Vec::with_capacity(HEAD + length);
@@ -101,12 +101,12 @@ pub(crate) fn control(kind: Kind, flags: u8, parts: &[&[u8]]) -> Bytes {
     out.into()
 }
 
-/// A data frame. `data` is shorter than 2^24 bytes.
+/// Encodes a data frame. `data` must be shorter than 2^24 bytes.
 pub fn data(id: u32, data: &[u8]) -> Bytes {
     data_frame(id, 0, data)
 }
 
-/// An empty data frame that ends this side's half of the stream.
+/// Encodes an empty data frame that half-closes the stream.
 pub fn end(id: u32) -> Bytes {
     data_frame(id, FIN, &[])
 }
@@ -124,12 +124,12 @@ fn put_length(out: &mut Vec<u8>, flags: u8, length: usize) {
     out.extend_from_slice(&((u32::from(flags) << 24) | length).to_be_bytes());
 }
 
-/// Refuses or gives up a stream.
+/// Encodes a `RST_STREAM` frame, which refuses or aborts a stream.
 pub fn reset(id: u32, why: Reset) -> Bytes {
     control(Kind::RstStream, 0, &[&id.to_be_bytes(), &(why as u32).to_be_bytes()])
 }
 
-/// Says that no stream above `last` was or will be served.
+/// Encodes a `GOAWAY` frame: no stream above `last` was or will be served.
 pub(crate) fn go_away(last: u32, error: bool) -> Bytes {
     control(Kind::GoAway, 0, &[&last.to_be_bytes(), &u32::from(error).to_be_bytes()])
 }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn heads() {
+    fn frame_headers_are_parsed() {
         assert_eq!(head(&data(7, b"abc")), Head::Data { id: 7, fin: false, length: 3 });
         assert_eq!(head(&end(7)), Head::Data { id: 7, fin: true, length: 0 });
         let reset = reset(5, Reset::RefusedStream);

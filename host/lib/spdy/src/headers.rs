@@ -1,14 +1,14 @@
-//! Header blocks of SPDY/3: counted pairs, compressed with zlib and a dictionary that both sides
-//! know. One zlib stream runs through all blocks of a direction.
+//! SPDY/3 header blocks: length-prefixed name/value pairs, compressed with zlib and a predefined dictionary. All blocks
+//! in one direction share one zlib stream.
 
 use super::SpdyError;
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress};
 use std::sync::LazyLock;
 
-/// Longest header block, decompressed, in bytes.
-const MOST: usize = 16 * 1024;
+/// The maximum size of a decompressed header block in bytes.
+const MAX_BLOCK: usize = 16 * 1024;
 
-/// First part of the dictionary: each word goes after its length in four bytes.
+/// The first part of the dictionary. Each word is preceded by its length in four bytes.
 const WORDS: [&str; 65] = [
     "options",
     "head",
@@ -101,12 +101,12 @@ fn put(out: &mut Vec<u8>, text: &[u8]) {
     out.extend_from_slice(text);
 }
 
-/// Headers of a stream: names in lower case.
+/// The headers of a stream, with lowercase names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers(Vec<(String, String)>);
 
 impl Headers {
-    /// The value of a header; empty where there is none.
+    /// Returns the value of a header, or an empty string if it is missing.
     pub fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(n, _)| n == name).map(|(_, v)| v.as_str()).unwrap_or_default()
     }
@@ -115,7 +115,7 @@ impl Headers {
         Self(pairs.iter().map(|(n, v)| ((*n).to_owned(), (*v).to_owned())).collect())
     }
 
-    /// Reads a decompressed block; `None` where it is not well-formed.
+    /// Parses a decompressed block. Returns `None` if it is malformed.
     fn parse(mut block: &[u8]) -> Option<Self> {
         fn number(block: &mut &[u8]) -> Option<usize> {
             let (first, rest) = block.split_first_chunk::<4>()?;
@@ -129,7 +129,7 @@ impl Headers {
             String::from_utf8(text.to_vec()).ok()
         }
         let count = number(&mut block)?;
-        // A pair takes eight bytes at least.
+        // A pair takes at least eight bytes.
         let mut pairs = Vec::with_capacity(count.min(block.len() / 8));
         for _ in 0..count {
             pairs.push((text(&mut block)?.to_ascii_lowercase(), text(&mut block)?));
@@ -147,7 +147,7 @@ impl Headers {
     }
 }
 
-/// Reads the header blocks that a peer sends, in their order.
+/// Decompresses the header blocks of a peer, which must be passed in order.
 #[derive(Debug)]
 pub(crate) struct Reader(Decompress);
 
@@ -159,12 +159,12 @@ impl Reader {
     /// Reads one block.
     ///
     /// # Errors
-    /// [`SpdyError::Headers`]: not zlib, another dictionary, too long, or not well-formed. The
-    /// stream of blocks cannot be read on after that.
+    /// [`SpdyError::Headers`] if the block is not zlib data, uses another dictionary, is too long, or is malformed. No
+    /// further block can be read after an error.
     pub(crate) fn read(&mut self, mut input: &[u8]) -> Result<Headers, SpdyError> {
         let mut block = Vec::new();
         while !input.is_empty() || block.len() == block.capacity() {
-            if block.len() > MOST {
+            if block.len() > MAX_BLOCK {
                 return Err(SpdyError::Headers("too long"));
             }
             block.reserve(1024);
@@ -173,7 +173,7 @@ impl Reader {
             let used = usize::try_from(self.0.total_in() - before_in).unwrap_or(usize::MAX);
             input = input.get(used..).unwrap_or_default();
             match result {
-                // Nothing more comes: either all is read, or the stream has ended before its input.
+                // No progress: either all input is consumed, or the zlib stream ended before the input did.
                 Ok(_) if used == 0 && block.len() == before_out => break,
                 Ok(_) => {}
                 Err(error) if error.needs_dictionary().is_some() => {
@@ -181,26 +181,26 @@ impl Reader {
                         .set_dictionary(&DICTIONARY)
                         .map_err(|_| SpdyError::Headers("compressed with another dictionary"))?;
                 }
-                Err(_) => return Err(SpdyError::Headers("no zlib stream")),
+                Err(_) => return Err(SpdyError::Headers("not valid zlib data")),
             }
         }
         if !input.is_empty() {
-            return Err(SpdyError::Headers("no zlib stream"));
+            return Err(SpdyError::Headers("not valid zlib data"));
         }
-        if block.len() > MOST {
+        if block.len() > MAX_BLOCK {
             return Err(SpdyError::Headers("too long"));
         }
-        Headers::parse(&block).ok_or(SpdyError::Headers("not well-formed"))
+        Headers::parse(&block).ok_or(SpdyError::Headers("malformed"))
     }
 }
 
-/// Writes header blocks, in the order in which they go out.
+/// Compresses header blocks, which must be sent in the same order.
 #[derive(Debug)]
 pub(crate) struct Writer(Compress);
 
 impl Writer {
     /// # Errors
-    /// [`SpdyError::Headers`] where zlib refuses the dictionary.
+    /// [`SpdyError::Headers`] if zlib rejects the dictionary.
     pub(crate) fn new() -> Result<Self, SpdyError> {
         let mut zlib = Compress::new(Compression::default(), true);
         zlib.set_dictionary(&DICTIONARY).map_err(|_| SpdyError::Headers("not compressible"))?;
@@ -210,7 +210,7 @@ impl Writer {
     /// Compresses one block.
     ///
     /// # Errors
-    /// [`SpdyError::Headers`] where zlib fails.
+    /// [`SpdyError::Headers`] if zlib fails.
     pub(crate) fn write(&mut self, headers: &Headers) -> Result<Vec<u8>, SpdyError> {
         let block = headers.encode();
         let mut input = block.as_slice();
@@ -233,9 +233,9 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The head of a zlib stream names its dictionary by a checksum; this is the one of SPDY/3.
+    /// A zlib header identifies its dictionary by a checksum. This is the checksum of the SPDY/3 dictionary.
     #[test]
-    fn the_dictionary_is_the_one_of_spdy_3() {
+    fn the_dictionary_matches_spdy_3() {
         assert_eq!(DICTIONARY.len(), 1423);
         let block = Writer::new().unwrap().write(&Headers::default()).unwrap();
         assert_eq!(&block[2..6], &0xe3c6_a7c2_u32.to_be_bytes());
@@ -251,15 +251,15 @@ mod tests {
     }
 
     #[test]
-    fn a_bomb_is_refused() {
-        let bomb = Headers::of(&[("x", &"0".repeat(10 * MOST))]);
+    fn a_decompression_bomb_is_rejected() {
+        let bomb = Headers::of(&[("x", &"0".repeat(10 * MAX_BLOCK))]);
         let block = Writer::new().unwrap().write(&bomb).unwrap();
         assert!(matches!(Reader::new().read(&block), Err(SpdyError::Headers("too long"))));
     }
 
     proptest! {
         #[test]
-        fn any_headers_come_back(pairs in prop::collection::vec(("[a-z-]{0,20}", ".{0,40}"), 0..20)) {
+        fn any_headers_round_trip(pairs in prop::collection::vec(("[a-z-]{0,20}", ".{0,40}"), 0..20)) {
             let headers = Headers(pairs);
             let block = Writer::new().unwrap().write(&headers).unwrap();
             prop_assert_eq!(Reader::new().read(&block).unwrap(), headers);

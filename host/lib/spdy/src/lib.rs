@@ -1,9 +1,8 @@
-//! SPDY/3.1, as far as Kubernetes' streams use it: a client opens streams,
-//! both sides send data, either side ends its half or resets.
+//! The subset of SPDY/3.1 that Kubernetes streaming uses: the client opens streams, both sides send data, and either
+//! side half-closes or resets a stream.
 //!
-//! Windows are neither kept nor granted, as in the implementation that the clients use: what holds
-//! a sender back is TCP. Payloads of data frames are handed on in pieces, so that a frame's length
-//! never decides how much memory it takes.
+//! There is no SPDY flow control, as in the implementation that Kubernetes clients use: TCP provides the backpressure.
+//! Data frames are delivered in chunks, so a frame's length never determines memory use.
 #![forbid(unsafe_code)]
 
 mod frame;
@@ -21,75 +20,75 @@ use std::collections::{HashSet, VecDeque};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
-/// Longest control frame in bytes; what Kubernetes' clients send is some hundred.
+/// The maximum size of a control frame in bytes. Kubernetes clients send a few hundred.
 const MAX_CONTROL: u32 = 64 * 1024;
-/// Streams of one connection that the client has not ended.
+/// The maximum number of streams of one connection that the client has not closed.
 const MAX_STREAMS: usize = 1024;
-/// Largest piece in which data is handed on, in bytes.
-const PIECE: usize = 32 * 1024;
+/// The maximum size of a delivered chunk of data in bytes.
+const CHUNK_SIZE: usize = 32 * 1024;
 
-/// Why a connection cannot go on.
+/// A fatal connection error.
 #[derive(Debug, thiserror::Error)]
 pub enum SpdyError {
     /// The transport failed, or ended inside a frame.
     #[error("cannot read a frame")]
     Read(#[source] std::io::Error),
     /// A control frame of another version.
-    #[error("a frame of SPDY version {0}: version 3 is needed")]
+    #[error("unsupported SPDY version {0}; version 3 is required")]
     Version(u16),
-    /// A control frame above the limit.
+    /// A control frame exceeds the size limit.
     #[error("a control frame of {0} bytes is too long")]
     TooLong(u32),
     /// A control frame whose payload is too short for its type.
-    #[error("a control frame is cut short")]
+    #[error("a control frame is truncated")]
     Short,
     /// A header block that cannot be read.
     #[error("a header block is {0}")]
     Headers(&'static str),
 }
 
-/// What the other side did.
+/// An action of the peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Opened a stream; it has been told that the stream is accepted.
+    /// The peer opened a stream, and the stream has been acknowledged.
     Open { id: u32, headers: Headers },
-    /// Accepted a stream that this side opened. What is sent on it earlier may be lost.
+    /// The peer accepted a stream that this side opened. Data sent on it earlier may be lost.
     Accepted { id: u32 },
-    /// Sent data, at most 32 KiB at a time.
+    /// The peer sent data, delivered in chunks of at most 32 KiB.
     Data { id: u32, bytes: Bytes },
-    /// Will send no more on this stream.
+    /// The peer half-closed the stream.
     End { id: u32 },
-    /// Gave the stream up in both directions.
+    /// The peer aborted the stream in both directions.
     Reset { id: u32 },
 }
 
-/// The rest of a data frame that is being read.
+/// The unread remainder of the current data frame.
 #[derive(Debug)]
-struct Rest {
+struct PartialFrame {
     id: u32,
     left: usize,
     fin: bool,
 }
 
-/// Reads the other side's frames and answers those that need no decision. What is sent into `out` goes
-/// there as it is, one item after another.
+/// Reads the peer's frames and answers those that need no decision by the caller. Items sent to `out` are written to
+/// the peer unchanged and in order.
 #[derive(Debug)]
 pub struct Connection<R> {
     reader: R,
     out: mpsc::Sender<Bytes>,
     inflate: headers::Reader,
     deflate: headers::Writer,
-    /// Streams that the client has opened and not ended.
+    /// Streams that the client has opened and not closed.
     open: HashSet<u32>,
-    /// The latest stream that was opened.
+    /// The ID of the most recently opened stream.
     last: u32,
-    rest: Option<Rest>,
+    rest: Option<PartialFrame>,
     ready: VecDeque<Event>,
 }
 
 impl<R: AsyncRead + Unpin> Connection<R> {
     /// # Errors
-    /// [`SpdyError::Headers`] where zlib refuses the dictionary.
+    /// [`SpdyError::Headers`] if zlib rejects the dictionary.
     pub fn new(reader: R, out: mpsc::Sender<Bytes>) -> Result<Self, SpdyError> {
         Ok(Self {
             reader,
@@ -103,7 +102,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         })
     }
 
-    /// Opens a stream, as a client does, and returns its number.
+    /// Opens a stream as a client and returns its ID.
     ///
     /// # Errors
     /// [`SpdyError::Headers`]
@@ -116,15 +115,15 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         Ok(id)
     }
 
-    /// What goes to the other side.
+    /// Returns the sender for outgoing frames.
     pub const fn out(&self) -> &mpsc::Sender<Bytes> {
         &self.out
     }
 
-    /// The next thing that the client did; `None` once it has gone. Not cancel safe.
+    /// Returns the next event, or `None` once the peer has disconnected. Not cancel-safe.
     ///
     /// # Errors
-    /// See [`SpdyError`]; the client has been told to go away.
+    /// See [`SpdyError`]. A `GOAWAY` frame has been sent to the peer.
     pub async fn next(&mut self) -> Result<Option<Event>, SpdyError> {
         loop {
             if let Some(event) = self.ready.pop_front() {
@@ -141,23 +140,23 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
     }
 
-    /// Takes leave of the client.
+    /// Sends `GOAWAY` and closes the connection.
     pub async fn close(mut self) {
         self.send(frame::go_away(self.last, false)).await;
     }
 
     async fn send(&mut self, frame: Bytes) {
-        // A client that has gone is noticed when reading.
+        // A disconnected client is detected when reading.
         let _ = self.out.send(frame).await;
     }
 
-    /// Reads a frame, or a piece of one. False once the client has gone.
+    /// Reads a frame or a chunk of one. Returns `false` once the client has disconnected.
     async fn step(&mut self) -> Result<bool, SpdyError> {
         if let Some(rest) = self.rest.take() {
-            return self.piece(rest).await;
+            return self.chunk(rest).await;
         }
         let mut head = [0; HEAD];
-        // An end between two frames is an orderly one.
+        // End of input between two frames is a clean close.
         let [first, others @ ..] = &mut head;
         if self.reader.read(std::slice::from_mut(first)).await.map_err(SpdyError::Read)? == 0 {
             return Ok(false);
@@ -167,7 +166,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             Head::Version(version) => Err(SpdyError::Version(version)),
             Head::Data { id, fin, length } => {
                 let left = usize::try_from(length).unwrap_or(usize::MAX);
-                self.rest = Some(Rest { id, left, fin });
+                self.rest = Some(PartialFrame { id, left, fin });
                 Ok(true)
             }
             Head::Control { length, .. } if length > MAX_CONTROL => Err(SpdyError::TooLong(length)),
@@ -182,18 +181,18 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         }
     }
 
-    async fn piece(&mut self, mut rest: Rest) -> Result<bool, SpdyError> {
+    async fn chunk(&mut self, mut rest: PartialFrame) -> Result<bool, SpdyError> {
         if rest.left > 0 {
-            let mut piece = vec![0; rest.left.min(PIECE)];
-            let n = self.reader.read(&mut piece).await.map_err(SpdyError::Read)?;
+            let mut chunk = vec![0; rest.left.min(CHUNK_SIZE)];
+            let n = self.reader.read(&mut chunk).await.map_err(SpdyError::Read)?;
             if n == 0 {
                 return Err(SpdyError::Read(std::io::ErrorKind::UnexpectedEof.into()));
             }
-            piece.truncate(n);
+            chunk.truncate(n);
             rest.left = rest.left.saturating_sub(n);
-            // Data for a stream that was refused or ended may still be on its way: skip it.
+            // Data for a refused or closed stream may still be in flight. Skip it.
             if self.open.contains(&rest.id) {
-                self.ready.push_back(Event::Data { id: rest.id, bytes: piece.into() });
+                self.ready.push_back(Event::Data { id: rest.id, bytes: chunk.into() });
             }
         }
         if rest.left > 0 {
@@ -208,9 +207,9 @@ impl<R: AsyncRead + Unpin> Connection<R> {
         match kind {
             Kind::SynStream => {
                 let (id, rest) = frame::stream_id(payload).ok_or(SpdyError::Short)?;
-                // The stream it belongs to, a priority and a slot do not matter here.
+                // Skip the associated stream ID, the priority and the slot, which are unused.
                 let block = rest.get(6..).ok_or(SpdyError::Short)?;
-                // Even the block of a stream that is refused moves the compression on.
+                // The header block of a refused stream must also be read, to keep the zlib state in sync.
                 let headers = self.inflate.read(block)?;
                 self.open_stream(id, headers, flags & FIN != 0).await?;
             }
@@ -230,12 +229,12 @@ impl<R: AsyncRead + Unpin> Connection<R> {
             }
             Kind::Ping => {
                 let id = payload.first_chunk::<4>().ok_or(SpdyError::Short)?;
-                // Odd numbers are a client's; an even one would answer a ping of ours.
+                // Clients use odd ping IDs. An even ID would be the reply to a server's ping.
                 if id[3] % 2 == 1 {
                     self.send(frame::control(Kind::Ping, 0, &[id])).await;
                 }
             }
-            // A client that goes away opens no more streams; those that are open go on.
+            // After `GOAWAY` the client opens no more streams, but open streams continue.
             Kind::GoAway | Kind::Settings | Kind::WindowUpdate => {}
             Kind::SynReply => {
                 let (id, block) = frame::stream_id(payload).ok_or(SpdyError::Short)?;
@@ -249,7 +248,7 @@ impl<R: AsyncRead + Unpin> Connection<R> {
     }
 
     async fn open_stream(&mut self, id: u32, headers: Headers, fin: bool) -> Result<(), SpdyError> {
-        // A client's streams have odd numbers that grow.
+        // Client stream IDs must be odd and increasing.
         if id.is_multiple_of(2) || id <= self.last {
             self.send(reset(id, Reset::ProtocolError)).await;
             return Ok(());

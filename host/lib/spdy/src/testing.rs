@@ -1,4 +1,4 @@
-//! Frames as bytes, for tests of servers.
+//! Encodes and decodes raw frames for tests of servers.
 #![expect(clippy::unwrap_used, clippy::panic, clippy::new_without_default, reason = "for tests")]
 
 use super::frame::{self, FIN, Head, Kind};
@@ -6,7 +6,7 @@ use super::headers::{Headers, Writer};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Opens streams.
+/// Encodes the frames that open streams.
 pub struct Client(Writer);
 
 impl Client {
@@ -28,12 +28,12 @@ impl Client {
     }
 }
 
-/// The data of each stream, and whether it has ended.
+/// Returns the data of each stream and whether the stream was closed.
 pub fn streams(mut bytes: &[u8]) -> BTreeMap<u32, (Vec<u8>, bool)> {
     let mut all: BTreeMap<u32, (Vec<u8>, bool)> = BTreeMap::new();
     while let Some((head, rest)) = bytes.split_first_chunk() {
         let (Head::Data { length, .. } | Head::Control { length, .. }) = Head::parse(*head) else {
-            panic!("another version");
+            panic!("unexpected SPDY version");
         };
         let (payload, rest) = rest.split_at(length as usize);
         bytes = rest;

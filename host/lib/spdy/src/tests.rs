@@ -1,10 +1,10 @@
-//! Connections against frames that were made by hand or at random.
+//! Tests connections with handwritten and random frames.
 
 use super::testing::Client;
 use super::*;
 use proptest::prelude::*;
 
-/// All events of `bytes`, what went out, and how it ended.
+/// Feeds `bytes` to a connection and returns the events, the frames sent, and the final result.
 async fn read(bytes: &[u8]) -> (Vec<Event>, Vec<Bytes>, Result<(), SpdyError>) {
     let (out, mut sent) = mpsc::channel(16);
     let mut connection = Connection::new(bytes, out).unwrap();
@@ -30,7 +30,7 @@ async fn read(bytes: &[u8]) -> (Vec<Event>, Vec<Bytes>, Result<(), SpdyError>) {
 }
 
 #[tokio::test]
-async fn a_stream_lives_and_ends() {
+async fn a_stream_opens_carries_data_and_closes() {
     let mut client = Client::new();
     let bytes = [
         client.open(1, &[("streamtype", "stdin")]),
@@ -59,7 +59,7 @@ async fn a_stream_lives_and_ends() {
 }
 
 #[tokio::test]
-async fn wrong_numbers_are_reset() {
+async fn invalid_stream_ids_are_reset() {
     let mut client = Client::new();
     let bytes = [client.open(2, &[]), client.open(3, &[]), client.open(3, &[])];
     let (events, sent, ended) = read(&bytes.concat()).await;
@@ -69,7 +69,7 @@ async fn wrong_numbers_are_reset() {
 }
 
 #[tokio::test]
-async fn what_is_not_spdy_ends_with_go_away() {
+async fn invalid_input_is_answered_with_goaway() {
     let (_, sent, ended) = read(&[0x80, 2, 0, 1, 0, 0, 0, 0]).await;
     assert!(matches!(ended, Err(SpdyError::Version(2))));
     assert_eq!(sent, [frame::go_away(0, true)]);
@@ -79,7 +79,7 @@ async fn what_is_not_spdy_ends_with_go_away() {
     assert!(matches!(ended, Err(SpdyError::Read(_))));
 }
 
-/// Frames that look right, in any order and with any content.
+/// Well-formed frames in any order and with any content.
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let payload = prop::collection::vec(any::<u8>(), 0..64);
     let control = (0_u16..12, any::<u8>(), payload.clone()).prop_map(|(kind, flags, payload)| {
@@ -102,7 +102,7 @@ proptest! {
     fn any_frames_give_events_or_an_error(bytes in frames()) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         let (events, _, _) = runtime.block_on(read(&bytes));
-        // Data and ends come only for streams that were opened.
+        // Data and end events occur only for streams that were opened.
         let mut open = std::collections::HashSet::new();
         for event in events {
             match event {

@@ -1,13 +1,13 @@
-//! A month of the main figures, in one file of a fixed size.
+//! One month of history of the main metrics, in a file of fixed size.
 //!
-//! The file has four rings of 720 records, from one for every 15 seconds to one for every hour. A record says of which time
-//! it is and has a checksum, so that what is old, torn or foreign reads as a gap. It is never synced.
+//! The file has four ring buffers of 720 records, with resolutions from 15 seconds to one hour. Each record has a
+//! timestamp and a checksum, so a stale, torn or foreign record reads as a gap. The file is never synced.
 
-mod figures;
+mod series;
 
 use crate::metrics::Snapshot;
-use figures::{FIGURES, Kind, Sampler};
 use serde::Serialize;
+use series::{Kind, SERIES, Sampler};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -16,46 +16,46 @@ use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio_util::sync::CancellationToken;
 
-/// Seconds that a record of each ring stands for.
+/// The resolution of each ring buffer, in seconds.
 const STEPS: [u64; 4] = [15, 120, 900, 3_600];
 const RECORDS: u64 = 720;
-/// Figures that a record has room for.
-const ROOM: usize = 32;
-/// Its time, a value and a number of samples for each figure, a checksum.
-const RECORD: usize = 8 + ROOM * 5 + 4;
-const _: () = assert!(FIGURES.len() <= ROOM);
+/// The number of series that fit in a record.
+const MAX_SERIES: usize = 32;
+/// A record holds a timestamp, a value and a sample count for each series, and a checksum.
+const RECORD: usize = 8 + MAX_SERIES * 5 + 4;
+const _: () = assert!(SERIES.len() <= MAX_SERIES);
 
-/// How far back the figures go.
-pub const LONGEST: Duration = Duration::from_secs(RECORDS * STEPS[3]);
+/// The retention period.
+pub const RETENTION: Duration = Duration::from_secs(RECORDS * STEPS[3]);
 
-static KEPT: OnceLock<History> = OnceLock::new();
+static HISTORY: OnceLock<History> = OnceLock::new();
 
-/// Figures over time, as they are served.
+/// The history of all series, as the API serves it.
 #[derive(Debug, Serialize)]
-pub struct Figures {
-    /// The time of the first values, in seconds since 1970.
+pub struct MetricsHistory {
+    /// The time of the first values, in seconds since the Unix epoch.
     pub start: u64,
-    /// Seconds from one value to the next.
+    /// Seconds between two values.
     pub step: u64,
-    /// One for each figure.
+    /// All series.
     pub series: Vec<Series>,
 }
 
-/// One figure over time.
+/// The values of one metric over time.
 #[derive(Debug, Serialize)]
 pub struct Series {
-    /// By which it is asked for.
+    /// The identifier of the series.
     pub name: &'static str,
-    /// For readers.
+    /// The display name.
     pub title: &'static str,
     /// `count`, `per_second`, `seconds`, `bytes` or `cores`
     pub unit: &'static str,
-    /// The newest comes last. `None` where nothing was measured.
+    /// The values, oldest first. `None` marks a gap.
     pub values: Vec<Option<f32>>,
 }
 
-/// Of each figure its value, and of how many samples that is made.
-type Record = [(f32, u8); ROOM];
+/// The value of each series and the number of samples that it aggregates.
+type Record = [(f32, u8); MAX_SERIES];
 
 fn encode(time: u64, record: &Record) -> Vec<u8> {
     let mut bytes = time.to_le_bytes().to_vec();
@@ -67,7 +67,7 @@ fn encode(time: u64, record: &Record) -> Vec<u8> {
     bytes
 }
 
-/// `None` unless the bytes are a record of this time.
+/// Returns `None` unless the bytes are a valid record for `time`.
 fn decode(time: u64, bytes: &[u8]) -> Option<Record> {
     let (checked, sum) = bytes.split_last_chunk()?;
     let (own, values) = checked.split_first_chunk()?;
@@ -89,58 +89,58 @@ impl History {
         Ok(Self(file))
     }
 
-    /// Where the record of a time is in a ring.
-    const fn place(ring: usize, step: u64, time: u64) -> u64 {
+    /// Returns the file offset of the record for `time` in a ring buffer.
+    const fn offset(ring: usize, step: u64, time: u64) -> u64 {
         (ring as u64 * RECORDS + time / step % RECORDS) * RECORD as u64
     }
 
     fn record(&self, ring: usize, step: u64, time: u64) -> io::Result<Record> {
         let mut bytes = [0; RECORD];
-        self.0.read_exact_at(&mut bytes, Self::place(ring, step, time))?;
+        self.0.read_exact_at(&mut bytes, Self::offset(ring, step, time))?;
         Ok(decode(time, &bytes).unwrap_or_default())
     }
 
-    /// Takes one sample of each figure into all rings.
+    /// Adds one sample of each series to all ring buffers.
     fn add(&self, now: u64, sample: &[Option<f64>]) -> io::Result<()> {
         for (ring, step) in STEPS.into_iter().enumerate() {
             let time = now - now % step;
             let mut record = self.record(ring, step, time)?;
-            for ((kept, samples), (figure, value)) in record.iter_mut().zip(FIGURES.iter().zip(sample)) {
+            for ((kept, samples), (definition, value)) in record.iter_mut().zip(SERIES.iter().zip(sample)) {
                 let Some(value) = value.map(|value| value as f32).filter(|value| value.is_finite()) else {
                     continue;
                 };
                 *samples = samples.saturating_add(1);
-                *kept = match figure.kind {
-                    // A mean of percentiles would hide the bad minute.
+                *kept = match definition.kind {
+                    // Averaging percentiles would hide a short latency spike.
                     Kind::Percentile => kept.max(value),
                     Kind::Level | Kind::Rate => *kept + (value - *kept) / f32::from(*samples),
                 };
             }
-            self.0.write_all_at(&encode(time, &record), Self::place(ring, step, time))?;
+            self.0.write_all_at(&encode(time, &record), Self::offset(ring, step, time))?;
         }
         Ok(())
     }
 
-    /// From the finest ring that reaches back so far.
-    fn read(&self, now: u64, range: Duration) -> io::Result<Figures> {
-        let range = range.min(LONGEST).as_secs();
+    /// Reads from the finest ring buffer that covers `range`.
+    fn read(&self, now: u64, range: Duration) -> io::Result<MetricsHistory> {
+        let range = range.min(RETENTION).as_secs();
         let ring = STEPS.into_iter().enumerate().find(|(_, step)| step * RECORDS >= range);
         let (ring, step) = ring.unwrap_or((0, STEPS[0]));
         let count = range.div_ceil(step).max(1);
         let start = (now - now % step).saturating_sub((count - 1) * step);
         let records: Vec<Record> =
             (0..count).map(|at| self.record(ring, step, start + at * step)).collect::<io::Result<_>>()?;
-        let series = FIGURES.iter().enumerate().map(|(at, figure)| {
+        let series = SERIES.iter().enumerate().map(|(at, definition)| {
             let value =
                 |record: &Record| record.get(at).filter(|(_, samples)| *samples > 0).map(|(value, _)| *value);
             Series {
-                name: figure.name,
-                title: figure.title,
-                unit: figure.unit,
+                name: definition.name,
+                title: definition.title,
+                unit: definition.unit,
                 values: records.iter().map(value).collect(),
             }
         });
-        Ok(Figures { start, step, series: series.collect() })
+        Ok(MetricsHistory { start, step, series: series.collect() })
     }
 }
 
@@ -148,13 +148,13 @@ fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Opens the file. What is returned samples the metrics of the process into it until `cancel`.
+/// Opens the history file and returns a future that samples the process metrics into it until `cancel`.
 ///
 /// # Errors
-/// Where the file cannot be opened.
+/// If the file cannot be opened.
 pub fn keep(path: &Path, cancel: CancellationToken) -> io::Result<impl Future<Output = ()> + use<>> {
     let opened = History::open(path)?;
-    let history = KEPT.get_or_init(|| opened);
+    let history = HISTORY.get_or_init(|| opened);
     Ok(async move {
         let (mut sampler, mut has_failed) = (Sampler::default(), false);
         loop {
@@ -164,10 +164,10 @@ pub fn keep(path: &Path, cancel: CancellationToken) -> io::Result<impl Future<Ou
             });
             let Ok((again, added)) = added.await else { return };
             if let (Err(error), false) = (&added, has_failed) {
-                tracing::warn!(%error, "the history of figures is not written");
+                tracing::warn!(%error, "failed to write the metrics history");
             }
             (sampler, has_failed) = (again, added.is_err());
-            // Just after the beginning of the next record.
+            // Wake up just after the next record's interval starts.
             let rest = Duration::from_secs(STEPS[0] - now().as_secs() % STEPS[0]);
             if cancel.run_until_cancelled(tokio::time::sleep(rest)).await.is_none() {
                 return;
@@ -176,10 +176,11 @@ pub fn keep(path: &Path, cancel: CancellationToken) -> io::Result<impl Future<Ou
     })
 }
 
-/// The figures of the last `range`, at most [`LONGEST`]; `None` where this process keeps none. Reads a file.
+/// Reads the history of the last `range`, up to [`RETENTION`], with blocking file I/O. Returns `None` if this process
+/// records no history.
 #[must_use]
-pub fn read(range: Duration) -> Option<io::Result<Figures>> {
-    KEPT.get().map(|history| history.read(now().as_secs(), range))
+pub fn read(range: Duration) -> Option<io::Result<MetricsHistory>> {
+    HISTORY.get().map(|history| history.read(now().as_secs(), range))
 }
 
 #[cfg(test)]
@@ -191,8 +192,8 @@ mod tests {
     const DAY: u64 = 86_400;
 
     fn values(history: &History, now: u64, range: u64, name: &str) -> Vec<Option<f32>> {
-        let figures = history.read(now, Duration::from_secs(range)).unwrap();
-        figures.series.into_iter().find(|series| series.name == name).unwrap().values
+        let all = history.read(now, Duration::from_secs(range)).unwrap();
+        all.series.into_iter().find(|series| series.name == name).unwrap().values
     }
 
     #[test]
@@ -203,7 +204,7 @@ mod tests {
             let history = History::open(&path).unwrap();
             for half in 0..48 {
                 let value = (day * 10 + half % 2 * 2) as f64;
-                history.add(BEGIN + day * DAY + half * 1_800, &[Some(value); FIGURES.len()]).unwrap();
+                history.add(BEGIN + day * DAY + half * 1_800, &[Some(value); SERIES.len()]).unwrap();
             }
         }
         let (history, now) = (History::open(&path).unwrap(), BEGIN + 40 * DAY - 1);
@@ -218,15 +219,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn damage_is_a_gap(at in 0..RECORD as u64, damage in proptest::collection::vec(1..=255_u8, 1..40), now in 0..u64::from(u32::MAX)) {
+        fn a_damaged_record_reads_as_a_gap(at in 0..RECORD as u64, damage in proptest::collection::vec(1..=255_u8, 1..40), now in 0..u64::from(u32::MAX)) {
             let directory = tempfile::tempdir().unwrap();
             let history = History::open(&directory.path().join("history")).unwrap();
             history.add(now, &[Some(5.0)]).unwrap();
-            let place = History::place(0, STEPS[0], now) + at;
+            let offset = History::offset(0, STEPS[0], now) + at;
             let mut bytes = vec![0; damage.len()];
-            history.0.read_exact_at(&mut bytes, place).unwrap();
+            history.0.read_exact_at(&mut bytes, offset).unwrap();
             bytes.iter_mut().zip(&damage).for_each(|(byte, damage)| *byte ^= damage);
-            history.0.write_all_at(&bytes, place).unwrap();
+            history.0.write_all_at(&bytes, offset).unwrap();
             prop_assert_eq!(values(&history, now, 0, "nodes"), [None]);
             history.add(now, &[Some(7.0)]).unwrap();
             prop_assert_eq!(values(&history, now, 0, "nodes"), [Some(7.0)]);

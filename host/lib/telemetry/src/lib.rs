@@ -1,6 +1,7 @@
-//! What a process tells of itself: metrics, a month of the main ones, and traces.
+//! Process telemetry: metrics, one month of history of the main metrics, and traces.
 //!
-//! All three belong to the process, as its log does. Each part names its own metrics and spans; nothing here knows objects.
+//! All three are process-wide, like the log. Each component defines its own metrics and spans. This crate knows nothing
+//! about Kubernetes objects.
 #![forbid(unsafe_code)]
 
 pub mod history;

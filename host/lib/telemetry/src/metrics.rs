@@ -1,4 +1,4 @@
-//! The metrics of the process. A part keeps its own in statics, which are registered when they are first used.
+//! The process-wide metrics registry. Each component keeps its metrics in statics, which are registered on first use.
 //!
 //! Invariant: no label has values that a client chooses freely.
 
@@ -15,100 +15,100 @@ use prometheus::proto::{Metric, MetricFamily, MetricType};
 use prometheus::{HistogramOpts, Opts, TextEncoder};
 use std::sync::LazyLock;
 
-/// What is served with the text.
+/// The `Content-Type` of the Prometheus text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The store's, whose own crate has no other use for metrics.
+/// The store's only metric. It is defined here because the store crate has no other use for metrics.
 pub static WAL_FSYNC: LazyLock<Histogram> = LazyLock::new(|| {
-    let help = "How long it took to get entries of the store's log onto the disk.";
+    let help = "Latency of fsync calls on the store's write-ahead log, in seconds.";
     histogram("etcd_disk_wal_fsync_duration_seconds", help, &exponential(0.001, 2.0, 14))
 });
 
-/// Brings gauges up to date; `false` when it is not wanted any more.
+/// Updates gauges. Returns `false` to unregister itself.
 type Refresh = Box<dyn Fn() -> bool + Send>;
 
 static REFRESHES: Mutex<Vec<Refresh>> = Mutex::new(Vec::new());
 
-#[expect(clippy::expect_used, reason = "names, labels and buckets are constants of the program")]
+#[expect(clippy::expect_used, reason = "names, labels and buckets are constants")]
 fn registered<M: Collector + Clone + 'static>(metric: prometheus::Result<M>) -> M {
-    let metric = metric.expect("a metric is well-formed");
+    let metric = metric.expect("the metric definition is valid");
     if let Err(error) = prometheus::register(Box::new(metric.clone())) {
-        tracing::error!(%error, "a metric is not shown");
+        tracing::error!(%error, "failed to register a metric");
     }
     metric
 }
 
-/// A counter without labels.
+/// Registers a counter without labels.
 #[must_use]
 pub fn counter(name: &str, help: &str) -> IntCounter {
     registered(IntCounter::new(name, help))
 }
 
-/// Counters by labels.
+/// Registers a counter with labels.
 #[must_use]
 pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
     registered(IntCounterVec::new(Opts::new(name, help), labels))
 }
 
-/// A gauge without labels.
+/// Registers a gauge without labels.
 #[must_use]
 pub fn gauge(name: &str, help: &str) -> Gauge {
     registered(Gauge::new(name, help))
 }
 
-/// Gauges by labels.
+/// Registers a gauge with labels.
 #[must_use]
 pub fn gauges(name: &str, help: &str, labels: &[&str]) -> GaugeVec {
     registered(GaugeVec::new(Opts::new(name, help), labels))
 }
 
-/// A histogram without labels.
+/// Registers a histogram without labels.
 #[must_use]
 pub fn histogram(name: &str, help: &str, buckets: &[f64]) -> Histogram {
     registered(Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets.to_vec())))
 }
 
-/// Histograms by labels.
+/// Registers a histogram with labels.
 #[must_use]
 pub fn histograms(name: &str, help: &str, labels: &[&str], buckets: &[f64]) -> HistogramVec {
     registered(HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets.to_vec()), labels))
 }
 
-/// Bounds of buckets, each `factor` times the one before.
+/// Returns `count` bucket bounds, each `factor` times the previous one.
 #[must_use]
 pub fn exponential(first: f64, factor: f64, count: usize) -> Vec<f64> {
     std::iter::successors(Some(first), |bound| Some(bound * factor)).take(count).collect()
 }
 
-/// Has `refresh` called before metrics are read, until it returns `false`. It must be quick.
+/// Calls `refresh` before each scrape, until it returns `false`. The callback must be fast.
 pub fn before_reading(refresh: impl Fn() -> bool + Send + 'static) {
     REFRESHES.lock().push(Box::new(refresh));
 }
 
-/// Which of the two servers of a process is asked. A master has both, and each figure is to be counted once.
+/// The server that is being scraped. A master runs both, and each metric must be reported by only one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Server {
-    /// The API server: also scheduler, controllers and store.
+    /// The API server, which also reports the scheduler, the controllers and the store.
     Api,
-    /// The node's own.
+    /// The node agent's server.
     Node,
 }
 
-/// All metrics at one moment.
+/// The values of all metrics at one point in time.
 pub struct Snapshot(Vec<MetricFamily>);
 
-/// Labels that series must have, each with a test of its value.
-pub(crate) type Wanted<'a> = &'a [(&'a str, fn(&str) -> bool)];
+/// Labels that a series must have, each with a predicate on its value.
+pub(crate) type LabelFilter<'a> = &'a [(&'a str, fn(&str) -> bool)];
 
 impl Snapshot {
-    /// Reads them all.
+    /// Gathers all registered metrics.
     #[must_use]
     pub fn take() -> Self {
         REFRESHES.lock().retain(|refresh| refresh());
         Self(prometheus::gather())
     }
 
-    /// Prometheus' text format.
+    /// Encodes the metrics of `server` in the Prometheus text format.
     #[must_use]
     pub fn text(mut self, server: Server) -> String {
         self.0.retain(|family| {
@@ -122,7 +122,7 @@ impl Snapshot {
     fn series<'a>(
         &'a self,
         name: &str,
-        wanted: Wanted<'a>,
+        wanted: LabelFilter<'a>,
     ) -> Option<(MetricType, impl Iterator<Item = &'a Metric>)> {
         let family = self.0.iter().find(|family| family.name() == name)?;
         let has = |metric: &Metric, (label, holds): &(&str, fn(&str) -> bool)| {
@@ -132,13 +132,13 @@ impl Snapshot {
         Some((family.get_field_type(), found))
     }
 
-    /// The sum of counters or gauges; `None` where the process has none of that name.
+    /// Returns the sum of all series of a counter or gauge, or `None` if no metric has this name.
     #[must_use]
     pub fn total(&self, name: &str) -> Option<f64> {
         self.sum(name, &[])
     }
 
-    pub(crate) fn sum(&self, name: &str, wanted: Wanted<'_>) -> Option<f64> {
+    pub(crate) fn sum(&self, name: &str, wanted: LabelFilter<'_>) -> Option<f64> {
         let (kind, series) = self.series(name, wanted)?;
         Some(series.fold(0.0, |sum, metric| match kind {
             MetricType::COUNTER => sum + metric.get_counter().get_value(),
@@ -146,8 +146,9 @@ impl Snapshot {
         }))
     }
 
-    /// Bounds with the number of observations up to each, over histograms. The last bound is infinite.
-    pub(crate) fn buckets(&self, name: &str, wanted: Wanted<'_>) -> Vec<(f64, u64)> {
+    /// Returns the bucket bounds and cumulative counts, summed over all matching histograms. The last bound is
+    /// infinite.
+    pub(crate) fn buckets(&self, name: &str, wanted: LabelFilter<'_>) -> Vec<(f64, u64)> {
         let mut all: Vec<(f64, u64)> = Vec::new();
         for metric in self.series(name, wanted).into_iter().flat_map(|(_, series)| series) {
             let histogram = metric.get_histogram();

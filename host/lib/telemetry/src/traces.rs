@@ -1,14 +1,15 @@
-//! Spans of requests and of pods, for a receiver of OTLP.
+//! Spans of requests and pods, exported to an OTLP collector.
 //!
-//! Until [`start`] a [`Span`] is `None` inside: nothing is allocated, formatted or timed. Nobody ever waits for the receiver.
+//! Before [`start`], a [`Span`] holds `None` and allocates, formats and times nothing. No caller ever waits for the
+//! collector.
 //!
-//! The trace of a pod has the pod's uid as its id, and whether there is one follows from the uid too. So masters and nodes
-//! add their spans without telling each other anything.
+//! A pod's trace ID is the pod's UID, and the sampling decision is derived from the UID too. Masters and nodes can
+//! therefore add spans to the same trace without coordination.
 
 mod export;
 mod otlp;
 
-pub use export::{Endpoint, Settings};
+pub use export::{Endpoint, EndpointError, Settings, StartError};
 
 use otlp::KeyValue;
 use std::fmt::Display;
@@ -17,9 +18,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// Spans that wait for the receiver; more are dropped.
-const WAITING: usize = 8_192;
-/// Characters of a value, which a client may have chosen.
+/// The capacity of the export queue. Spans that do not fit are dropped.
+const QUEUE_CAPACITY: usize = 8_192;
+/// The maximum number of characters in a value, which may come from a client.
 const MAX_VALUE: usize = 512;
 
 struct Tracer {
@@ -34,25 +35,25 @@ tokio::task_local! {
     static CURRENT: Option<Context>;
 }
 
-/// Switches traces on for the process. What is returned sends them until `cancel`.
+/// Enables tracing for the process and returns a future that exports spans until `cancel`.
 ///
 /// # Errors
-/// What is wrong with the settings.
-pub fn start(settings: Settings, cancel: CancellationToken) -> Result<impl Future<Output = ()>, String> {
-    let (finished, waiting) = mpsc::channel(WAITING);
+/// If the headers are invalid or tracing is already enabled.
+pub fn start(settings: Settings, cancel: CancellationToken) -> Result<impl Future<Output = ()>, StartError> {
+    let (finished, waiting) = mpsc::channel(QUEUE_CAPACITY);
     let tracer = Tracer { finished, requests: settings.requests, pods: settings.pods };
     let exporter = export::Exporter::new(settings)?;
-    TRACER.set(tracer).map_err(|_| "traces are on already")?;
+    TRACER.set(tracer).map_err(|_| StartError::AlreadyStarted)?;
     Ok(exporter.run(waiting, cancel))
 }
 
-/// Whether the process has traces.
+/// Returns whether tracing is enabled.
 #[must_use]
-pub fn are_on() -> bool {
+pub fn is_enabled() -> bool {
     TRACER.get().is_some()
 }
 
-/// A span that is recorded, as others refer to it.
+/// The trace ID and span ID of a sampled span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Context {
     trace: u128,
@@ -65,23 +66,23 @@ fn hex(text: &str, digits: usize) -> Option<u128> {
 }
 
 impl Context {
-    /// The header `traceparent` of W3C Trace Context, and whether its sender records.
+    /// Parses a W3C Trace Context `traceparent` header. Also returns its sampled flag.
     fn parse(header: &str) -> Option<(Self, bool)> {
         let mut parts = header.split('-');
         let mut next = |digits| hex(parts.next()?, digits);
         let (version, trace, span, flags) = (next(2)?, next(32)?, u64::try_from(next(16)?).ok()?, next(2)?);
-        // Later versions may say more.
+        // Later versions may append fields.
         let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
         is_valid.then_some((Self { trace, span }, flags & 1 == 1))
     }
 
-    /// The header that makes it the parent of what another server does.
+    /// Returns the `traceparent` header that propagates this context to another server.
     #[must_use]
     pub fn traceparent(self) -> String {
         format!("00-{:032x}-{:016x}-01", self.trace, self.span)
     }
 
-    /// The span of a pod's whole way, where the pod is one of those that are traced.
+    /// Returns the root span of a pod's lifecycle, if the pod is sampled.
     #[must_use]
     pub fn of_pod(uid: &str) -> Option<Self> {
         Self::of_uid(uid, TRACER.get()?.pods)
@@ -89,12 +90,12 @@ impl Context {
 
     fn of_uid(uid: &str, share: f64) -> Option<Self> {
         let trace = hex(&uid.replace('-', ""), 32)?;
-        // The last bits of a uid are all random.
+        // The last bits of a UID are all random.
         let draw = f64::from(trace as u32) / (f64::from(u32::MAX) + 1.0);
         (draw < share).then_some(Self { trace, span: (trace >> 64) as u64 | 1 })
     }
 
-    /// The span within which this task works.
+    /// Returns the current span of this task.
     #[must_use]
     pub fn current() -> Option<Self> {
         TRACER.get()?;
@@ -102,7 +103,7 @@ impl Context {
     }
 }
 
-/// Makes a span the parent of each [`Span::child`] that `work` begins.
+/// Makes `span` the parent of each [`Span::child`] that `work` starts.
 pub fn within<F: Future>(span: Option<Context>, work: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(span, work)
 }
@@ -111,7 +112,7 @@ fn nanos() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos() as u64)
 }
 
-/// Something that takes time. It ends when it is dropped.
+/// A timed operation. The span ends when it is dropped.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct Span(Option<(Context, Box<otlp::Span>)>);
@@ -134,7 +135,7 @@ impl Span {
         rand::random_range(1..=u64::MAX)
     }
 
-    /// Of a request that is served. Where it has a valid `traceparent`, that says whether it is recorded.
+    /// Starts the span of an incoming request. A valid `traceparent` header decides whether it is sampled.
     pub fn request<'h>(traceparent: impl FnOnce() -> Option<&'h str>) -> Self {
         let Some(tracer) = TRACER.get() else { return Self(None) };
         let (trace, parent) = match traceparent().and_then(Context::parse) {
@@ -145,23 +146,23 @@ impl Span {
         Self::begin(Context { trace, span: Self::new_id() }, parent, "", otlp::SERVER)
     }
 
-    /// The very span that `own` stands for, without a parent.
+    /// Starts the root span with the IDs in `own`.
     pub fn root(own: Context, name: &str) -> Self {
         Self::begin(own, None, name, otlp::INTERNAL)
     }
 
-    /// A part of `parent`, where there is one.
+    /// Starts a child of `parent`. Without a parent, nothing is recorded.
     pub fn under(parent: Option<Context>, name: &str) -> Self {
         let Some(parent) = parent else { return Self(None) };
         Self::begin(Context { span: Self::new_id(), ..parent }, Some(parent.span), name, otlp::INTERNAL)
     }
 
-    /// A part of what this task does; see [`within`].
+    /// Starts a child of this task's current span; see [`within`].
     pub fn child(name: &str) -> Self {
         Self::under(Context::current(), name)
     }
 
-    /// `None` where it is not recorded.
+    /// Returns the span's context, or `None` if the span is not sampled.
     #[must_use]
     pub fn context(&self) -> Option<Context> {
         self.0.as_ref().map(|(own, _)| *own)
@@ -173,12 +174,12 @@ impl Span {
         }
     }
 
-    /// Gives it another name.
+    /// Renames the span.
     pub fn rename(&mut self, name: impl Display) {
         self.change(|span| span.name = bounded(name));
     }
 
-    /// Adds an attribute, unless it is empty.
+    /// Adds an attribute, unless the value is empty.
     pub fn set(&mut self, key: &str, value: impl Display) {
         self.change(|span| {
             let value = Some(bounded(value)).filter(|value| !value.is_empty());
@@ -186,12 +187,12 @@ impl Span {
         });
     }
 
-    /// Adds an attribute that is a number.
+    /// Adds an integer attribute.
     pub fn set_number(&mut self, key: &str, value: i64) {
         self.change(|span| span.attributes.push(KeyValue::number(key, value)));
     }
 
-    /// Refers to a span of another trace.
+    /// Adds a link to a span of another trace.
     pub fn link(&mut self, other: Option<Context>) {
         let link = |to: Context| otlp::Link {
             trace_id: to.trace.to_be_bytes().into(),
@@ -200,12 +201,12 @@ impl Span {
         self.change(|span| span.links.extend(other.map(link)));
     }
 
-    /// Says that it went wrong.
+    /// Sets the span's status to error.
     pub fn fail(&mut self, why: impl Display) {
         self.change(|span| span.status = Some(otlp::Status { message: bounded(why), code: otlp::ERROR }));
     }
 
-    /// Nobody is told of it.
+    /// Drops the span without exporting it.
     pub fn discard(&mut self) {
         self.0 = None;
     }
@@ -231,7 +232,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn headers_are_read_as_the_standard_says() {
+    fn traceparent_is_parsed_according_to_the_standard() {
         let (trace, span) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
         let parse =
             |text: String| Context::parse(&text).map(|(context, records)| (context.traceparent(), records));
@@ -253,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_uid_says_whether_a_pod_is_traced() {
+    fn the_uid_decides_whether_a_pod_is_sampled() {
         let uid = "4bf92f35-77b3-4da6-a3ce-929d40000000";
         assert_eq!(Context::of_uid(uid, 0.26).unwrap().trace, 0x4bf9_2f35_77b3_4da6_a3ce_929d_4000_0000);
         assert_eq!(Context::of_uid(uid, 0.25), None);
@@ -261,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_looked_at_while_traces_are_off() {
+    fn nothing_is_evaluated_while_tracing_is_disabled() {
         struct Never;
         impl Display for Never {
             fn fmt(&self, _: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -279,7 +280,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_header_is_read_or_ignored(text in "[0-9a-fF+ü-]{0,70}|0[01]-[0-9a-f]{32}-[0-9a-f]{16}-..(-.*)?") {
+        fn parsing_any_header_does_not_panic(text in "[0-9a-fF+ü-]{0,70}|0[01]-[0-9a-f]{32}-[0-9a-f]{16}-..(-.*)?") {
             if let Some((context, _)) = Context::parse(&text) {
                 prop_assert_eq!(&context.traceparent()[2..53], &text[2..53]);
             }

@@ -1,8 +1,8 @@
-//! Who a client is by the certificate that it shows.
+//! Authenticates clients by their certificates.
 //!
-//! The handshake asks for a certificate and sees only that the client has its key. Whom it names,
-//! and whether the cluster's CA says so, is looked at afterwards: a certificate that is worth
-//! nothing here must not keep a client from showing a token.
+//! The TLS handshake requests a certificate and only checks that the client has its private key. The subject and the
+//! chain are verified afterwards, because an untrusted certificate must not prevent a client from authenticating with a
+//! token.
 
 use super::PkiError;
 use super::trust::{Roots, Strict};
@@ -21,56 +21,60 @@ use std::time::Duration;
 use tokio::sync::watch;
 use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
-/// How long a connection stays whose certificate counts no more: whoever has revoked his own gets the answer.
-const LAST_WORD: Duration = Duration::from_secs(3);
+/// How long a connection stays open after its certificate is revoked, so that a client that revokes its own certificate
+/// gets the response.
+const REVOCATION_GRACE: Duration = Duration::from_secs(3);
 
-/// What the client certificate of a connection says.
+/// The result of verifying a connection's client certificate.
 #[derive(Clone, Debug)]
-pub enum Shown {
-    /// There is none.
+pub enum ClientIdentity {
+    /// The client presented no certificate.
     Nothing,
-    /// There is one that does not count here.
+    /// The client presented a certificate that is not trusted.
     Unknown,
-    /// The cluster's CA vouches for it.
+    /// The certificate is signed by a cluster CA.
     User {
-        /// Whom it names.
+        /// The authenticated user.
         user: Arc<UserInfo>,
-        /// Seconds since 1970 after which it says nothing.
+        /// The expiry time in seconds since the Unix epoch.
         until: u64,
-        /// Whether it still does.
-        standing: Arc<Standing>,
+        /// Tracks whether the certificate is still trusted.
+        status: Arc<TrustStatus>,
     },
 }
 
-impl Shown {
-    /// The user, as long as the certificate is valid.
+impl ClientIdentity {
+    /// Returns the user while the certificate is valid.
     #[must_use]
     pub fn user(&self, now: UnixTime) -> Option<&Arc<UserInfo>> {
         match self {
-            Self::User { user, until, standing } if now.as_secs() <= *until && standing.holds() => Some(user),
+            Self::User { user, until, status } if now.as_secs() <= *until && status.holds() => Some(user),
             _ => None,
         }
     }
 
-    /// Says whether a connection may stay: not for long after a certificate that counted has been revoked.
+    /// Returns a check of whether the connection may stay open. It fails shortly after a trusted certificate is
+    /// revoked.
     pub fn guard(&self) -> impl Fn() -> bool + Send + Sync + 'static {
-        let standing = if let Self::User { standing, .. } = self { Some(standing.clone()) } else { None };
-        move || standing.as_ref().is_none_or(|it| it.holds() || it.roots.load().since.elapsed() < LAST_WORD)
+        let status = if let Self::User { status, .. } = self { Some(status.clone()) } else { None };
+        move || {
+            status.as_ref().is_none_or(|it| it.holds() || it.roots.load().since.elapsed() < REVOCATION_GRACE)
+        }
     }
 }
 
-/// Whether the certificate of a connection has been revoked, or its CA retired, since the connection began.
+/// Tracks whether a connection's certificate has been revoked, or its CA retired, since the handshake.
 #[derive(Debug)]
-pub struct Standing {
+pub struct TrustStatus {
     roots: Arc<ArcSwap<Roots>>,
     chain: Vec<CertificateDer<'static>>,
     at: UnixTime,
-    /// The last epoch in which it was found good.
+    /// The last epoch in which the certificate was verified.
     good_in: AtomicU64,
 }
 
-impl Standing {
-    /// Costs two loads while nothing changes.
+impl TrustStatus {
+    /// Costs two atomic loads while the trust settings are unchanged.
     fn holds(&self) -> bool {
         let roots = self.roots.load();
         if self.good_in.load(Ordering::Relaxed) == roots.epoch {
@@ -84,7 +88,7 @@ impl Standing {
     }
 }
 
-/// Knows clients by certificates of the cluster's CAs.
+/// Authenticates clients by certificates that the cluster's CAs signed.
 #[derive(Debug)]
 pub struct Clients {
     roots: Arc<ArcSwap<Roots>>,
@@ -105,7 +109,7 @@ impl Clients {
         })
     }
 
-    /// Counts from now on, also for connections that are open.
+    /// Replaces the trust settings. The change also applies to open connections.
     pub(super) fn set(&self, generation: u64, ca: &str, revoked: &BTreeSet<String>) -> Result<(), PkiError> {
         let before = self.roots.load();
         let is_new = before.pem != ca || before.revoked != *revoked;
@@ -117,55 +121,56 @@ impl Clients {
         Ok(())
     }
 
-    /// The CAs, as PEM.
+    /// Returns the CA bundle as PEM.
     #[must_use]
     pub fn ca(&self) -> String {
         self.roots.load().pem.clone()
     }
 
-    /// The generation of the keyring that this follows.
+    /// Returns the keyring generation of the current trust settings.
     #[must_use]
     pub fn generation(&self) -> watch::Receiver<u64> {
         self.generation.subscribe()
     }
 
-    /// For handshakes that are to fail without a good certificate.
+    /// Returns a verifier for handshakes that must fail without a trusted certificate.
     pub(super) fn strict(&self) -> Arc<Strict> {
         Arc::new(Strict(self.roots.clone()))
     }
 
-    /// Who shows `chain`; the handshake has seen that he has the key of its first certificate.
+    /// Identifies the client that presented `chain`. The handshake has proved that the client has the key of the first
+    /// certificate.
     #[must_use]
-    pub fn identify(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Shown {
-        let Some(certificate) = chain.first() else { return Shown::Nothing };
-        let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return Shown::Unknown };
+    pub fn identify(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> ClientIdentity {
+        let Some(certificate) = chain.first() else { return ClientIdentity::Nothing };
+        let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return ClientIdentity::Unknown };
         let roots = self.roots.load();
         let until = u64::try_from(parsed.validity().not_after.timestamp());
         let (true, Ok(until), Some(user)) = (counts(&roots, chain, now), until, user(certificate, &parsed))
         else {
-            return Shown::Unknown;
+            return ClientIdentity::Unknown;
         };
-        let standing = Standing {
+        let status = TrustStatus {
             roots: self.roots.clone(),
             chain: chain.iter().map(|one| one.clone().into_owned()).collect(),
             at: now,
             good_in: AtomicU64::new(roots.epoch),
         };
-        Shown::User { user: Arc::new(user), until, standing: Arc::new(standing) }
+        ClientIdentity::User { user: Arc::new(user), until, status: Arc::new(status) }
     }
 }
 
 fn counts(roots: &Roots, chain: &[CertificateDer<'_>], now: UnixTime) -> bool {
     let Some((own, others)) = chain.split_first() else { return false };
     X509Certificate::from_der(own).is_ok_and(|(_, parsed)| match parsed.version() {
-        X509Version::V1 => !roots.is_revoked(own) && signed_plainly(roots, &parsed, now),
+        X509Version::V1 => !roots.is_revoked(own) && is_trusted_v1_certificate(roots, &parsed, now),
         _ => roots.client(own, others, now).is_ok(),
     })
 }
 
-/// Whether a CA itself has signed a certificate of version 1, as `openssl x509 -req` makes them.
-/// These have no extensions, so that there is nothing more to check.
-fn signed_plainly(roots: &Roots, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
+/// Returns whether a CA directly signed an X.509 version 1 certificate, as created by `openssl x509 -req`. Such
+/// certificates have no extensions, so there is nothing else to check.
+fn is_trusted_v1_certificate(roots: &Roots, certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
     let valid = certificate.validity();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
@@ -182,7 +187,7 @@ fn signed_plainly(roots: &Roots, certificate: &X509Certificate<'_>, now: UnixTim
         })
 }
 
-/// CN is the name, each O a group.
+/// The common name is the user name, and each organization is a group.
 fn user(certificate: &[u8], parsed: &X509Certificate<'_>) -> Option<UserInfo> {
     let name = parsed.subject().iter_common_name().last()?.as_str().ok()?;
     let groups = parsed.subject().iter_organization().filter_map(|o| o.as_str().ok());
@@ -209,7 +214,7 @@ impl ClientCertVerifier for Clients {
         self.roots.load().hints
     }
 
-    /// Anything that can be read; see the module.
+    /// Accepts any certificate that can be parsed; see the module documentation.
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! What a certificate says, for listings and decisions.
+//! Extracts the main fields of certificates, for listings and renewal decisions.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -7,28 +7,28 @@ use sha2::{Digest, Sha256};
 use std::time::{SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
-/// Hexadecimal digits of an id.
+/// The number of hexadecimal digits in a key ID.
 pub const ID_LENGTH: usize = 16;
 
-/// A certificate without its bytes.
+/// The main fields of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// The beginning of the SHA-256 of its public key. No change to a certificate that keeps it valid changes this.
+    /// A prefix of the SHA-256 of the public key. No modification that keeps the certificate valid changes this ID.
     pub id: String,
-    /// The common name of its owner.
+    /// The subject's common name.
     pub subject: String,
-    /// That of its CA.
+    /// The issuer's common name.
     pub issuer: String,
-    /// Seconds since 1970.
+    /// The start of the validity period, in seconds since the Unix epoch.
     pub from: i64,
-    /// The same.
+    /// The expiry time, in seconds since the Unix epoch.
     pub until: i64,
-    /// Whether it signs others.
+    /// Whether this is a CA certificate.
     #[serde(default, rename = "ca", skip_serializing_if = "std::ops::Not::not")]
     pub is_ca: bool,
 }
 
-/// The first certificate of a PEM text; `None` where there is none.
+/// Describes the first certificate of a PEM text. Returns `None` if there is none.
 #[must_use]
 pub fn describe(pem: &str) -> Option<Description> {
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
@@ -46,14 +46,14 @@ pub fn describe(pem: &str) -> Option<Description> {
     })
 }
 
-/// Of a SubjectPublicKeyInfo.
+/// Returns the key ID of a SubjectPublicKeyInfo.
 pub(super) fn key_id(public_key: &[u8]) -> String {
     let mut id = hex::encode(Sha256::digest(public_key));
     id.truncate(ID_LENGTH);
     id
 }
 
-/// Whether the first certificate of `ca` has signed the first of `pem`.
+/// Returns whether the first certificate of `ca` signed the first certificate of `pem`.
 pub(super) fn is_signed_by(pem: &str, ca: &str) -> bool {
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).ok();
     let (Some(own), Some(ca)) = (der(pem), der(ca)) else { return false };
@@ -61,13 +61,13 @@ pub(super) fn is_signed_by(pem: &str, ca: &str) -> bool {
         (Ok((_, own)), Ok((_, ca))) if own.verify_signature(Some(ca.public_key())).is_ok())
 }
 
-/// The certificates of a PEM text, each as a text of its own.
+/// Splits a PEM bundle into single certificates.
 pub(super) fn each(pem: &str) -> impl Iterator<Item = String> {
     CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().map(|der| super::sign::pem(&der))
 }
 
-/// SHA-256 of the public key of a certificate (PEM), in hexadecimal digits, as `kubeadm` names CAs. `None` where it is no
-/// certificate.
+/// Returns the hexadecimal SHA-256 of a PEM certificate's public key, which is how `kubeadm` identifies CAs. Returns
+/// `None` for an invalid certificate.
 #[must_use]
 pub fn public_key_hash(certificate: &str) -> Option<String> {
     let der = CertificateDer::from_pem_slice(certificate.as_bytes()).ok()?;
@@ -75,7 +75,8 @@ pub fn public_key_hash(certificate: &str) -> Option<String> {
     Some(hex::encode(Sha256::digest(parsed.public_key().raw)))
 }
 
-/// The one certificate of `bundle` that has this [`public_key_hash`]. The hash says nothing of those that stand beside it.
+/// Returns only the certificate of `bundle` that has this [`public_key_hash`]. The hash does not authenticate the other
+/// certificates in the bundle.
 #[must_use]
 pub fn pinned(bundle: &str, hash: &str) -> Option<String> {
     each(bundle).find(|one| public_key_hash(one).is_some_and(|own| own.eq_ignore_ascii_case(hash)))

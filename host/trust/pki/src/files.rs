@@ -4,7 +4,7 @@ use super::{Pair, PkiError};
 use orlop_record::Record;
 use std::path::{Path, PathBuf};
 
-/// Makes a folder for keys, for nobody else to read.
+/// Creates a directory for keys that only the owner can read.
 pub(super) fn create_directory(directory: &Path) -> Result<(), PkiError> {
     orlop_durable::create_dir_all(directory, 0o700).map_err(|source| PkiError::Io {
         action: "create",
@@ -30,12 +30,13 @@ pub(super) fn write(path: &Path, text: &str) -> Result<(), PkiError> {
     })
 }
 
-/// Writes a file that does not have this text yet.
+/// Writes a file unless it already has this text.
 pub(super) fn write_changed(path: &Path, text: &str) -> Result<(), PkiError> {
     if std::fs::read_to_string(path).is_ok_and(|old| old == text) { Ok(()) } else { write(path, text) }
 }
 
-/// `None` where there is none; a certificate without its key is refused, since guessing would lock somebody out.
+/// Returns `None` if there is no certificate. A certificate without its key is an error, because replacing it would
+/// lock out clients.
 pub(super) fn read_pair(directory: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
     let (certificate_path, key_path) =
         (directory.join(format!("{name}.crt")), directory.join(format!("{name}.key")));
@@ -43,12 +44,12 @@ pub(super) fn read_pair(directory: &Path, name: &str) -> Result<Option<Pair>, Pk
         (Some(certificate), Some(key)) => Ok(Some(Pair { certificate, key })),
         (None, None) => Ok(None),
         (Some(_), None) => Err(PkiError::Half { path: certificate_path }),
-        // The key is written first: a crash in between leaves a key that nobody has used.
+        // The key is written first, so a crash between the writes leaves a key that was never used.
         (None, Some(_)) => Ok(None),
     }
 }
 
-/// A crash in between leaves a key beside the certificate of another, which whoever reads the pair must see.
+/// A crash between the two writes leaves a key that does not match the certificate. Readers must check for that.
 pub(super) fn write_pair(directory: &Path, name: &str, pair: &Pair) -> Result<(), PkiError> {
     write(&directory.join(format!("{name}.key")), &pair.key)?;
     write(&directory.join(format!("{name}.crt")), &pair.certificate)
@@ -84,7 +85,7 @@ pub(super) fn finish_replacement(directory: &Path, name: &str) -> Result<(), Pki
     removed.map_err(|source| PkiError::Io { action: "remove", path, source })
 }
 
-/// How often the cluster had told all to renew when the certificates called `name` were made.
+/// Returns the value of the cluster's renewal counter when the certificates called `name` were issued.
 pub(super) fn renewals(directory: &Path, name: &str) -> Result<u64, PkiError> {
     Ok(read(&directory.join(format!("{name}.renewals")))?
         .and_then(|text| text.trim().parse().ok())

@@ -1,6 +1,7 @@
-//! The certificate by which servers that extend the API believe this one for whom it asks.
+//! The front-proxy client certificate, with which the API server authenticates to aggregated API servers on behalf of
+//! users.
 
-use super::issue::{Leaf, Round, leaf};
+use super::issue::{Leaf, Renewal, leaf};
 use super::tls::{Current, client};
 use super::{Clients, Keyring, Kind, Pair, PkiError};
 use rcgen::ExtendedKeyUsagePurpose;
@@ -8,18 +9,18 @@ use rustls::ClientConfig;
 use rustls::client::ResolvesClientCert;
 use std::sync::Arc;
 
-/// Whom the certificate names.
+/// The certificate's common name.
 pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 
-/// What the API server shows to servers that extend the API. Clones show the certificate that is current.
+/// The API server's client identity for aggregated API servers. Clones always present the current certificate.
 #[derive(Clone, Debug)]
 pub struct FrontProxy {
     pub(super) ca: Arc<Clients>,
     pub(super) current: Arc<Current>,
 }
 
-/// The certificate, made where it is missing or ends before long.
-pub(super) fn pair(round: Round<'_>, keyring: &Keyring) -> Result<Pair, PkiError> {
+/// Loads the certificate, and issues a new one if it is missing or expires soon.
+pub(super) fn pair(round: Renewal<'_>, keyring: &Keyring) -> Result<Pair, PkiError> {
     let wanted = Leaf {
         authority: "front-proxy-ca",
         file: FRONT_PROXY_CLIENT,
@@ -33,19 +34,19 @@ pub(super) fn pair(round: Round<'_>, keyring: &Keyring) -> Result<Pair, PkiError
 }
 
 impl FrontProxy {
-    /// Knows the CA of the certificate.
+    /// Returns the verifier for the front-proxy CA.
     #[must_use]
     pub const fn ca(&self) -> &Arc<Clients> {
         &self.ca
     }
 
-    /// Shows the certificate.
+    /// Returns a resolver that presents the certificate.
     #[must_use]
     pub fn certificate(&self) -> Arc<dyn ResolvesClientCert> {
         self.current.clone()
     }
 
-    /// TLS settings that show the certificate to whoever answers.
+    /// Returns a TLS configuration that presents the certificate and does not verify the server.
     ///
     /// # Errors
     /// [`PkiError`]

@@ -1,4 +1,4 @@
-//! Makes certificates and says which of them still serve.
+//! Issues certificates and decides when they must be renewed.
 
 use super::files::{read, read_pair, read_replaceable_pair, write, write_pair};
 use super::{Key, Pair, PkiError, describe};
@@ -15,25 +15,25 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
-/// Life of a CA.
-pub(super) const CA_LIFE: Duration = DAY.saturating_mul(3650);
-/// Life of the other certificates.
-pub(super) const LIFE: Duration = DAY.saturating_mul(365);
-/// Left life below which a certificate is made anew. Half of it, so that a kubeconfig works for at
-/// least that long from wherever it is copied to.
-const MIN_LEFT: Duration = DAY.saturating_mul(182);
-/// How long before it was made a certificate is valid: clocks differ, and are set back. With [`LIFE`] it is
-/// less than the 398 days that some clients bear with.
-const HEAD_START: Duration = DAY.saturating_mul(30);
-/// 2026-01-01. Machines without a battery begin in 1970, others in years to come: what they make must be
-/// good once they know the time.
-const NO_EARLIER: Duration = Duration::from_secs(1_767_225_600);
+/// The lifetime of a CA.
+pub(super) const CA_LIFETIME: Duration = DAY.saturating_mul(3650);
+/// The lifetime of a leaf certificate.
+pub(super) const LEAF_LIFETIME: Duration = DAY.saturating_mul(365);
+/// A certificate is renewed when less than this remains. It is half of the lifetime, so that any copy of a kubeconfig
+/// works for at least this long.
+const RENEW_BEFORE: Duration = DAY.saturating_mul(182);
+/// How far certificates are backdated, because clocks differ and can be set back. Together with [`LEAF_LIFETIME`], it stays
+/// below the limit of 398 days that some clients enforce.
+const BACKDATE: Duration = DAY.saturating_mul(30);
+/// 2026-01-01. Hosts without a clock battery boot in 1970, and others in the future. Certificates that they issue must
+/// be valid once the clock is correct.
+const EARLIEST_CLOCK: Duration = Duration::from_secs(1_767_225_600);
 
-/// What a certificate says.
+/// The contents of a leaf certificate.
 pub(super) struct Leaf<'a> {
-    /// Name of the CA's files.
+    /// The base name of the CA's files.
     pub(super) authority: &'a str,
-    /// Name of the files.
+    /// The base name of the certificate's files.
     pub(super) file: &'a str,
     pub(super) common_name: &'a str,
     pub(super) organization: &'a str,
@@ -43,18 +43,18 @@ pub(super) struct Leaf<'a> {
 }
 
 fn validity(params: &mut CertificateParams, from: SystemTime, now: SystemTime, life: Duration) {
-    // Verifiers know no time before 1970.
+    // Verifiers do not support times before 1970.
     params.not_before = from.max(UNIX_EPOCH).into();
-    params.not_after = (now.max(UNIX_EPOCH + NO_EARLIER) + life).into();
+    params.not_after = (now.max(UNIX_EPOCH + EARLIEST_CLOCK) + life).into();
 }
 
-/// Validity of a certificate for somebody else's key. A short one begins shortly before now: five minutes for an hour, as
-/// upstream's signer has it.
+/// Sets the validity of a certificate for a key from a CSR. A short-lived certificate is backdated only slightly: five
+/// minutes for one hour, like upstream's signer.
 pub(super) fn validity_of(params: &mut CertificateParams, now: SystemTime, life: Duration) {
-    validity(params, now - HEAD_START.min(life / 12), now, life);
+    validity(params, now - BACKDATE.min(life / 12), now, life);
 }
 
-/// The CA in `file`, made where there is none.
+/// Loads the CA in `file`, or creates it if it is missing.
 pub(super) fn authority(
     directory: &Path,
     file: &str,
@@ -67,7 +67,7 @@ pub(super) fn authority(
     }
     let key = new_key()?;
     let certificate =
-        authority_params(common_name, now, CA_LIFE).self_signed(&key).map_err(PkiError::Make)?;
+        authority_params(common_name, now, CA_LIFETIME).self_signed(&key).map_err(PkiError::Make)?;
     let pair = Pair { certificate: certificate.pem(), key: key.serialize_pem() };
     write_pair(directory, file, &pair)?;
     Ok(pair)
@@ -81,8 +81,8 @@ pub(super) fn authority_params(common_name: &str, now: SystemTime, life: Duratio
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages =
         vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    // All depends on it, so no clock that is set back may end it.
-    validity(&mut params, now.min(UNIX_EPOCH + NO_EARLIER), now, life);
+    // Everything depends on the CA, so it must stay valid if the clock is set back.
+    validity(&mut params, now.min(UNIX_EPOCH + EARLIEST_CLOCK), now, life);
     params
 }
 
@@ -103,22 +103,22 @@ pub(super) fn issuer(
     Issuer::from_ca_cert_pem(&pair.certificate, key).map_err(|e| damaged("crt", e))
 }
 
-/// What decides whether the certificates in a folder stay.
+/// The inputs that decide whether the certificates in a directory are renewed.
 #[derive(Clone, Copy)]
-pub(super) struct Round<'a> {
+pub(super) struct Renewal<'a> {
     pub(super) directory: &'a Path,
     pub(super) now: SystemTime,
     pub(super) revoked: &'a BTreeSet<String>,
-    /// None stays.
-    pub(super) anew: bool,
+    /// Renew all certificates.
+    pub(super) force: bool,
 }
 
-/// The certificate in the folder, made anew where it does not serve, or not for long.
-pub(super) fn leaf(round: Round<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair, PkiError> {
-    let Round { directory, now, revoked, anew } = round;
+/// Loads the certificate from the directory, and issues a new one if it is unusable or expires soon.
+pub(super) fn leaf(round: Renewal<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair, PkiError> {
+    let Renewal { directory, now, revoked, force } = round;
     if let Some(pair) = read_replaceable_pair(directory, wanted.file)?
-        && !anew
-        && still_good(&pair, &ca.pair(), wanted, now)
+        && !force
+        && is_reusable(&pair, &ca.pair(), wanted, now)
         && describe(&pair.certificate).is_some_and(|own| !revoked.contains(&own.id))
     {
         return Ok(pair);
@@ -136,14 +136,14 @@ pub(super) fn leaf(round: Round<'_>, ca: &Key, wanted: &Leaf<'_>) -> Result<Pair
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = wanted.usages.clone();
     params.use_authority_key_identifier_extension = true;
-    validity(&mut params, now - HEAD_START, now, LIFE);
+    validity(&mut params, now - BACKDATE, now, LEAF_LIFETIME);
     let certificate = params.signed_by(&key, &issuer).map_err(PkiError::Make)?;
     let pair = Pair { certificate: certificate.pem() + &ca.chain(), key: key.serialize_pem() };
     write_pair(directory, wanted.file, &pair)?;
     Ok(pair)
 }
 
-/// A new key and a signed request for its certificate, both as PEM.
+/// Generates a key and a CSR for it, both as PEM.
 pub(super) fn key_and_request(
     common_name: &str,
     organization: &str,
@@ -161,16 +161,16 @@ pub(super) fn key_and_request(
     Ok((key.serialize_pem(), request))
 }
 
-/// A certificate that nobody trusts.
+/// Generates a self-signed certificate.
 pub(super) fn self_signed() -> Result<Pair, PkiError> {
     let key = new_key()?;
     let certificate = CertificateParams::default().self_signed(&key).map_err(PkiError::Make)?;
     Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
 }
 
-/// Whether a certificate is of our CA and of its key, is valid and stays so for long enough, and
-/// names all that it must.
-fn still_good(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> bool {
+/// Returns whether a certificate is signed by our CA, matches its key, stays valid long enough, and has all required
+/// names.
+fn is_reusable(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> bool {
     let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).ok();
     let (Some(certificate), Some(ca)) = (der(&pair.certificate), der(&ca.certificate)) else { return false };
     let (Ok((_, certificate)), Ok((_, ca))) =
@@ -183,7 +183,10 @@ fn still_good(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> boo
         .map_or(UNIX_EPOCH, |s| UNIX_EPOCH + Duration::from_secs(s));
     let until = u64::try_from(valid.not_after.timestamp())
         .map_or(UNIX_EPOCH, |s| UNIX_EPOCH + Duration::from_secs(s));
-    if now < from || until < now + MIN_LEFT || certificate.verify_signature(Some(ca.public_key())).is_err() {
+    if now < from
+        || until < now + RENEW_BEFORE
+        || certificate.verify_signature(Some(ca.public_key())).is_err()
+    {
         return false;
     }
     let common_name = certificate.subject().iter_common_name().next().and_then(|n| n.as_str().ok());
@@ -192,7 +195,7 @@ fn still_good(pair: &Pair, ca: &Pair, wanted: &Leaf<'_>, now: SystemTime) -> boo
         && covers(&pair.certificate, &wanted.names, &wanted.addresses)
 }
 
-/// Whether certificate and key are intact and belong together.
+/// Returns whether the certificate and key are intact and match.
 pub(super) fn is_matching(pair: &Pair) -> bool {
     let Ok(der) = CertificateDer::from_pem_slice(pair.certificate.as_bytes()) else { return false };
     let Ok((_, certificate)) = X509Certificate::from_der(&der) else { return false };
@@ -200,7 +203,7 @@ pub(super) fn is_matching(pair: &Pair) -> bool {
         .is_ok_and(|key| key.subject_public_key_info() == certificate.public_key().raw)
 }
 
-/// Whether a certificate (PEM) has all of these subject alternative names.
+/// Returns whether a PEM certificate has all of these subject alternative names.
 pub(super) fn covers(certificate: &str, wanted_names: &[String], wanted_addresses: &[IpAddr]) -> bool {
     let Ok(der) = CertificateDer::from_pem_slice(certificate.as_bytes()) else { return false };
     let Ok((_, certificate)) = X509Certificate::from_der(&der) else { return false };
@@ -221,7 +224,7 @@ pub(super) fn covers(certificate: &str, wanted_names: &[String], wanted_addresse
     wanted_names.iter().all(|n| names.contains(n)) && wanted_addresses.iter().all(|a| addresses.contains(a))
 }
 
-/// The key that signs service accounts' tokens, made where there is none.
+/// Loads the service account signing key, or creates it if it is missing.
 pub(super) fn signing_key(directory: &Path) -> Result<String, PkiError> {
     let path = directory.join("sa.key");
     if let Some(pem) = read(&path)? {

@@ -1,47 +1,47 @@
-//! The keys that all masters share, and how one takes another's place.
+//! The keys that all masters share, and their rotation.
 //!
-//! A rotation has three steps. The new key is trusted; once all masters know it, it signs; and when nothing depends on the
-//! former one any more, that is retired. Every step is a new *generation* of the keyring. How it gets to all masters is not
-//! known here.
+//! A rotation has three steps. First the new key becomes trusted. Once all masters know it, it starts signing. When
+//! nothing depends on the previous key, that key is retired. Each step creates a new *generation* of the keyring. This
+//! module does not distribute the keyring to the masters.
 
 mod directory;
 mod key;
 
 pub use directory::authorities_ever;
 pub(super) use directory::{FILE, write_authorities};
-pub use key::{Key, Root};
+pub use key::{InvalidCa, Key, Root};
 
 use super::PkiError;
 use super::describe::{Description, each, seconds};
-use super::issue::{DAY, LIFE};
+use super::issue::{DAY, LEAF_LIFETIME};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-/// Most keys that are revoked at a time: every node holds the list.
+/// The maximum number of revoked keys. Every node holds the whole list.
 const MAX_REVOKED: usize = 4096;
-/// A key is replaced when this much of its life is left, or a fifth where that is less.
-const MIN_LEFT: Duration = DAY.saturating_mul(730);
+/// A key is rotated when this much of its lifetime remains, or a fifth of its lifetime if that is less.
+const RENEW_BEFORE: Duration = DAY.saturating_mul(730);
 
-/// What a shared key is for.
+/// The purpose of a shared key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// Signs for the API, for nodes and for people.
+    /// Signs the certificates of the API server, nodes and users.
     Ca,
-    /// Signs for the API server, towards servers that extend the API.
+    /// Signs the API server's client certificate for aggregated API servers.
     FrontProxyCa,
-    /// Signs for masters among themselves.
+    /// Signs the certificates that masters use with each other.
     MastersCa,
-    /// Signs the tokens of service accounts.
+    /// Signs service account tokens.
     TokenKey,
 }
 
 impl Kind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 4] = [Self::Ca, Self::FrontProxyCa, Self::MastersCa, Self::TokenKey];
 
-    /// As commands say it; of a CA, the name of its files, too.
+    /// Returns the name used on the command line. For a CA, it is also the base name of its files.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -60,43 +60,43 @@ impl Kind {
         }
     }
 
-    /// Whether masters alone have what it signs.
+    /// Returns whether only masters hold certificates that this key signs.
     const fn is_internal(self) -> bool {
         matches!(self, Self::FrontProxyCa | Self::MastersCa)
     }
 }
 
-/// A key that signs no more, and is still trusted.
+/// A key that no longer signs but is still trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Former {
-    /// Without its secret half.
+    /// The key without its private part.
     pub key: Key,
-    /// When it stopped signing, in seconds since 1970.
+    /// When it stopped signing, in seconds since the Unix epoch.
     pub since: i64,
-    /// The first generation in which another one signs.
+    /// The first generation in which its successor signs.
     pub generation: u64,
 }
 
 /// The keys of one kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slot {
-    /// The one that signs.
+    /// The key that currently signs.
     pub signing: Key,
-    /// Trusted, and about to sign.
+    /// The next signing key, which is already trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Key>,
-    /// The newest first.
+    /// Previous keys, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<Former>,
 }
 
 impl Slot {
-    /// All that count; the one that signs is the first.
+    /// Returns all trusted keys, starting with the signing key.
     pub fn trusted(&self) -> impl Iterator<Item = &Key> {
         [&self.signing].into_iter().chain(&self.next).chain(self.former.iter().map(|former| &former.key))
     }
 
-    /// What clients must trust, as PEM.
+    /// Returns the CA bundle that clients must trust, as PEM.
     #[must_use]
     pub fn bundle(&self) -> String {
         let mut anchors: Vec<&str> = Vec::new();
@@ -112,75 +112,80 @@ impl Slot {
     }
 }
 
-/// A key whose certificates count no more.
+/// A key whose certificates are revoked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revoked {
     /// See [`Description::id`].
     pub id: String,
-    /// Whom it named, where that is known.
+    /// The certificate's subject, if known.
     pub subject: String,
-    /// When its certificate ends anyhow, in seconds since 1970.
+    /// When the certificate expires, in seconds since the Unix epoch.
     pub until: i64,
 }
 
-/// What a node must know of the keyring. Nothing of it is secret.
+/// The public part of the keyring, which nodes need.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Trust {
-    /// Of the keyring.
+    /// The keyring's generation.
     pub generation: u64,
     /// The CAs, as PEM.
     pub authorities: String,
-    /// The certificate of the one that signs.
+    /// The certificate of the signing CA.
     pub signing: String,
-    /// Ids of keys.
+    /// The IDs of revoked keys.
     pub revoked: BTreeSet<String>,
     /// See [`Keyring::renewals`].
     pub renewals: u64,
 }
 
-/// Why the keyring stays as it is.
+/// Why a change to the keyring was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {
-    /// One rotation of a kind at a time.
-    #[error("a new {0} waits until all masters know it; `orlop certs` says which do not")]
+    /// Only one rotation of each kind can run at a time.
+    #[error(
+        "a new {0} is waiting until all masters have received it; run `orlop certs` to see which have not"
+    )]
     Busy(&'static str),
-    /// Such a key is rotated, not revoked.
-    #[error("this is a CA of the cluster; replace it by `orlop certs rotate` and `orlop certs retire`")]
+    /// A CA must be rotated instead of revoked.
+    #[error(
+        "cannot revoke a CA of the cluster; replace it with `orlop certs rotate` and `orlop certs retire`"
+    )]
     Authority,
-    /// The list is full.
-    #[error("{MAX_REVOKED} keys are revoked already; rotate the CA and retire the former one instead")]
+    /// The revocation list is full.
+    #[error("{MAX_REVOKED} keys are already revoked; rotate the CA and retire the previous one instead")]
     Full,
-    /// A key that was given.
-    #[error("this CA cannot be used: {0}")]
-    Unusable(String),
-    /// Our own side.
+    /// The CA that the operator supplied was rejected.
+    #[error(transparent)]
+    Unusable(InvalidCa),
+    /// An internal PKI operation failed.
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
 
-/// See the module. Its JSON is a format on disk.
+/// The keys that all masters share. The JSON representation is a stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Keyring {
-    /// Tells the cluster from others, through all rotations.
+    /// Identifies the cluster across all rotations.
     pub lineage: String,
-    /// Counts changes; 0 for the keys that a cluster began with.
+    /// Counts changes. It is 0 for the cluster's initial keys.
     pub generation: u64,
-    /// Counts how often all machines were told to renew their certificates.
+    /// Counts how often all hosts were asked to renew their certificates.
     pub renewals: u64,
-    /// The oldest first.
+    /// Revoked keys, oldest first.
     pub revoked: Vec<Revoked>,
     ca: Slot,
     front_proxy_ca: Slot,
     masters_ca: Slot,
     token_key: Slot,
-    /// Public keys of retired token keys, by their ids. Tokens in Secrets never end, and count while their Secret has them.
+    /// The public parts of retired token keys, by key ID. Tokens in Secrets never expire, and are valid while their
+    /// Secret contains them.
     retired_token_keys: BTreeMap<String, String>,
 }
 
 impl Keyring {
-    /// The keys of one kind.
+    /// Returns the keys of one kind.
     #[must_use]
     pub const fn slot(&self, kind: Kind) -> &Slot {
         match kind {
@@ -208,7 +213,7 @@ impl Keyring {
         self.retired_token_keys.values().map(String::as_str)
     }
 
-    /// What nodes must know.
+    /// Returns the public part that nodes need.
     #[must_use]
     pub fn trust(&self) -> Trust {
         Trust {
@@ -220,7 +225,7 @@ impl Keyring {
         }
     }
 
-    /// Begins a rotation, to a new key or to the CA that is given.
+    /// Starts a rotation to the `given` CA, or to a newly generated key.
     ///
     /// # Errors
     /// [`ChangeError`]
@@ -231,23 +236,23 @@ impl Keyring {
         }
         let mut key = match given {
             Some(_) if kind != Kind::Ca => {
-                return Err(ChangeError::Unusable("only the cluster's CA can be given".to_owned()));
+                return Err(ChangeError::Unusable(InvalidCa::NotClusterCa));
             }
             Some(given) => given.checked(now).map_err(ChangeError::Unusable)?,
             None => Key::new(kind, now)?,
         };
         if slot.trusted().any(|known| known.id() == key.id()) || self.revoked_ids().contains(&key.id()) {
-            return Err(ChangeError::Unusable("the cluster has had its key before".to_owned()));
+            return Err(ChangeError::Unusable(InvalidCa::KeyReused));
         }
         if kind != Kind::TokenKey {
-            key.bridge_from(&slot.signing, now)?;
+            key.cross_sign_with(&slot.signing, now)?;
         }
         self.slot_mut(kind).next = Some(key);
         self.generation += 1;
         Ok(())
     }
 
-    /// Stops trusting the former keys of a kind. Returns how many there were.
+    /// Stops trusting the previous keys of a kind. Returns how many there were.
     pub fn retire(&mut self, kind: Kind) -> usize {
         let count = self.retire_where(kind, |_| true);
         self.generation += u64::from(count > 0);
@@ -260,14 +265,14 @@ impl Keyring {
             if kind == Kind::TokenKey {
                 self.retired_token_keys.insert(key.id(), key.certificate.clone());
             } else if key.root.is_some() {
-                // Its root may go on being trusted.
+                // Its root may remain trusted.
                 self.revoked.push(Revoked { id: key.id(), subject: key.subject(), until: key.until });
             }
         }
         gone.len()
     }
 
-    /// Lets no certificate of a key count any more.
+    /// Revokes all certificates of a key.
     ///
     /// # Errors
     /// [`ChangeError`]
@@ -289,13 +294,13 @@ impl Keyring {
         Ok(())
     }
 
-    /// Tells all machines to renew their certificates.
+    /// Asks all hosts to renew their certificates.
     pub const fn renew(&mut self) {
         self.renewals += 1;
         self.generation += 1;
     }
 
-    /// Whether a step waits for nothing but all masters' knowing this generation.
+    /// Returns whether a rotation step is only waiting for all masters to receive this generation.
     #[must_use]
     pub fn waits_for_masters(&self) -> bool {
         Kind::ALL.into_iter().any(|kind| {
@@ -304,15 +309,15 @@ impl Keyring {
         })
     }
 
-    /// Takes the steps that are due. `is_known` says whether all masters have this generation. Returns whether it is a new
-    /// one now.
+    /// Performs the rotation steps that are due. `is_known` is whether all masters have this generation. Returns
+    /// whether the generation changed.
     ///
     /// # Errors
-    /// Where no key can be made.
+    /// If a key cannot be generated.
     pub fn advance(&mut self, is_known: bool, now: SystemTime) -> Result<bool, PkiError> {
         let (before, time, generation) = (self.clone(), seconds(now), self.generation + 1);
-        // All that a key has signed ends within that time.
-        let forgotten = seconds(now.checked_sub(LIFE).unwrap_or(now));
+        // Everything that a key signed expires within this time.
+        let forgotten = seconds(now.checked_sub(LEAF_LIFETIME).unwrap_or(now));
         for kind in Kind::ALL {
             self.retire_where(
                 kind,
@@ -325,7 +330,7 @@ impl Keyring {
             } else if slot.next.is_none() && slot.signing.is_due(now) {
                 let mut key = Key::new(kind, now)?;
                 if kind != Kind::TokenKey {
-                    key.bridge_from(&slot.signing, now)?;
+                    key.cross_sign_with(&slot.signing, now)?;
                 }
                 slot.next = Some(key);
             }

@@ -1,7 +1,7 @@
-//! Certificates and keys of a cluster: made on first start, used again afterwards, made anew long
-//! before they end, also while the server runs.
+//! The certificates and keys of a cluster. They are created on first start, reused afterwards, and renewed long before
+//! they expire, also while the server runs.
 //!
-//! What a CA has signed is good until its own end, wherever it was copied to, unless the [`Keyring`] says otherwise.
+//! Every copy of a certificate is valid until it expires, unless the [`Keyring`] revokes it or retires its CA.
 #![forbid(unsafe_code)]
 
 mod clients;
@@ -20,20 +20,22 @@ mod tls;
 pub mod token;
 mod trust;
 
-pub use clients::{Clients, Shown, Standing};
+pub use clients::{ClientIdentity, Clients, TrustStatus};
 pub use describe::{Description, ID_LENGTH, describe, pinned, public_key_hash};
 pub use front_proxy::{FRONT_PROXY_CLIENT, FrontProxy};
-pub use keyring::{ChangeError, Former, Key, Keyring, Kind, Revoked, Root, Slot, Trust, authorities_ever};
+pub use keyring::{
+    ChangeError, Former, InvalidCa, Key, Keyring, Kind, Revoked, Root, Slot, Trust, authorities_ever,
+};
 pub use masters::{MastersTls, shared_files, take_over};
 pub use node::{NodeCertificate, NodeKeys, NodeRequest};
 pub use server_trust::{InvalidBundle, ServerTrust};
-pub use sign::{Authority, SignError, Signer};
+pub use sign::{Authority, SignError, Signer, Violation};
 pub use store::{STORE_GROUP, store_client};
 pub use tls::{NodeTls, Serving, mutual, trust_anyone, trusting};
 pub use token::TokenIssuer;
 
 use arc_swap::ArcSwap;
-use issue::{Leaf, Round, leaf};
+use issue::{Leaf, Renewal, leaf};
 use rcgen::ExtendedKeyUsagePurpose;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -42,7 +44,7 @@ use std::time::SystemTime;
 use tls::Current;
 use token::{TokenError, TokenKeys};
 
-/// Why the PKI cannot be used. The operator must act on all of them.
+/// Why the PKI cannot be used. Every variant requires action by the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     /// A file cannot be read or written.
@@ -50,47 +52,47 @@ pub enum PkiError {
     Io {
         /// `read`, `write`, `create`.
         action: &'static str,
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
     /// A certificate without its key or a key without its certificate.
-    #[error("{} is there without its other half; restore it, or remove both to have new ones made", path.display())]
+    #[error("{} has no matching certificate or key file; restore the missing file, or remove both to generate new ones", path.display())]
     Half {
-        /// The half that is there.
+        /// The file that exists.
         path: PathBuf,
     },
-    /// A file is no PEM of the kind that it should be.
-    #[error("{} is damaged: {why}; restore it, or remove certificate and key to have new ones made", path.display())]
+    /// A file does not contain the expected PEM data.
+    #[error("{} is damaged: {why}; restore it, or remove the certificate and key to generate new ones", path.display())]
     Damaged {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// What is wrong.
+        /// The parser's message.
         why: String,
     },
-    /// The file of the shared keys is no longer what was written.
+    /// The keyring file is damaged.
     #[error("{} is damaged in line {line}; copy it from another master, or restore a backup", path.display())]
     Keyring {
-        /// Which file.
+        /// The file's path.
         path: PathBuf,
-        /// From 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     /// A JSON file cannot be used.
     #[error(transparent)]
     Record(#[from] orlop_record::RecordError),
-    /// A certificate could not be made.
-    #[error("a certificate could not be made")]
+    /// A certificate could not be generated.
+    #[error("failed to generate a certificate")]
     Make(#[source] rcgen::Error),
-    /// The TLS library refused the material.
-    #[error("the TLS settings are not usable")]
+    /// The TLS library rejected a certificate or key.
+    #[error("invalid TLS configuration")]
     Tls(#[source] rustls::Error),
-    /// There is no CA whose certificates could be checked.
-    #[error("the CA is not usable")]
+    /// There is no valid CA to verify certificates with.
+    #[error("invalid CA certificate")]
     Verifier(#[source] rustls::server::VerifierBuilderError),
-    /// The service-account key is not usable.
+    /// The service account key is invalid.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
@@ -98,7 +100,7 @@ pub enum PkiError {
 /// A certificate and its key, as PEM.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Pair {
-    /// The certificate, and those that lead from it to a CA.
+    /// The certificate, followed by its intermediates.
     pub certificate: String,
     /// PKCS#8 key.
     pub key: String,
@@ -110,16 +112,16 @@ impl std::fmt::Debug for Pair {
     }
 }
 
-/// Whom the certificates name.
+/// The names and addresses in a master's certificates.
 #[derive(Clone, Debug)]
 pub struct Names {
     /// Name of this node.
     pub node_name: String,
-    /// Addresses under which this host is reached.
+    /// The addresses at which this host is reachable.
     pub addresses: Vec<IpAddr>,
     /// The address of `default/kubernetes`.
     pub service_ip: IpAddr,
-    /// The domain of Services.
+    /// The cluster's DNS domain.
     pub cluster_domain: String,
 }
 
@@ -130,15 +132,15 @@ pub struct Leaves {
     pub apiserver: Pair,
     /// `kubernetes-admin` in `system:masters`.
     pub admin: Pair,
-    /// What the API server shows to nodes: `kube-apiserver-kubelet-client` in `system:masters`.
+    /// The API server's client certificate for nodes: `kube-apiserver-kubelet-client` in `system:masters`.
     pub kubelet_client: Pair,
     /// `system:node:<name>` in `system:nodes`.
     pub node_client: Pair,
     /// The node agent's serving certificate.
     pub node_serving: Pair,
-    /// What the API server shows to servers that extend the API.
+    /// The API server's client certificate for aggregated API servers.
     front_proxy: Pair,
-    /// What it shows to other masters.
+    /// The certificate for connections between masters.
     master: Pair,
 }
 
@@ -147,9 +149,9 @@ pub struct Leaves {
 pub struct Pki {
     directory: PathBuf,
     names: Names,
-    /// The CA that signs all others.
+    /// The cluster CA.
     pub ca: Pair,
-    /// What it has signed, as of the last [`Pki::renew`].
+    /// The leaf certificates as of the last [`Pki::renew`].
     pub leaves: Leaves,
     front_proxy: FrontProxy,
     keyring: Keyring,
@@ -159,13 +161,13 @@ pub struct Pki {
     apiserver: Arc<Current>,
     node_serving: Arc<Current>,
     kubelet_client: Arc<Current>,
-    /// Knows other masters.
+    /// Authenticates other masters.
     masters: Clients,
     master: Arc<Current>,
 }
 
 impl Pki {
-    /// Reads the folder and makes what is missing or ends before long.
+    /// Loads the directory, and issues the certificates that are missing or expire soon.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -201,7 +203,7 @@ impl Pki {
         Ok(pki)
     }
 
-    /// Tells all verifiers what the keyring says.
+    /// Updates all verifiers from the keyring.
     fn trust(&self) -> Result<(), PkiError> {
         let (keyring, revoked) = (&self.keyring, self.keyring.revoked_ids());
         let all = [
@@ -213,20 +215,20 @@ impl Pki {
             .try_for_each(|(kind, it)| it.set(keyring.generation, &keyring.slot(kind).bundle(), &revoked))
     }
 
-    /// The keys that all masters share.
+    /// Returns the keys that all masters share.
     #[must_use]
     pub const fn keyring(&self) -> &Keyring {
         &self.keyring
     }
 
-    /// Goes on with another generation of them, from now on and after a start.
+    /// Switches to another generation of the keyring and persists it.
     ///
     /// # Errors
-    /// [`PkiError`]; it may be called again.
+    /// [`PkiError`]. The call can be retried.
     pub fn adopt(&mut self, keyring: Keyring, now: SystemTime) -> Result<(), PkiError> {
         let tokens = TokenKeys::of(&keyring)?;
         keyring.save(&self.directory)?;
-        // Before their predecessors count no more.
+        // Install the new certificates before the old ones lose their trust.
         self.show(Leaves::at(&self.directory, &keyring, &self.names, now)?)?;
         self.tokens.store(Arc::new(tokens));
         self.ca = keyring.slot(Kind::Ca).signing.pair();
@@ -235,11 +237,11 @@ impl Pki {
         self.trust()
     }
 
-    /// Makes anew what ends before long. Every TLS setting that this PKI gave out uses the new
-    /// certificates for new connections. Returns whether there are any.
+    /// Renews the certificates that expire soon, and returns whether there were any. Every TLS configuration from this
+    /// PKI uses them for new connections.
     ///
     /// # Errors
-    /// [`PkiError`]; the old certificates stay in use.
+    /// [`PkiError`]. The old certificates stay in use.
     pub fn renew(&mut self, now: SystemTime) -> Result<bool, PkiError> {
         let leaves = Leaves::at(&self.directory, &self.keyring, &self.names, now)?;
         let is_new = leaves.certificates() != self.leaves.certificates();
@@ -257,7 +259,7 @@ impl Pki {
         Ok(())
     }
 
-    /// This master's certificates, by the names of their files.
+    /// Describes this master's certificates, by file name.
     #[must_use]
     pub fn listing(&self) -> Vec<(&'static str, Description)> {
         self.leaves
@@ -267,7 +269,7 @@ impl Pki {
             .collect()
     }
 
-    /// The issuer of service-account tokens.
+    /// Returns the issuer of service account tokens.
     ///
     /// # Errors
     /// [`PkiError::Token`]
@@ -275,19 +277,19 @@ impl Pki {
         Ok(TokenIssuer::new(issuer, audiences, self.tokens.clone()))
     }
 
-    /// Knows who shows a certificate of this CA.
+    /// Returns the authenticator for client certificates of the cluster CA.
     #[must_use]
     pub fn clients(&self) -> Arc<Clients> {
         self.clients.clone()
     }
 
-    /// What the API server shows to servers that extend the API.
+    /// Returns the API server's client identity for aggregated API servers.
     #[must_use]
     pub fn front_proxy(&self) -> FrontProxy {
         self.front_proxy.clone()
     }
 
-    /// TLS settings of the API server's listener: HTTP/2 and HTTP/1.1. Clients are asked for a
+    /// Returns the TLS configuration of the API server's listener, for HTTP/2 and HTTP/1.1. It requests a client
     /// certificate; see [`Clients`].
     ///
     /// # Errors
@@ -296,7 +298,7 @@ impl Pki {
         tls::server(self.apiserver.clone(), self.clients.clone())
     }
 
-    /// The same for the node's listener.
+    /// Like [`Self::server_config`], for the node agent's listener.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -304,8 +306,8 @@ impl Pki {
         tls::server(self.node_serving.clone(), self.clients.clone())
     }
 
-    /// TLS settings with which the API server calls nodes. `authority` is the CA of agents on other
-    /// nodes, as PEM; see [`NodeTls`].
+    /// Returns the TLS configuration with which the API server connects to nodes. `authority` is the PEM CA of the
+    /// agents on other nodes; see [`NodeTls`].
     ///
     /// # Errors
     /// [`PkiError`]
@@ -313,7 +315,8 @@ impl Pki {
         NodeTls::new(&self.kubelet_client, &self.names.node_name, &self.clients, authority)
     }
 
-    /// Writes an admin kubeconfig for `server` (`https://host:port`), mode 0600, where it is not there yet.
+    /// Writes an admin kubeconfig for `server` (`https://host:port`) with mode 0600, unless the file already has these
+    /// contents.
     ///
     /// # Errors
     /// [`PkiError::Io`]
@@ -327,8 +330,8 @@ impl Pki {
 
 impl Leaves {
     fn at(directory: &Path, keyring: &Keyring, names: &Names, now: SystemTime) -> Result<Self, PkiError> {
-        let anew = files::renewals(directory, "master")? != keyring.renewals;
-        let round = Round { directory, now, revoked: &keyring.revoked_ids(), anew };
+        let force = files::renewals(directory, "master")? != keyring.renewals;
+        let round = Renewal { directory, now, revoked: &keyring.revoked_ids(), force };
         let node = names.node_name.as_str();
         let node_user = format!("system:node:{node}");
         let serving: Vec<String> = [
@@ -404,7 +407,7 @@ impl Leaves {
     }
 }
 
-/// A kubeconfig with embedded certificates.
+/// Renders a kubeconfig with embedded certificates.
 #[must_use]
 pub fn kubeconfig(server: &str, ca: &str, user: &str, pair: &Pair) -> String {
     use base64::Engine;
@@ -420,10 +423,10 @@ pub fn kubeconfig(server: &str, ca: &str, user: &str, pair: &Pair) -> String {
     )
 }
 
-/// The key of `kube-public/cluster-info` that has the generation of the [`Keyring`], once it has changed.
+/// The key in `kube-public/cluster-info` that holds the generation of the [`Keyring`] after its first change.
 pub const GENERATION: &str = "keyring-generation";
 
-/// What everybody may know of a cluster, in the ConfigMap `kube-public/cluster-info`: a kubeconfig without a user.
+/// Renders the public kubeconfig, without a user, for the ConfigMap `kube-public/cluster-info`.
 #[must_use]
 pub fn cluster_info(server: &str, ca: &str) -> String {
     use base64::Engine;

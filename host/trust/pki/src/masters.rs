@@ -1,9 +1,9 @@
-//! Trust between masters: a CA of its own, whose certificates no one else has, and what a new master takes over.
+//! Mutual TLS between masters, with a dedicated CA, and the keys that a new master receives.
 //!
-//! The cluster's CA signs for nodes and people, too, so that its word is not enough among those who keep the store.
+//! The cluster CA also signs for nodes and users, so it is not sufficient to authenticate members of the store.
 
 use super::files::{read, write};
-use super::issue::{Leaf, Round, leaf};
+use super::issue::{Leaf, Renewal, leaf};
 use super::{Keyring, Kind, Pair, Pki, PkiError, keyring, tls};
 use rcgen::ExtendedKeyUsagePurpose;
 use rustls::crypto::ring::default_provider;
@@ -14,9 +14,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
-/// What every master's certificate for its peers is for.
+/// The DNS name in every master's peer certificate.
 const NAME: &str = "master.orlop.internal";
-/// Files that all masters of a cluster share, in the order in which they are written: a certificate after its key.
+/// The files that all masters of a cluster share, in the order in which they are written: each certificate after its
+/// key.
 const SHARED: [&str; 9] = [
     keyring::FILE,
     "ca.key",
@@ -29,19 +30,19 @@ const SHARED: [&str; 9] = [
     "sa.key",
 ];
 
-/// TLS between masters. Both sides show a certificate of the masters' CA.
+/// The TLS configuration between masters. Both sides present a certificate of the masters' CA.
 #[derive(Clone, Debug)]
 pub struct MastersTls {
     /// For the listener.
     pub server: Arc<ServerConfig>,
-    /// For calls.
+    /// For outgoing connections.
     pub client: Arc<ClientConfig>,
     /// The name that every master's certificate has.
     pub server_name: ServerName<'static>,
 }
 
-/// This master's certificate.
-pub(super) fn pair(round: Round<'_>, keyring: &Keyring, node: &str) -> Result<Pair, PkiError> {
+/// Loads or issues this master's peer certificate.
+pub(super) fn pair(round: Renewal<'_>, keyring: &Keyring, node: &str) -> Result<Pair, PkiError> {
     let wanted = Leaf {
         authority: "masters-ca",
         file: "master",
@@ -55,7 +56,7 @@ pub(super) fn pair(round: Round<'_>, keyring: &Keyring, node: &str) -> Result<Pa
 }
 
 impl Pki {
-    /// TLS settings between masters.
+    /// Returns the TLS configuration between masters.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -65,7 +66,7 @@ impl Pki {
             .map_err(PkiError::Tls)?
             .with_client_cert_verifier(self.masters.strict())
             .with_cert_resolver(self.master.clone());
-        // A session that is resumed would stand for a certificate that may count no more.
+        // A resumed session would bypass verification of a certificate that may have been revoked.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         let client = tls::client(Some(&self.masters), Some(self.master.clone()))?;
         let server_name = ServerName::try_from(NAME)
@@ -74,7 +75,7 @@ impl Pki {
     }
 }
 
-/// The keys that a new master takes over from this folder, by file name. Whoever has them is the cluster.
+/// Reads the keys that a new master needs from this directory, by file name. They give full control of the cluster.
 ///
 /// # Errors
 /// [`PkiError`]
@@ -89,13 +90,14 @@ pub fn shared_files(directory: &Path) -> Result<BTreeMap<String, String>, PkiErr
 }
 
 impl Keyring {
-    /// Secrets that masters alone have. The first is known to all of them; a rotation waits until the next is, too.
+    /// Returns secrets that only masters have. All masters know the first one, and a rotation waits until all know the
+    /// next one.
     pub fn masters_secrets(&self) -> impl Iterator<Item = &str> {
         self.slot(Kind::MastersCa).trusted().map(|key| key.secret.as_str()).filter(|key| !key.is_empty())
     }
 }
 
-/// Puts what [`shared_files`] gave into the folder of a new master; other names are left out.
+/// Writes the result of [`shared_files`] into the directory of a new master. Other file names are ignored.
 ///
 /// # Errors
 /// [`PkiError::Io`]

@@ -1,6 +1,6 @@
-//! The keys of a node that is no master: made here, signed by the cluster.
+//! The keys of a worker node, which are generated locally and signed by the cluster.
 //!
-//! The node keeps its keys to itself and asks for certificates; who asks for them and how is not known here.
+//! Private keys never leave the node. This module creates the CSRs but does not submit them.
 
 use super::describe::is_signed_by;
 use super::files::{create_directory, finish_replacement, read, read_replaceable_pair, replace_pair, write};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// What the masters said last.
+/// The last trust settings received from the masters.
 const TRUST: &str = "trust.json";
 
 impl Record for Trust {
@@ -30,12 +30,12 @@ fn read_pair(directory: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
     Ok(read_replaceable_pair(directory, name)?.filter(is_matching))
 }
 
-/// Which of a node's certificates.
+/// The purpose of a node certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeCertificate {
-    /// What it shows to masters: `system:node:<name>` in `system:nodes`.
+    /// The client certificate for the API server: `system:node:<name>` in `system:nodes`.
     Client,
-    /// What it shows to who calls it.
+    /// The serving certificate of the node agent.
     Serving,
 }
 
@@ -48,7 +48,7 @@ impl NodeCertificate {
     }
 }
 
-/// A new key and the request for its certificate.
+/// A new key and its CSR.
 pub struct NodeRequest {
     which: NodeCertificate,
     key: String,
@@ -56,7 +56,7 @@ pub struct NodeRequest {
     pub request: String,
 }
 
-/// The keys and certificates of one node, and the TLS settings that use them.
+/// The keys and certificates of one node, and the TLS configurations that use them.
 #[derive(Debug)]
 pub struct NodeKeys {
     directory: PathBuf,
@@ -67,7 +67,7 @@ pub struct NodeKeys {
 }
 
 impl NodeKeys {
-    /// Keeps the keys in `directory`, and trusts the CA (PEM) from now on.
+    /// Initializes the keys in `directory` and trusts the PEM certificate `ca`.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -77,7 +77,7 @@ impl NodeKeys {
         Self::with(directory, ca)
     }
 
-    /// The keys that are there; `None` where no CA is known yet.
+    /// Loads the existing keys. Returns `None` if no CA is known yet.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -93,12 +93,13 @@ impl NodeKeys {
             finish_replacement(directory, which.file())?;
             let pair = match read_pair(directory, which.file())? {
                 Some(pair) => pair,
-                // Until the cluster has signed: nobody trusts it, but connections fail as they should.
+                // A placeholder until the cluster has signed a certificate. It is untrusted, so connections fail
+                // cleanly.
                 None => self_signed()?,
             };
             Current::new(&pair)
         };
-        // The masters tell it again where it is damaged.
+        // If the file is damaged, the masters send the settings again.
         let mut trust = Trust::read_file_if_intact(&directory.join(TRUST))?.unwrap_or_default();
         if describe(ca).is_none() && describe(&trust.authorities).is_some() {
             write(&directory.join("ca.crt"), &trust.authorities)?;
@@ -116,16 +117,16 @@ impl NodeKeys {
         })
     }
 
-    /// What the masters said last.
+    /// Returns the last trust settings received from the masters.
     #[must_use]
     pub fn trust(&self) -> Arc<Trust> {
         self.trust.load_full()
     }
 
-    /// Trusts as the masters say from now on, also after a start.
+    /// Applies and persists new trust settings from the masters.
     ///
     /// # Errors
-    /// [`PkiError`]; all stays as it was.
+    /// [`PkiError`]. The previous settings stay in effect.
     pub fn follow(&self, trust: Trust) -> Result<(), PkiError> {
         Clients::new(&trust.authorities)?;
         write_authorities(&self.directory, &trust.authorities)?;
@@ -135,7 +136,7 @@ impl NodeKeys {
         self.clients.set(trust.generation, &trust.authorities, &trust.revoked)
     }
 
-    /// The certificates that there are, by the names of their files.
+    /// Describes the existing certificates, by file name.
     #[must_use]
     pub fn listing(&self) -> Vec<(&'static str, Description)> {
         let one = |which: NodeCertificate| {
@@ -144,7 +145,8 @@ impl NodeKeys {
         [NodeCertificate::Client, NodeCertificate::Serving].into_iter().filter_map(one).collect()
     }
 
-    /// Whether a certificate is to be replaced before its time: another CA signs, it is revoked, or all were told to.
+    /// Returns whether a certificate must be renewed early: the signing CA changed, it is revoked, or a cluster-wide
+    /// renewal was requested.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -165,13 +167,13 @@ impl NodeKeys {
         })
     }
 
-    /// Knows who shows a certificate of this CA.
+    /// Returns the authenticator for client certificates of the cluster CA.
     #[must_use]
     pub fn clients(&self) -> Arc<Clients> {
         self.clients.clone()
     }
 
-    /// A new key and a request for its certificate, for the node called `node`.
+    /// Generates a key and a CSR for the node named `node`.
     ///
     /// # Errors
     /// [`PkiError::Make`]
@@ -189,7 +191,7 @@ impl NodeKeys {
         Ok(NodeRequest { which, key, request })
     }
 
-    /// Keeps the certificate (PEM) that was signed for `request`; new connections show it.
+    /// Stores the PEM certificate that was signed for `request`. New connections present it.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -203,7 +205,7 @@ impl NodeKeys {
         super::files::note_renewals(&self.directory, request.which.file(), self.trust.load().renewals)
     }
 
-    /// Whether the certificate has ended, or there is none.
+    /// Returns whether the certificate has expired or is missing.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -212,8 +214,8 @@ impl NodeKeys {
         Ok(validity.is_none_or(|(_, until)| until <= SystemTime::now()))
     }
 
-    /// When the certificate should be asked for anew: after seven to nine tenths of its life, as `spread` (0 to 1)
-    /// says, so that not all nodes come at once. `None` where there is none yet.
+    /// Returns when the certificate should be renewed, or `None` if there is none yet. `spread` (0 to 1) selects a
+    /// point between 70% and 90% of its lifetime, so that nodes do not all renew at once.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -234,7 +236,8 @@ impl NodeKeys {
             why: why.to_owned(),
         };
         let all = certificates(&pair.certificate)?;
-        let first: &CertificateDer<'_> = all.first().ok_or_else(|| damaged("it is empty"))?;
+        let first: &CertificateDer<'_> =
+            all.first().ok_or_else(|| damaged("the file contains no certificate"))?;
         let (_, parsed) = X509Certificate::from_der(first).map_err(|e| damaged(&e.to_string()))?;
         let time =
             |seconds: i64| UNIX_EPOCH + Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
@@ -242,7 +245,7 @@ impl NodeKeys {
         Ok(Some((time(valid.not_before.timestamp()), time(valid.not_after.timestamp()))))
     }
 
-    /// TLS settings for calls to masters; every new connection shows the certificate of that time.
+    /// Returns the TLS configuration for connections to masters. Each new connection presents the current certificate.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -250,7 +253,7 @@ impl NodeKeys {
         client(Some(&self.clients), Some(self.client.clone()))
     }
 
-    /// TLS settings of the node's listener.
+    /// Returns the TLS configuration of the node agent's listener.
     ///
     /// # Errors
     /// [`PkiError`]

@@ -1,11 +1,11 @@
-//! Signs what somebody else's key asks for: CertificateSigningRequests.
+//! Signs CertificateSigningRequests.
 //!
-//! Names come from the request, as far as its signer allows them; usages and validity from whoever approved it. Never a
-//! CA: what is signed here can sign nothing.
+//! Names come from the request, if its signer allows them. Usages and validity come from the approved object. The
+//! result is never a CA certificate.
 //!
 //! Source: `pkg/controller/certificates/signer`, `pkg/apis/certificates/helpers.go`.
 
-use super::issue::{LIFE, issuer, new_key, validity_of};
+use super::issue::{LEAF_LIFETIME, issuer, new_key, validity_of};
 use super::{Key, Pair, Pki, PkiError};
 use arc_swap::ArcSwap;
 use rcgen::{
@@ -20,52 +20,80 @@ use std::time::{Duration, SystemTime};
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::prelude::FromDer;
 
-/// Longest request, in bytes of PEM.
+/// The maximum size of a PEM request in bytes.
 const MAX_REQUEST: usize = 64 << 10;
-/// `expirationSeconds` of less are taken for this much.
-const MIN_LIFE: Duration = Duration::from_secs(600);
-/// Where the subject stands in a certificate of version 3.
+/// A smaller `expirationSeconds` is raised to this value.
+const MIN_LIFETIME: Duration = Duration::from_secs(600);
+/// The position of the subject among the fields of a version 3 certificate.
 const SUBJECT: usize = 5;
 const COMMON_NAME: &[u64] = &[2, 5, 4, 3];
 const ORGANIZATION: &[u64] = &[2, 5, 4, 10];
 
-/// Why a request is not signed. Whoever made it must mend it.
+/// Why a request was not signed. The requester must fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
-    /// No PKCS#10 in PEM, or not signed by its own key.
-    #[error("the certificate request cannot be used: {why}")]
+    /// The request is not PKCS#10 in PEM, or is not signed by its own key.
+    #[error("invalid certificate request: {why}")]
     Request {
-        /// What is wrong.
+        /// The reason.
         why: String,
     },
-    /// The signer does not sign for such names or usages.
-    #[error("{signer} does not sign this: {why}")]
+    /// The signer does not allow these names or usages.
+    #[error("signer {signer} rejected the request: {why}")]
     Refused {
         /// `spec.signerName`
         signer: &'static str,
-        /// What it minds.
-        why: String,
+        /// The rule that the request violates.
+        why: Violation,
     },
-    /// Our own side.
+    /// An internal PKI operation failed.
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
 
-/// Those whose requests the cluster's CA signs.
+/// A rule of a signer that a request violates.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Violation {
+    /// The signer does not allow this usage.
+    #[error("the usage \"{0}\" is not allowed")]
+    ForbiddenUsage(String),
+    /// The signer requires this usage.
+    #[error("the usage \"{0}\" is missing")]
+    MissingUsage(&'static str),
+    /// No signer supports this usage.
+    #[error("the usage \"{0}\" is not supported")]
+    UnsupportedUsage(String),
+    /// A node's certificate names another group.
+    #[error("the subject's organization must be system:nodes")]
+    Organization,
+    /// A node's certificate names another user.
+    #[error("the subject's common name must be system:node:NAME")]
+    CommonName,
+    /// A node's client certificate has subject alternative names.
+    #[error("a client certificate must not have subject alternative names")]
+    ClientNames,
+    /// A node's serving certificate has no subject alternative names, or some of another type.
+    #[error(
+        "a serving certificate needs at least one subject alternative name, and only DNS names and IP addresses"
+    )]
+    ServingNames,
+}
+
+/// The signers that the cluster CA implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signer {
-    /// Clients of the API.
+    /// Client certificates for the API server.
     ApiClient,
-    /// Clients that are nodes.
+    /// Client certificates of nodes.
     KubeletClient,
-    /// Nodes as servers.
+    /// Serving certificates of nodes.
     KubeletServing,
-    /// Anything, without a promise that anybody trusts it.
+    /// Any certificate, without a guarantee that it is trusted anywhere.
     LegacyUnknown,
 }
 
 impl Signer {
-    /// By `spec.signerName`.
+    /// Looks up a signer by `spec.signerName`.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         [Self::ApiClient, Self::KubeletClient, Self::KubeletServing, Self::LegacyUnknown]
@@ -84,58 +112,52 @@ impl Signer {
         }
     }
 
-    /// What it minds in a request, where it minds something.
-    fn objection(self, asked: &CertificateSigningRequestParams, usages: &[String]) -> Option<String> {
+    /// Returns the rule of this signer that a request violates, if any.
+    fn violation(self, requested: &CertificateSigningRequestParams, usages: &[String]) -> Option<Violation> {
         let has = |usage: &str| usages.iter().any(|u| u == usage);
         let only = |allowed: &[&str]| {
             let other = usages.iter().find(|u| !allowed.contains(&u.as_str()));
-            other.map(|usage| format!("the usage \"{usage}\" is not allowed"))
+            other.map(|usage| Violation::ForbiddenUsage(usage.clone()))
         };
-        let names = &asked.params.subject_alt_names;
-        let text = |kind: DnType| match asked.params.distinguished_name.get(&kind) {
+        let names = &requested.params.subject_alt_names;
+        let text = |kind: DnType| match requested.params.distinguished_name.get(&kind) {
             Some(DnValue::Utf8String(text)) => text.clone(),
             Some(DnValue::PrintableString(text)) => text.as_str().to_owned(),
             _ => String::new(),
         };
         let node = || {
             if text(DnType::OrganizationName) != "system:nodes" {
-                return Some("the subject's organization must be system:nodes".to_owned());
+                return Some(Violation::Organization);
             }
             let common_name = text(DnType::CommonName);
             let named = common_name.strip_prefix("system:node:").is_some_and(|n| !n.is_empty());
-            (!named).then(|| "the subject's common name must be system:node:NAME".to_owned())
+            (!named).then_some(Violation::CommonName)
         };
-        const BOTH: [&str; 2] = ["digital signature", "key encipherment"];
+        const KEY_USAGES: [&str; 2] = ["digital signature", "key encipherment"];
         match self {
-            Self::ApiClient if !has("client auth") => Some("the usage \"client auth\" is missing".to_owned()),
-            Self::ApiClient => only(&[BOTH[0], BOTH[1], "client auth"]),
-            Self::KubeletClient if !has("client auth") => {
-                Some("the usage \"client auth\" is missing".to_owned())
-            }
-            Self::KubeletClient if !names.is_empty() => {
-                Some("a client's certificate has no alternative names".to_owned())
-            }
-            Self::KubeletClient => only(&[BOTH[0], BOTH[1], "client auth"]).or_else(node),
-            Self::KubeletServing if !has("server auth") => {
-                Some("the usage \"server auth\" is missing".to_owned())
-            }
+            Self::ApiClient if !has("client auth") => Some(Violation::MissingUsage("client auth")),
+            Self::ApiClient => only(&[KEY_USAGES[0], KEY_USAGES[1], "client auth"]),
+            Self::KubeletClient if !has("client auth") => Some(Violation::MissingUsage("client auth")),
+            Self::KubeletClient if !names.is_empty() => Some(Violation::ClientNames),
+            Self::KubeletClient => only(&[KEY_USAGES[0], KEY_USAGES[1], "client auth"]).or_else(node),
+            Self::KubeletServing if !has("server auth") => Some(Violation::MissingUsage("server auth")),
             Self::KubeletServing
                 if names.is_empty()
                     || !names.iter().all(|n| matches!(n, SanType::DnsName(_) | SanType::IpAddress(_))) =>
             {
-                Some("a server's certificate is for DNS names and addresses, at least one".to_owned())
+                Some(Violation::ServingNames)
             }
-            Self::KubeletServing => only(&[BOTH[0], BOTH[1], "server auth"]).or_else(node),
+            Self::KubeletServing => only(&[KEY_USAGES[0], KEY_USAGES[1], "server auth"]).or_else(node),
             Self::LegacyUnknown => None,
         }
     }
 }
 
-fn unusable(why: impl ToString) -> SignError {
+fn invalid_request(why: impl ToString) -> SignError {
     SignError::Request { why: why.to_string() }
 }
 
-/// Signs with the cluster's CA.
+/// Signs certificates with the cluster CA.
 #[derive(Clone, Debug)]
 pub struct Authority {
     directory: PathBuf,
@@ -143,7 +165,7 @@ pub struct Authority {
 }
 
 impl Pki {
-    /// What signs with the cluster's CA.
+    /// Returns a signer that uses the cluster CA.
     #[must_use]
     pub fn signing(&self) -> Authority {
         Authority { directory: self.directory.clone(), ca: self.signing.clone() }
@@ -151,8 +173,8 @@ impl Pki {
 }
 
 impl Authority {
-    /// Signs the PEM `request`, which somebody approved. `usages` are those of `spec.usages`, `life` is what
-    /// `spec.expirationSeconds` says. Returns the certificate as PEM.
+    /// Signs the approved PEM `request` and returns the certificate as PEM. `usages` is `spec.usages`, and `life` is
+    /// `spec.expirationSeconds`.
     ///
     /// # Errors
     /// [`SignError`]
@@ -165,20 +187,21 @@ impl Authority {
         now: SystemTime,
     ) -> Result<String, SignError> {
         if request.len() > MAX_REQUEST {
-            return Err(unusable(format!("it is longer than {MAX_REQUEST} bytes")));
+            return Err(invalid_request(format!("it is longer than {MAX_REQUEST} bytes")));
         }
-        let request = CertificateSigningRequestDer::from_pem_slice(request.as_bytes()).map_err(unusable)?;
-        let (_, parsed) = X509CertificationRequest::from_der(&request).map_err(unusable)?;
+        let request =
+            CertificateSigningRequestDer::from_pem_slice(request.as_bytes()).map_err(invalid_request)?;
+        let (_, parsed) = X509CertificationRequest::from_der(&request).map_err(invalid_request)?;
         let subject = parsed.certification_request_info.subject.as_raw().to_vec();
-        // It expects at least one attribute in each part of the name.
+        // `rcgen` expects at least one attribute in each part of the name.
         if parsed.certification_request_info.subject.iter().any(|part| part.iter().next().is_none()) {
-            return Err(unusable("its subject is malformed"));
+            return Err(invalid_request("its subject is malformed"));
         }
-        let mut asked = CertificateSigningRequestParams::from_der(&request).map_err(unusable)?;
-        if let Some(why) = signer.objection(&asked, usages) {
+        let mut requested = CertificateSigningRequestParams::from_der(&request).map_err(invalid_request)?;
+        if let Some(why) = signer.violation(&requested, usages) {
             return Err(SignError::Refused { signer: signer.name(), why });
         }
-        let params = &mut asked.params;
+        let params = &mut requested.params;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages.clear();
         params.extended_key_usages.clear();
@@ -189,21 +212,21 @@ impl Authority {
                 "client auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth),
                 "server auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth),
                 other => {
-                    let why = format!("the usage \"{other}\" is not known here");
+                    let why = Violation::UnsupportedUsage(other.to_owned());
                     return Err(SignError::Refused { signer: signer.name(), why });
                 }
             }
         }
         params.use_authority_key_identifier_extension = true;
-        validity_of(params, now, life.map_or(LIFE, |life| life.clamp(MIN_LIFE, LIFE)));
+        validity_of(params, now, life.map_or(LEAF_LIFETIME, |life| life.clamp(MIN_LIFETIME, LEAF_LIFETIME)));
         let ca = self.ca.load();
         let issuer = issuer(&self.directory, "ca", &ca.pair())?;
-        let certificate = asked.signed_by(&issuer).map_err(unusable)?;
+        let certificate = requested.signed_by(&issuer).map_err(invalid_request)?;
         Ok(pem(&with_subject(certificate.der(), &subject, issuer.key())?) + &ca.chain())
     }
 
-    /// A new key and its certificate, for a user of the API; or, where there are `hosts` (names and addresses), for a server.
-    /// It lasts a year at most.
+    /// Generates a key and a client certificate for the API server, or a serving certificate if `hosts` has names or
+    /// addresses. It is valid for at most one year.
     ///
     /// # Errors
     /// [`SignError`]
@@ -215,14 +238,14 @@ impl Authority {
         life: Duration,
         now: SystemTime,
     ) -> Result<Pair, SignError> {
-        let mut params = CertificateParams::new(hosts).map_err(unusable)?;
+        let mut params = CertificateParams::new(hosts).map_err(invalid_request)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![match hosts {
             [] => ExtendedKeyUsagePurpose::ClientAuth,
             _ => ExtendedKeyUsagePurpose::ServerAuth,
         }];
         params.use_authority_key_identifier_extension = true;
-        validity_of(&mut params, now, life.clamp(MIN_LIFE, LIFE));
+        validity_of(&mut params, now, life.clamp(MIN_LIFETIME, LEAF_LIFETIME));
         let parts = groups.iter().map(|group| (ORGANIZATION, group.as_str())).chain([(COMMON_NAME, name)]);
         let subject = yasna::construct_der(|writer| {
             writer.write_sequence(|writer| {
@@ -238,14 +261,14 @@ impl Authority {
         });
         let (ca, key) = (self.ca.load(), new_key()?);
         let issuer = issuer(&self.directory, "ca", &ca.pair())?;
-        let certificate = params.signed_by(&key, &issuer).map_err(unusable)?;
+        let certificate = params.signed_by(&key, &issuer).map_err(invalid_request)?;
         let certificate = pem(&with_subject(certificate.der(), &subject, issuer.key())?) + &ca.chain();
         Ok(Pair { certificate, key: key.serialize_pem() })
     }
 }
 
-/// The certificate with `subject` (DER) as it was asked for, signed anew: `rcgen` keeps one attribute of each kind, and a
-/// user of several groups has several organizations.
+/// Replaces the certificate's subject with the requested DER `subject` and signs it again. `rcgen` keeps only one
+/// attribute of each type, but a user in several groups has several organizations.
 pub(super) fn with_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Result<Vec<u8>, PkiError> {
     let unread = || PkiError::Make(rcgen::Error::CouldNotParseCertificate);
     let parts = yasna::parse_der(certificate, |reader| {

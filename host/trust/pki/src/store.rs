@@ -1,21 +1,22 @@
 //! Certificates for clients of the store.
 
 use super::files::{create_directory, read_pair, write};
-use super::issue::{Leaf, Round, leaf};
+use super::issue::{Leaf, Renewal, leaf};
 use super::{Keyring, Kind, PkiError};
 use rcgen::ExtendedKeyUsagePurpose;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::SystemTime;
 
-/// What the groups begin with that give rights on the store's keys. They go round all authorization of the API, so
-/// only who has the CA's key can give them.
+/// The prefix of the groups that grant permissions on the store's keys. They bypass all API authorization, so only a
+/// holder of the CA key can grant them.
 pub const STORE_GROUP: &str = "orlop:store:";
 
-/// Writes `ca.crt`, `client.crt` and `client.key` into `out`, for a user with `roles`. `directory` is a master's.
+/// Writes `ca.crt`, `client.crt` and `client.key` into `out` for a user with `roles`. `directory` is a master's PKI
+/// directory.
 ///
 /// # Errors
-/// [`PkiError`]; also where `out` has a certificate already.
+/// [`PkiError`], also if `out` already contains a certificate.
 pub fn store_client(directory: &Path, out: &Path, user: &str, roles: &str) -> Result<(), PkiError> {
     let refused = |action, path, kind: ErrorKind| PkiError::Io { action, path, source: kind.into() };
     let keyring = Keyring::load(directory)?
@@ -36,7 +37,8 @@ pub fn store_client(directory: &Path, out: &Path, user: &str, roles: &str) -> Re
         addresses: Vec::new(),
     };
     let ca = keyring.slot(Kind::Ca);
-    let round = Round { directory: out, now: SystemTime::now(), revoked: &keyring.revoked_ids(), anew: true };
+    let round =
+        Renewal { directory: out, now: SystemTime::now(), revoked: &keyring.revoked_ids(), force: true };
     leaf(round, &ca.signing, &wanted)?;
     write(&out.join("ca.crt"), &ca.bundle())
 }

@@ -7,7 +7,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const OLD_CA: &str = include_str!("../testdata/version1-ca.crt");
-/// `jane` in `devs` and `ops`, by `openssl x509 -req`.
+/// The user `jane` in the groups `devs` and `ops`, created with `openssl x509 -req`.
 const OLD: (&str, &str) =
     (include_str!("../testdata/version1.crt"), include_str!("../testdata/version1.key"));
 
@@ -28,15 +28,15 @@ fn unix(time: SystemTime) -> UnixTime {
     UnixTime::since_unix_epoch(time.duration_since(SystemTime::UNIX_EPOCH).unwrap())
 }
 
-fn user(shown: &Shown) -> Option<(String, Vec<String>)> {
+fn user(shown: &ClientIdentity) -> Option<(String, Vec<String>)> {
     match shown {
-        Shown::User { user, .. } => Some((user.name.clone(), user.groups.clone())),
+        ClientIdentity::User { user, .. } => Some((user.name.clone(), user.groups.clone())),
         _ => None,
     }
 }
 
 #[test]
-fn certificates_are_used_again_until_they_no_longer_fit() {
+fn certificates_are_reused_until_they_no_longer_match() {
     let dir = tempfile::tempdir().unwrap();
     let directory = dir.path().join("pki");
     let first = Pki::load_or_create(&directory, &names([192, 0, 2, 1])).unwrap();
@@ -54,7 +54,7 @@ fn certificates_are_used_again_until_they_no_longer_fit() {
 }
 
 #[test]
-fn half_a_pair_and_damage_are_refused() {
+fn incomplete_pairs_and_damaged_files_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let load = || Pki::load_or_create(dir.path(), &names([192, 0, 2, 1]));
     load().unwrap();
@@ -65,7 +65,7 @@ fn half_a_pair_and_damage_are_refused() {
 }
 
 #[test]
-fn a_key_beside_the_certificate_of_another_is_not_used() {
+fn a_key_that_does_not_match_its_certificate_is_not_used() {
     let dir = tempfile::tempdir().unwrap();
     let load = || Pki::load_or_create(dir.path(), &names([192, 0, 2, 1])).unwrap();
     let first = load();
@@ -77,7 +77,7 @@ fn a_key_beside_the_certificate_of_another_is_not_used() {
 }
 
 #[test]
-fn what_a_wrong_clock_makes_is_good_later() {
+fn certificates_issued_with_a_wrong_clock_are_valid_later() {
     let now = SystemTime::now();
     for wrong in [SystemTime::UNIX_EPOCH + DAY, now + 3000 * DAY] {
         let dir = tempfile::tempdir().unwrap();
@@ -94,8 +94,8 @@ fn what_a_wrong_clock_makes_is_good_later() {
     }
 }
 
-/// The certificates that each side has seen, or why there is no connection.
-async fn shake_hands(
+/// Performs a handshake and returns the certificates that each side received.
+async fn handshake(
     server: Arc<rustls::ServerConfig>,
     ca: &str,
     client: Option<(&str, &str)>,
@@ -140,7 +140,7 @@ async fn certificates_are_renewed_while_they_are_in_use() {
 
     assert!(!pki.renew(now - 190 * DAY).unwrap(), "there is time");
     let version = &rustls::version::TLS13;
-    let (seen, _) = shake_hands(api.clone(), &ca, None, version).await.unwrap();
+    let (seen, _) = handshake(api.clone(), &ca, None, version).await.unwrap();
     assert_eq!(seen, der(&old.apiserver.certificate));
 
     assert!(pki.renew(now).unwrap());
@@ -149,22 +149,22 @@ async fn certificates_are_renewed_while_they_are_in_use() {
     for (old, new) in old.certificates().iter().zip(pki.leaves.certificates()) {
         assert_ne!(*old, new);
     }
-    let (seen, _) = shake_hands(api.clone(), &ca, None, version).await.unwrap();
+    let (seen, _) = handshake(api.clone(), &ca, None, version).await.unwrap();
     assert_eq!(seen, der(&pki.leaves.apiserver.certificate));
-    let (seen, _) = shake_hands(node, &ca, None, version).await.unwrap();
+    let (seen, _) = handshake(node, &ca, None, version).await.unwrap();
     assert_eq!(seen, der(&pki.leaves.node_serving.certificate));
 
     pki.write_kubeconfig(&kubeconfig, "https://192.0.2.1:6443").unwrap();
     assert_ne!(std::fs::read_to_string(&kubeconfig).unwrap(), copied);
     let admin = (old.admin.certificate.as_str(), old.admin.key.as_str());
-    let (_, shown) = shake_hands(api, &ca, Some(admin), version).await.unwrap();
+    let (_, shown) = handshake(api, &ca, Some(admin), version).await.unwrap();
     let shown = pki.clients().identify(&shown, unix(now));
     assert!(shown.user(unix(now)).is_some(), "a copy goes on working");
     assert!(shown.user(unix(now + 170 * DAY)).is_none(), "until its own end");
 }
 
 #[tokio::test]
-async fn a_certificate_that_counts_for_nothing_does_not_end_the_handshake() {
+async fn an_untrusted_client_certificate_does_not_fail_the_handshake() {
     let (own, foreign) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let own = Pki::load_or_create(own.path(), &names([192, 0, 2, 1])).unwrap();
     let foreign = Pki::load_or_create(foreign.path(), &names([192, 0, 2, 1])).unwrap();
@@ -176,41 +176,41 @@ async fn a_certificate_that_counts_for_nothing_does_not_end_the_handshake() {
     for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
         let shake = async |client| {
             let config = own.server_config().unwrap();
-            shake_hands(config, &own.ca.certificate, client, version).await.map(|(_, shown)| shown)
+            handshake(config, &own.ca.certificate, client, version).await.map(|(_, shown)| shown)
         };
         let seen = own.clients().identify(&shake(Some(admin)).await.unwrap(), now);
         assert_eq!(user(&seen).unwrap().0, "kubernetes-admin");
-        assert!(matches!(own.clients().identify(&shake(None).await.unwrap(), now), Shown::Nothing));
+        assert!(matches!(own.clients().identify(&shake(None).await.unwrap(), now), ClientIdentity::Nothing));
         for unknown in [stranger, OLD] {
             let shown = shake(Some(unknown)).await.unwrap();
-            assert!(matches!(own.clients().identify(&shown, now), Shown::Unknown));
+            assert!(matches!(own.clients().identify(&shown, now), ClientIdentity::Unknown));
         }
         for stolen in [(admin.0, stranger.1), (OLD.0, stranger.1)] {
             assert!(shake(Some(stolen)).await.is_err(), "who has no key has no certificate");
         }
     }
-    // Serving certificates are no credentials.
+    // A serving certificate does not authenticate a client.
     let serving = der(&own.leaves.apiserver.certificate);
-    assert!(matches!(own.clients().identify(&[serving], now), Shown::Unknown));
+    assert!(matches!(own.clients().identify(&[serving], now), ClientIdentity::Unknown));
 }
 
 #[test]
-fn certificates_of_version_1_name_users() {
+fn version_1_certificates_authenticate_users() {
     let clients = Clients::new(OLD_CA).unwrap();
     let at = |year: u64| UnixTime::since_unix_epoch(DAY * 365 * u32::try_from(year - 1970).unwrap());
     let shown = clients.identify(&[der(OLD.0)], at(2030));
     let groups = ["devs", "ops", "system:authenticated"].map(str::to_owned).to_vec();
     assert_eq!(user(&shown), Some(("jane".to_owned(), groups)));
-    assert!(matches!(clients.identify(&[der(OLD.0)], at(2020)), Shown::Unknown));
-    assert!(matches!(clients.identify(&[der(OLD.0)], at(2200)), Shown::Unknown));
-    // One bit of the signature, which is at the end.
+    assert!(matches!(clients.identify(&[der(OLD.0)], at(2020)), ClientIdentity::Unknown));
+    assert!(matches!(clients.identify(&[der(OLD.0)], at(2200)), ClientIdentity::Unknown));
+    // Flip one bit of the signature, which is at the end.
     let mut forged = der(OLD.0).to_vec();
     *forged.last_mut().unwrap() ^= 1;
-    assert!(matches!(clients.identify(&[forged.into()], at(2030)), Shown::Unknown));
+    assert!(matches!(clients.identify(&[forged.into()], at(2030)), ClientIdentity::Unknown));
 }
 
 #[test]
-fn damaged_certificates_make_nobody_else() {
+fn a_damaged_certificate_never_authenticates_another_user() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::load_or_create(dir.path(), &names([192, 0, 2, 1])).unwrap();
     let own = (pki.clients(), der(&pki.leaves.admin.certificate), "kubernetes-admin");
@@ -224,7 +224,7 @@ fn damaged_certificates_make_nobody_else() {
                 assert!(user(&shown).is_none_or(|(user, _)| user == name), "byte {at}");
             }
             let short = good.get(..at).unwrap().to_vec();
-            assert!(matches!(clients.identify(&[short.into()], UnixTime::now()), Shown::Unknown));
+            assert!(matches!(clients.identify(&[short.into()], UnixTime::now()), ClientIdentity::Unknown));
         }
     }
 }

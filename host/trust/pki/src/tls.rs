@@ -1,4 +1,4 @@
-//! TLS settings whose certificates may be exchanged while connections come and go.
+//! TLS configurations whose certificates can be replaced at runtime.
 
 use super::{Clients, Pair, PkiError};
 use arc_swap::ArcSwap;
@@ -15,7 +15,7 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, ServerConfig, Signature
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-/// The certificate that new connections show.
+/// The certificate that new connections present.
 #[derive(Debug)]
 pub(super) struct Current(ArcSwap<CertifiedKey>);
 
@@ -53,13 +53,13 @@ fn certified(pair: &Pair) -> Result<CertifiedKey, PkiError> {
     Ok(CertifiedKey::new(certificates(&pair.certificate)?, key))
 }
 
-/// All certificates of a PEM text.
+/// Parses all certificates of a PEM text.
 pub(super) fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, PkiError> {
     let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     parsed.map_err(|e| PkiError::Damaged { path: PathBuf::from("certificate"), why: e.to_string() })
 }
 
-/// A listener for HTTP/2 and HTTP/1.1.
+/// Builds a server configuration for HTTP/2 and HTTP/1.1.
 pub(super) fn server(
     current: Arc<Current>,
     clients: Arc<dyn ClientCertVerifier>,
@@ -73,15 +73,15 @@ pub(super) fn server(
     Ok(Arc::new(config))
 }
 
-/// TLS settings of a client that trusts whom `trusted` trusts at the time, or whoever answers where there is none, and shows
-/// the certificate that is current.
+/// Builds a client configuration that presents the current certificate. It verifies servers against the current CAs of
+/// `trusted`, or not at all if that is `None`.
 pub(super) fn client(
     trusted: Option<&Clients>,
     current: Option<Arc<Current>>,
 ) -> Result<Arc<ClientConfig>, PkiError> {
     let provider = Arc::new(default_provider());
     let verifier: Arc<dyn ServerCertVerifier> = match trusted {
-        None => Arc::new(Anybody(provider.signature_verification_algorithms)),
+        None => Arc::new(NoServerVerification(provider.signature_verification_algorithms)),
         Some(trusted) => trusted.strict(),
     };
     let config = ClientConfig::builder_with_provider(provider)
@@ -93,12 +93,12 @@ pub(super) fn client(
         Some(current) => config.with_client_cert_resolver(current),
         None => config.with_no_client_auth(),
     };
-    // A session that is resumed stands for the certificate that it began with, however old that is.
+    // A resumed session would keep using the certificate of its first handshake, however old that is.
     config.resumption = Resumption::disabled();
     Ok(Arc::new(config))
 }
 
-/// With which TLS settings nodes are called.
+/// The TLS configurations with which the API server connects to nodes.
 #[derive(Clone, Debug)]
 pub struct NodeTls {
     own: String,
@@ -107,8 +107,8 @@ pub struct NodeTls {
 }
 
 impl NodeTls {
-    /// The node `own` shows a certificate of `ca`. Others' agents must show one of `authority`, where there
-    /// is one; else any will do, as by default upstream, since agents sign their own.
+    /// The node `own` must present a certificate of `ca`. Other nodes must present one of `authority` if that is set.
+    /// Otherwise any certificate is accepted, which is upstream's default, because kubelets use self-signed ones.
     pub(super) fn new(
         current: &Arc<Current>,
         own: &str,
@@ -120,25 +120,25 @@ impl NodeTls {
         Ok(Self { own: own.to_owned(), known: client(Some(ca))?, others: client(authority.as_ref())? })
     }
 
-    /// The settings for a node whose certificate the cluster's CA has signed.
+    /// Returns the configuration for a node whose certificate the cluster CA signed.
     #[must_use]
     pub fn verified(&self) -> &Arc<ClientConfig> {
         &self.known
     }
 
-    /// The settings for a node that may be a kubelet.
+    /// Returns the configuration for a node that may run an upstream kubelet.
     #[must_use]
     pub fn of(&self, node: &str) -> &Arc<ClientConfig> {
         if node == self.own { &self.known } else { &self.others }
     }
 }
 
-/// TLS as a client that checks nothing, for servers in pods (probes and proxies): they have certificates of their own
-/// making, and the network that leads to them is the cluster's. As upstream. It shows no certificate: pods learn nothing
-/// of this node's identity.
+/// Returns a client configuration that does not verify servers, for probes and proxies to pods. Like upstream, it
+/// accepts that pods have self-signed certificates and are reached over the cluster network. It presents no
+/// certificate, so pods learn nothing about this node's identity.
 ///
 /// # Errors
-/// Where the TLS library has no protocol version in common with itself, which does not happen.
+/// If the TLS library supports none of its own default protocol versions, which does not happen.
 pub fn trust_anyone() -> Result<Arc<ClientConfig>, PkiError> {
     static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
     if let Some(config) = CONFIG.get() {
@@ -148,7 +148,7 @@ pub fn trust_anyone() -> Result<Arc<ClientConfig>, PkiError> {
     Ok(CONFIG.get_or_init(|| config).clone())
 }
 
-/// TLS as a client that trusts the CAs of a PEM text and shows no certificate.
+/// Returns a client configuration that trusts the CAs of a PEM text and presents no certificate.
 ///
 /// # Errors
 /// [`PkiError`]
@@ -156,7 +156,7 @@ pub fn trusting(ca: &str) -> Result<Arc<ClientConfig>, PkiError> {
     client(Some(&Clients::new(ca)?), None)
 }
 
-/// The same for a client that shows a certificate.
+/// Like [`trusting`], for a client that presents a certificate.
 ///
 /// # Errors
 /// [`PkiError`]
@@ -164,7 +164,7 @@ pub fn mutual(ca: &str, own: &Pair) -> Result<Arc<ClientConfig>, PkiError> {
     client(Some(&Clients::new(ca)?), Some(Current::new(own)?))
 }
 
-/// TLS as a server that asks for no certificate, and whose own can be exchanged.
+/// A server configuration that requests no client certificate and whose own certificate can be replaced.
 #[derive(Debug)]
 pub struct Serving(Arc<Current>);
 
@@ -175,7 +175,7 @@ impl Serving {
         Current::new(own).map(Self)
     }
 
-    /// Counts from the next connection on.
+    /// Replaces the certificate for new connections.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -190,11 +190,11 @@ impl Serving {
     }
 }
 
-/// Takes a server for what it says it is; that it has the key of its certificate is checked.
+/// Accepts any server certificate. It still checks that the server has the certificate's key.
 #[derive(Debug)]
-struct Anybody(WebPkiSupportedAlgorithms);
+struct NoServerVerification(WebPkiSupportedAlgorithms);
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoServerVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! Service-account tokens: signed JWTs bound to their account and, mostly, to a pod.
+//! Service account tokens: signed JWTs that are bound to an account and usually to a pod.
 //!
 //! Source of the claims: `pkg/serviceaccount/claims.go`.
 
@@ -26,7 +26,7 @@ use std::sync::Arc;
 /// Why a token cannot be issued or a key cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TokenError {
-    /// The signing key is no P-256 key in PEM. The operator must act.
+    /// The signing key is not a P-256 key in PEM. The operator must replace it.
     #[error("the service-account key cannot be read")]
     Key,
     /// Signing failed.
@@ -34,12 +34,12 @@ pub enum TokenError {
     Sign,
 }
 
-/// A named object with its uid.
+/// A reference to an object by name and UID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reference {
-    /// Name.
+    /// The object's name.
     pub name: String,
-    /// Uid; empty where the token is older than the field.
+    /// The object's UID. It is empty in tokens that predate this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
 }
@@ -47,20 +47,20 @@ pub struct Reference {
 /// The claim `kubernetes.io`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KubernetesClaim {
-    /// Namespace of the account.
+    /// The service account's namespace.
     pub namespace: String,
-    /// The account.
+    /// The service account.
     pub serviceaccount: Reference,
-    /// The pod without which the token is void.
+    /// The pod that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod: Option<Reference>,
-    /// The secret without which the token is void.
+    /// The Secret that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<Reference>,
     /// The node of the pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<Reference>,
-    /// Seconds since 1970 after which the holder should have a new one.
+    /// When the holder should have refreshed the token, in seconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warnafter: Option<i64>,
 }
@@ -68,22 +68,22 @@ pub struct KubernetesClaim {
 /// All claims.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Claims {
-    /// Who may accept it.
+    /// The audiences.
     #[serde(deserialize_with = "one_or_many")]
     pub aud: Vec<String>,
-    /// Seconds since 1970.
+    /// The expiry time, in seconds since the Unix epoch.
     pub exp: i64,
-    /// Seconds since 1970.
+    /// The issue time, in seconds since the Unix epoch.
     pub iat: i64,
-    /// Issuer.
+    /// The issuer.
     pub iss: String,
-    /// Unique id.
+    /// The unique token ID.
     #[serde(default)]
     pub jti: String,
     /// The bound objects.
     #[serde(rename = "kubernetes.io")]
     pub kubernetes: KubernetesClaim,
-    /// Seconds since 1970.
+    /// The start of the validity period, in seconds since the Unix epoch.
     pub nbf: i64,
     /// `system:serviceaccount:<namespace>:<name>`
     pub sub: String,
@@ -102,19 +102,19 @@ fn one_or_many<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Vec<
     })
 }
 
-/// Longest token that is looked at.
-const LONGEST: usize = 16 << 10;
+/// The maximum token length in bytes.
+const MAX_TOKEN_LENGTH: usize = 16 << 10;
 /// Seconds by which the clocks of masters may differ.
 const LEEWAY: i64 = 10;
 
-/// The public half of a key.
-struct Verifying {
+/// A public key that verifies tokens.
+struct VerifyingKey {
     id: String,
-    /// Uncompressed.
+    /// The uncompressed curve point.
     point: [u8; 65],
 }
 
-impl Verifying {
+impl VerifyingKey {
     fn new(pem: &str) -> Result<Self, TokenError> {
         let public = SubjectPublicKeyInfo::from_pem(pem).map_err(|_| TokenError::Key)?;
         let point: [u8; 65] = public.der_bytes().try_into().map_err(|_| TokenError::Key)?;
@@ -125,9 +125,9 @@ impl Verifying {
 /// The keys of one generation.
 pub(super) struct TokenKeys {
     signing: EcdsaKeyPair,
-    /// The first is that of `signing`.
-    trusted: Vec<Verifying>,
-    retired: Vec<Verifying>,
+    /// The first key belongs to `signing`.
+    trusted: Vec<VerifyingKey>,
+    retired: Vec<VerifyingKey>,
 }
 
 impl TokenKeys {
@@ -141,8 +141,11 @@ impl TokenKeys {
         );
         Ok(Self {
             signing: signing.map_err(|_| TokenError::Key)?,
-            trusted: slot.trusted().map(|key| Verifying::new(&key.certificate)).collect::<Result<_, _>>()?,
-            retired: keyring.retired_token_keys().map(Verifying::new).collect::<Result<_, _>>()?,
+            trusted: slot
+                .trusted()
+                .map(|key| VerifyingKey::new(&key.certificate))
+                .collect::<Result<_, _>>()?,
+            retired: keyring.retired_token_keys().map(VerifyingKey::new).collect::<Result<_, _>>()?,
         })
     }
 }
@@ -153,10 +156,13 @@ struct Header {
     kid: Option<String>,
 }
 
-/// The claims of a token that one of `keys` has signed. With `ring` and no library for tokens, whose arithmetic takes twenty
-/// times as long: each pod gets a token, and shows it with each request.
-fn decode<'a, T: DeserializeOwned>(token: &str, mut keys: impl Iterator<Item = &'a Verifying>) -> Option<T> {
-    let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= LONGEST)?;
+/// Returns the claims of a token that one of `keys` signed. This uses `ring` directly, because the JWT library's
+/// arithmetic is twenty times slower, and every pod sends its token with each request.
+fn decode<'a, T: DeserializeOwned>(
+    token: &str,
+    mut keys: impl Iterator<Item = &'a VerifyingKey>,
+) -> Option<T> {
+    let (signed, signature) = token.rsplit_once('.').filter(|_| token.len() <= MAX_TOKEN_LENGTH)?;
     let (header, claims) = signed.split_once('.')?;
     let bytes = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
     let header = serde_json::from_slice::<Header>(&bytes(header)?).ok().filter(|it| it.alg == "ES256")?;
@@ -167,7 +173,7 @@ fn decode<'a, T: DeserializeOwned>(token: &str, mut keys: impl Iterator<Item = &
     serde_json::from_slice(&bytes(claims)?).ok()
 }
 
-/// Signs and checks tokens, with the keys of the time.
+/// Signs and verifies tokens with the current keys.
 pub struct TokenIssuer {
     issuer: String,
     audiences: Vec<String>,
@@ -197,13 +203,13 @@ impl TokenIssuer {
         &self.issuer
     }
 
-    /// Audiences of a token that names none.
+    /// Returns the default audiences.
     #[must_use]
     pub fn audiences(&self) -> &[String] {
         &self.audiences
     }
 
-    /// A signed token. `now` and `lifetime` are in seconds; empty `audiences` take the default.
+    /// Issues a signed token. `now` and `lifetime` are in seconds. Empty `audiences` select the default.
     ///
     /// # Errors
     /// [`TokenError::Sign`]
@@ -239,8 +245,8 @@ impl TokenIssuer {
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// The claims of a token of ours that is neither expired nor for others; `None` for all else.
-    /// Whether its bound objects still exist is for the caller to see.
+    /// Returns the claims if this cluster signed the token, it has not expired, and its audience matches. The caller
+    /// must check that the bound objects still exist.
     #[must_use]
     pub fn verify(&self, token: &str, audiences: &[String]) -> Option<Claims> {
         let claims: Claims = decode(token, self.keys.load().trusted.iter())?;
@@ -256,7 +262,7 @@ impl TokenIssuer {
     /// `/openid/v1/jwks`
     #[must_use]
     pub fn jwks(&self) -> Value {
-        let shown = |key: &Verifying| {
+        let shown = |key: &VerifyingKey| {
             json!({
                 "use": "sig", "kty": "EC", "kid": key.id, "crv": "P-256", "alg": "ES256",
                 "x": URL_SAFE_NO_PAD.encode(&key.point[1..33]), "y": URL_SAFE_NO_PAD.encode(&key.point[33..]),
@@ -279,7 +285,7 @@ impl TokenIssuer {
 }
 
 impl Claims {
-    /// The user whom the token stands for.
+    /// Returns the user that the token authenticates.
     #[must_use]
     pub fn user(&self) -> UserInfo {
         let bound = &self.kubernetes;

@@ -1,4 +1,4 @@
-//! Which CAs count and which keys do not, for TLS settings that stay while this changes.
+//! The trusted CAs and revoked keys, which can change while TLS configurations stay in use.
 
 use super::PkiError;
 use super::describe::key_id;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// At one time.
+/// A snapshot of the trusted CAs and revoked keys.
 #[derive(Debug)]
 pub(super) struct Roots {
     /// Counts changes.
@@ -25,7 +25,7 @@ pub(super) struct Roots {
     pub(super) pem: String,
     pub(super) authorities: Vec<CertificateDer<'static>>,
     pub(super) revoked: BTreeSet<String>,
-    /// Never freed, since the TLS library borrows them for as long as it likes: some bytes for each change of the CAs.
+    /// Leaked, because the TLS library may borrow them indefinitely. This costs a few bytes for each change of the CAs.
     pub(super) hints: &'static [DistinguishedName],
     clients: Arc<dyn ClientCertVerifier>,
     servers: Verifier,
@@ -59,8 +59,8 @@ impl Roots {
                 .map_or(true, |(_, parsed)| self.revoked.contains(&key_id(parsed.public_key().raw)))
     }
 
-    /// Those of `others` through which a way to a CA may lead.
-    fn ways<'a>(
+    /// Returns the certificates of `others` that may be used as intermediates.
+    fn intermediates<'a>(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'a>],
@@ -77,11 +77,11 @@ impl Roots {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.clients.verify_client_cert(own, &self.ways(own, others)?, now)
+        self.clients.verify_client_cert(own, &self.intermediates(own, others)?, now)
     }
 }
 
-/// Ends each handshake, as a client or as a server, in which the other side shows no certificate that counts.
+/// A client and server verifier that fails the handshake unless the peer presents a trusted certificate.
 #[derive(Debug)]
 pub(super) struct Strict(pub(super) Arc<ArcSwap<Roots>>);
 
@@ -121,7 +121,7 @@ impl ServerCertVerifier for Strict {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let roots = self.0.load();
-        roots.servers.verify_server_cert(own, &roots.ways(own, others)?, name, ocsp, now)
+        roots.servers.verify_server_cert(own, &roots.intermediates(own, others)?, name, ocsp, now)
     }
 
     signatures!();

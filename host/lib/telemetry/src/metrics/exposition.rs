@@ -114,6 +114,15 @@ impl Exposition {
         self.add(name, help, MetricType::HISTOGRAM, metric);
     }
 
+    /// Adds a summary without quantiles: only its `_sum` and `_count` samples.
+    pub fn summary(&mut self, name: &str, help: &str, labels: Labels<'_>, count: u64, sum: f64) {
+        let (mut metric, mut summary) = (labeled(labels), proto::Summary::default());
+        summary.set_sample_count(count);
+        summary.set_sample_sum(sum);
+        metric.set_summary(summary);
+        self.add(name, help, MetricType::SUMMARY, metric);
+    }
+
     fn add(&mut self, name: &str, help: &str, kind: MetricType, metric: Metric) -> Sample<'_> {
         if !self.families.contains_key(name) {
             let mut family = MetricFamily::default();

@@ -1,4 +1,4 @@
-//! Sends spans in batches: OTLP over HTTP, as protobuf.
+//! Exports spans in batches with OTLP over HTTP, encoded as protobuf.
 
 use super::otlp::{self, KeyValue};
 use crate::metrics::{IntCounterVec, counters};
@@ -9,7 +9,6 @@ use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use rustls::pki_types::ServerName;
-use std::error::Error;
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -21,22 +20,22 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
 const BATCH: usize = 1_024;
-/// How long spans are gathered.
-const GATHER: Duration = Duration::from_secs(1);
+/// How long to wait for more spans before sending a batch.
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Seconds before each further try of a batch.
-const PAUSES: [u64; 3] = [1, 2, 4];
-/// How long the last spans may hold up the end of the process.
-const FAREWELL: Duration = Duration::from_secs(2);
+/// The delay in seconds before each retry of a batch.
+const RETRY_DELAYS: [u64; 3] = [1, 2, 4];
+/// How long the last spans may delay the shutdown of the process.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn count(result: &str, spans: usize) {
     static SPANS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-        counters("orlop_traces_spans_total", "Spans that were sent, or dropped.", &["result"])
+        counters("orlop_traces_spans_total", "Number of spans that were sent or dropped.", &["result"])
     });
     SPANS.with_label_values(&[result]).inc_by(spans as u64);
 }
 
-/// Where a receiver of OTLP over HTTP is.
+/// The URL of an OTLP/HTTP collector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     is_secure: bool,
@@ -46,31 +45,49 @@ pub struct Endpoint {
     path: String,
 }
 
-impl FromStr for Endpoint {
-    type Err = String;
+/// Why a URL is not a valid [`Endpoint`]. The operator must correct the flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EndpointError {
+    /// The text is not an `http` or `https` URL with a valid host and port.
+    #[error("expected an OTLP/HTTP URL, such as http://collector:4318; gRPC is not supported")]
+    InvalidUrl,
+    /// The URL has a part that could leak credentials.
+    #[error("the URL must not contain a user or a query; put credentials into OTEL_EXPORTER_OTLP_HEADERS")]
+    UserOrQuery,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str =
-            "give a URL of OTLP over HTTP, such as http://collector:4318; gRPC is not supported";
-        let uri: Uri = text.parse().map_err(|_| FORM)?;
+/// Why tracing could not be enabled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StartError {
+    /// [`Settings::headers`] is malformed. The message omits the value, which may be secret.
+    #[error("OTEL_EXPORTER_OTLP_HEADERS must have the form name=value,name=value")]
+    InvalidHeaders,
+    /// Tracing can be enabled only once in a process.
+    #[error("tracing is already enabled")]
+    AlreadyStarted,
+}
+
+impl FromStr for Endpoint {
+    type Err = EndpointError;
+
+    fn from_str(text: &str) -> Result<Self, EndpointError> {
+        let uri: Uri = text.parse().map_err(|_| EndpointError::InvalidUrl)?;
         let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
-            return Err(FORM.to_owned());
+            return Err(EndpointError::InvalidUrl);
         };
         if authority.as_str().contains('@') || uri.query().is_some() {
-            return Err(
-                "the URL may have no user and no query; put credentials into OTEL_EXPORTER_OTLP_HEADERS"
-                    .to_owned(),
-            );
+            return Err(EndpointError::UserOrQuery);
         }
         let is_secure = scheme == "https";
         let port = match authority.port_u16() {
             Some(port) => port,
-            None if authority.as_str() != authority.host() => return Err(FORM.to_owned()),
+            None if authority.as_str() != authority.host() => return Err(EndpointError::InvalidUrl),
             None if is_secure => 443,
             None => 80,
         };
-        let host =
-            Some(authority.host().trim_matches(['[', ']'])).filter(|host| !host.is_empty()).ok_or(FORM)?;
+        let host = Some(authority.host().trim_matches(['[', ']']))
+            .filter(|host| !host.is_empty())
+            .ok_or(EndpointError::InvalidUrl)?;
         let base = uri.path().trim_end_matches('/').trim_end_matches("/v1/traces");
         Ok(Self {
             is_secure,
@@ -82,19 +99,19 @@ impl FromStr for Endpoint {
     }
 }
 
-/// What is traced, and for whom.
+/// The tracing configuration.
 pub struct Settings {
-    /// The receiver.
+    /// The collector.
     pub endpoint: Endpoint,
     /// Used if the endpoint is `https`.
     pub tls: Arc<rustls::ClientConfig>,
-    /// Sent with each batch: `name=value,name=value`, with percent escapes. They may be secret.
+    /// Headers for each export request: `name=value,name=value`, percent-encoded. They may contain secrets.
     pub headers: String,
-    /// The share of requests without a `traceparent` that are traced.
+    /// The sampling ratio of requests without a `traceparent` header.
     pub requests: f64,
-    /// The share of pods.
+    /// The sampling ratio of pods.
     pub pods: f64,
-    /// What all spans say of the process.
+    /// The resource attributes that describe the process.
     pub resource: Vec<(&'static str, String)>,
 }
 
@@ -116,12 +133,26 @@ pub(super) struct Exporter {
     resource: otlp::Resource,
 }
 
-type Failure = Box<dyn Error + Send + Sync>;
+/// Why a batch was not exported. Only some values of `Status` are not retried.
+#[derive(Debug, thiserror::Error)]
+enum ExportError {
+    #[error("the collector responded with {0}")]
+    Status(StatusCode),
+    #[error("the collector did not respond within {TIMEOUT:?}")]
+    Timeout,
+    #[error(transparent)]
+    Request(#[from] http::Error),
+    #[error(transparent)]
+    ServerName(#[from] rustls::pki_types::InvalidDnsNameError),
+    #[error(transparent)]
+    Connect(#[from] std::io::Error),
+    #[error(transparent)]
+    Http(#[from] hyper::Error),
+}
 
 impl Exporter {
-    pub(super) fn new(settings: Settings) -> Result<Self, String> {
-        let headers =
-            headers(&settings.headers).ok_or("OTEL_EXPORTER_OTLP_HEADERS is not name=value,name=value")?;
+    pub(super) fn new(settings: Settings) -> Result<Self, StartError> {
+        let headers = headers(&settings.headers).ok_or(StartError::InvalidHeaders)?;
         let tls = settings.endpoint.is_secure.then(|| settings.tls.into());
         let attributes =
             settings.resource.into_iter().map(|(key, value)| KeyValue::text(key, value)).collect();
@@ -133,27 +164,27 @@ impl Exporter {
         let (mut batch, mut has_failed) = (Vec::new(), false);
         while cancel.run_until_cancelled(waiting.recv_many(&mut batch, BATCH)).await.is_some() {
             if batch.len() < BATCH {
-                cancel.run_until_cancelled(sleep(GATHER)).await;
+                cancel.run_until_cancelled(sleep(BATCH_DELAY)).await;
             }
             batch.extend(std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH));
             let (spans, body) = (batch.len(), self.encode(batch.drain(..)));
-            let farewell = async {
+            let shutdown = async {
                 cancel.cancelled().await;
-                sleep(FAREWELL).await;
+                sleep(SHUTDOWN_TIMEOUT).await;
             };
             let sent = tokio::select! {
-                sent = self.insist(body) => sent,
-                () = farewell => return,
+                sent = self.post_with_retries(body) => sent,
+                () = shutdown => return,
             };
             count(if sent.is_ok() { "sent" } else { "dropped" }, spans);
             if let (Err(error), false) = (&sent, has_failed) {
-                tracing::warn!(receiver = self.endpoint.authority, %error, "spans are dropped until the receiver of traces takes them");
+                tracing::warn!(receiver = self.endpoint.authority, %error, "failed to export spans; spans are dropped until the collector accepts them");
             }
             has_failed = sent.is_err();
         }
         if !waiting.is_empty() {
             let rest = self.encode(std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH));
-            let _ = timeout(FAREWELL, self.post(rest)).await;
+            let _ = timeout(SHUTDOWN_TIMEOUT, self.post(rest)).await;
         }
     }
 
@@ -164,25 +195,22 @@ impl Exporter {
         otlp::ExportTraceServiceRequest { resource_spans }.encode_to_vec().into()
     }
 
-    /// Tries again where the protocol says that it may help.
-    async fn insist(&self, body: Bytes) -> Result<(), Failure> {
-        let mut pauses = PAUSES.into_iter();
+    /// Sends a batch, and retries the failures that OTLP defines as retryable.
+    async fn post_with_retries(&self, body: Bytes) -> Result<(), ExportError> {
+        let mut pauses = RETRY_DELAYS.into_iter();
         loop {
             let failure =
-                match timeout(TIMEOUT, self.post(body.clone())).await.unwrap_or_else(|late| Err(late.into()))
-                {
+                match timeout(TIMEOUT, self.post(body.clone())).await.unwrap_or(Err(ExportError::Timeout)) {
                     Ok(status) if status.is_success() => return Ok(()),
-                    Ok(status) if matches!(status.as_u16(), 429 | 502..=504) => {
-                        format!("it answered {status}").into()
-                    }
-                    Ok(status) => return Err(format!("it answered {status}").into()),
+                    Ok(status) if matches!(status.as_u16(), 429 | 502..=504) => ExportError::Status(status),
+                    Ok(status) => return Err(ExportError::Status(status)),
                     Err(failure) => failure,
                 };
             sleep(Duration::from_secs(pauses.next().ok_or(failure)?)).await;
         }
     }
 
-    async fn post(&self, body: Bytes) -> Result<StatusCode, Failure> {
+    async fn post(&self, body: Bytes) -> Result<StatusCode, ExportError> {
         let Endpoint { authority, host, port, path, .. } = &self.endpoint;
         let request = Request::post(path).header(header::HOST, authority);
         let mut request =
@@ -201,9 +229,9 @@ impl Exporter {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Full<Bytes>>,
-) -> Result<StatusCode, Failure> {
+) -> Result<StatusCode, ExportError> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // The connection ends when the sender and the answer are gone.
+    // The connection ends when the sender and the response are dropped.
     let status = async move { sender.send_request(request).await.map(|answer| answer.status()) };
     Ok(tokio::join!(status, connection).0?)
 }
@@ -213,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_are_urls_and_headers_are_pairs() {
+    fn endpoints_and_headers_are_parsed() {
         let parse = |text: &str| text.parse::<Endpoint>().map(|e| (e.host, e.port, e.path));
         assert_eq!(parse("http://[::1]:4318"), Ok(("::1".into(), 4318, "/v1/traces".into())));
         assert_eq!(
@@ -237,7 +265,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_setting_is_taken_or_refused(text in "(https?://)?[ -~ü]{0,30}") {
+        fn parsing_any_setting_does_not_panic(text in "(https?://)?[ -~ü]{0,30}") {
             let _ = (text.parse::<Endpoint>(), headers(&text));
         }
     }

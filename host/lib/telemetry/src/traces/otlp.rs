@@ -1,8 +1,8 @@
-//! The messages of OTLP for traces, as far as they are written here. Source of the numbers: `opentelemetry-proto`, version 1.
+//! The subset of the OTLP trace messages that Orlop writes. Field numbers are from `opentelemetry-proto`, version 1.
 
 use prost::{Message, Oneof};
 
-/// Kinds of spans.
+/// Span kinds.
 pub(super) const INTERNAL: i32 = 1;
 pub(super) const SERVER: i32 = 2;
 /// The code of a [`Status`].

@@ -1,7 +1,7 @@
 //! The keyring on disk.
 //!
-//! Until its first change it is the files `ca.crt`, `ca.key` and their like, which may be somebody's own. From then on it is
-//! [`FILE`], and those are written from it, for other programs and for earlier releases.
+//! Until its first change, the keyring consists of `ca.crt`, `ca.key` and similar files, which the operator may supply.
+//! After that it is stored in [`FILE`], and the PEM files are derived from it for other tools and for earlier releases.
 
 use super::{Key, Keyring, Kind, Slot};
 use crate::PkiError;
@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 pub(crate) const FILE: &str = "keyring.json";
-/// CAs that the cluster has had.
+/// The cluster's previous CAs.
 const PAST: &str = "ca-past.crt";
 
 impl Record for Keyring {
@@ -23,7 +23,7 @@ impl Record for Keyring {
 }
 
 impl Keyring {
-    /// That of a master's folder; `None` where it has none.
+    /// Loads the keyring from a master's directory. Returns `None` if there is none.
     ///
     /// # Errors
     /// [`PkiError`]
@@ -63,7 +63,7 @@ impl Keyring {
             renewals: 0,
             revoked: Vec::new(),
             front_proxy_ca: slot(Kind::FrontProxyCa)?,
-            // It says no end of its own.
+            // The token key has no expiry time of its own.
             token_key: alone(Key::for_tokens(&tokens, masters_ca.signing.until)),
             retired_token_keys: BTreeMap::new(),
             ca,
@@ -90,7 +90,7 @@ impl Keyring {
                 continue;
             }
             write_changed(&file(kind.name(), "key"), &slot.signing.secret)?;
-            // The certificate of that key comes first.
+            // The certificate that matches the key comes first.
             let own = slot.signing.root.as_ref().map_or("", |_| &slot.signing.certificate);
             let text = format!("{own}{}", slot.bundle());
             if kind == Kind::Ca {
@@ -103,7 +103,7 @@ impl Keyring {
     }
 }
 
-/// Replaces `ca.crt`, and remembers what it had.
+/// Replaces `ca.crt` and records its previous contents.
 pub(crate) fn write_authorities(directory: &Path, pem: &str) -> Result<(), PkiError> {
     let path = directory.join("ca.crt");
     let before = read(&path)?.unwrap_or_default();
@@ -118,8 +118,8 @@ pub(crate) fn write_authorities(directory: &Path, pem: &str) -> Result<(), PkiEr
     write(&path, pem)
 }
 
-/// All CAs that the cluster of a machine has or had, as PEM; `None` where it is in none. They tell whether a token that still
-/// stands on a command line was of this cluster, and are not to be trusted.
+/// Returns all current and previous CAs of this host's cluster as PEM, or `None` if the host is in no cluster. Use them
+/// only to check whether a join token left on a command line belonged to this cluster. They must not be trusted.
 #[must_use]
 pub fn authorities_ever(directory: &Path) -> Option<String> {
     let text = |name| read(&directory.join(name)).ok().flatten();

@@ -33,7 +33,7 @@ fn knows(clients: &Clients, pem: &str) -> bool {
 }
 
 #[test]
-fn who_knows_only_a_former_ca_believes_the_next_ones() {
+fn clients_that_trust_only_a_previous_ca_accept_its_successors() {
     let dir = tempfile::tempdir().unwrap();
     let mut pki = master(dir.path());
     let (first, old_admin) =
@@ -50,7 +50,7 @@ fn who_knows_only_a_former_ca_believes_the_next_ones() {
     let again = master(dir.path());
     assert_eq!((again.keyring(), again.listing()), (pki.keyring(), pki.listing()));
     assert!(authorities_ever(dir.path()).unwrap().contains(&first.ca()));
-    // What an earlier release reads.
+    // Keep only the files that an earlier release reads.
     std::fs::remove_file(dir.path().join(FILE)).unwrap();
     assert_eq!(master(dir.path()).listing(), pki.listing());
 }
@@ -73,7 +73,7 @@ fn a_revoked_key_is_refused_and_replaced() {
 }
 
 #[test]
-fn tokens_count_until_their_key_is_retired() {
+fn tokens_are_valid_until_their_key_is_retired() {
     let dir = tempfile::tempdir().unwrap();
     let mut pki = master(dir.path());
     let issuer = pki.token_issuer("https://issuer", &["api".to_owned()]).unwrap();
@@ -95,14 +95,17 @@ fn tokens_count_until_their_key_is_retired() {
 }
 
 #[test]
-fn in_thirty_years_no_key_comes_near_its_end() {
+fn no_key_comes_close_to_expiry_in_thirty_years() {
     let dir = tempfile::tempdir().unwrap();
     let mut keyring = master(dir.path()).keyring().clone();
     for month in 0..360 {
         let now = SystemTime::now() + DAY * 30 * month;
         while keyring.advance(true, now).unwrap() {}
         for slot in Kind::ALL.map(|kind| keyring.slot(kind)) {
-            assert!(slot.signing.until > seconds(now + LIFE) && slot.former.len() <= 1, "month {month}");
+            assert!(
+                slot.signing.until > seconds(now + LEAF_LIFETIME) && slot.former.len() <= 1,
+                "month {month}"
+            );
             assert!(slot.former.iter().all(|former| former.key.secret.is_empty()));
         }
     }
@@ -110,20 +113,20 @@ fn in_thirty_years_no_key_comes_near_its_end() {
 }
 
 #[test]
-fn a_root_elsewhere_lends_cas_and_is_not_needed() {
+fn an_external_root_issues_intermediates_and_can_stay_offline() {
     let (dir, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
     let mut pki = master(&dir.path().join("master"));
     let first = Clients::new(&pki.clients().ca()).unwrap();
     let root = Root::load_or_create(&dir.path().join("root"), now).unwrap();
-    rotate(&mut pki, Kind::Ca, Some(root.lend(now).unwrap()));
+    rotate(&mut pki, Kind::Ca, Some(root.issue_intermediate(now).unwrap()));
     let (lent, admin) = (pki.keyring().slot(Kind::Ca).signing.clone(), pki.leaves.admin.certificate.clone());
     let id = describe(lent.anchor()).unwrap().id;
     assert!(
         !root.is_wanted(Some(&id), lent.until, now) && root.is_wanted(Some(&id), lent.until, now + DAY * 400)
     );
-    rotate(&mut pki, Kind::Ca, Some(root.lend(now).unwrap()));
+    rotate(&mut pki, Kind::Ca, Some(root.issue_intermediate(now).unwrap()));
     assert!(knows(&first, &pki.leaves.admin.certificate) && knows(&pki.clients(), &admin));
-    // The root stays; the CA below it that was retired does not.
+    // The root stays trusted, but the retired intermediate does not.
     change(&mut pki, |keyring| keyring.retire(Kind::Ca));
     assert_eq!(pki.clients().ca(), lent.anchor());
     assert!(!knows(&pki.clients(), &admin) && knows(&pki.clients(), &pki.leaves.admin.certificate));
@@ -132,8 +135,8 @@ fn a_root_elsewhere_lends_cas_and_is_not_needed() {
     while keyring.advance(true, now + DAY * 750).unwrap() {}
     assert!(keyring.slot(Kind::Ca).signing.root.is_none());
 
-    let stranger = Key { secret: lent.secret.clone(), ..root.lend(now).unwrap() };
-    let rootless = Key { root: None, ..root.lend(now).unwrap() };
+    let stranger = Key { secret: lent.secret.clone(), ..root.issue_intermediate(now).unwrap() };
+    let rootless = Key { root: None, ..root.issue_intermediate(now).unwrap() };
     for wrong in [stranger, rootless, lent, Key::of(pki.leaves.admin.clone())] {
         assert!(matches!(
             pki.keyring().clone().rotate(Kind::Ca, Some(wrong), now),
@@ -143,7 +146,7 @@ fn a_root_elsewhere_lends_cas_and_is_not_needed() {
 }
 
 #[test]
-fn tokens_are_what_a_library_takes_them_for_and_no_change_passes() {
+fn tokens_verify_with_a_jwt_library_and_tampering_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let issuer = master(dir.path()).token_issuer("https://issuer", &["api".to_owned()]).unwrap();
     let issue = |at, life| {

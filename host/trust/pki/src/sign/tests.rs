@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Names, NodeCertificate, NodeKeys, Shown};
+use crate::{ClientIdentity, Names, NodeCertificate, NodeKeys};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::net::IpAddr;
 
@@ -18,7 +18,7 @@ fn usages(which: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_node_gets_its_certificates_and_no_more() {
+fn a_node_gets_only_the_certificates_it_is_entitled_to() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(&dir);
     let now = SystemTime::now();
@@ -28,7 +28,7 @@ fn a_node_gets_its_certificates_and_no_more() {
         .sign(Signer::KubeletClient, &client.request, &usages("client auth"), None, now)
         .unwrap();
     let der = CertificateDer::from_pem_slice(signed.as_bytes()).unwrap();
-    let Shown::User { user, .. } = pki.clients().identify(&[der], UnixTime::now()) else {
+    let ClientIdentity::User { user, .. } = pki.clients().identify(&[der], UnixTime::now()) else {
         panic!("the CA does not know its own certificate")
     };
     assert_eq!(user.name, "system:node:n7");
@@ -39,10 +39,10 @@ fn a_node_gets_its_certificates_and_no_more() {
     assert!(node.due(NodeCertificate::Client, 0.0).unwrap().is_none());
     node.accept(&client, &signed).unwrap();
     let due = node.due(NodeCertificate::Client, 0.5).unwrap().unwrap();
-    assert!(due > now && due < now + LIFE);
+    assert!(due > now && due < now + LEAF_LIFETIME);
     assert!(NodeKeys::open(keys.path()).unwrap().is_some());
 
-    // A server's certificate is no client's, and none is given for the names of others' services.
+    // A serving certificate is not a client certificate, and is not issued for the names of other services.
     let refused =
         pki.signing().sign(Signer::KubeletServing, &client.request, &usages("server auth"), None, now);
     assert!(matches!(refused, Err(SignError::Refused { .. })));
@@ -64,7 +64,7 @@ fn a_user_keeps_all_groups() {
         .sign(Signer::ApiClient, TWO_GROUPS, &["client auth".to_owned()], None, SystemTime::now())
         .unwrap();
     let der = CertificateDer::from_pem_slice(signed.as_bytes()).unwrap();
-    let Shown::User { user, .. } = pki.clients().identify(&[der], UnixTime::now()) else {
+    let ClientIdentity::User { user, .. } = pki.clients().identify(&[der], UnixTime::now()) else {
         panic!("the CA does not know its own certificate")
     };
     assert_eq!(user.name, "jane");
@@ -72,7 +72,7 @@ fn a_user_keeps_all_groups() {
 }
 
 #[test]
-fn damaged_requests_are_refused() {
+fn damaged_requests_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let pki = pki(&dir);
     let sign = |text: &str| {
@@ -80,7 +80,7 @@ fn damaged_requests_are_refused() {
     };
     assert!(sign("").is_err() && sign(&"x".repeat(MAX_REQUEST + 1)).is_err());
     let whole = CertificateSigningRequestDer::from_pem_slice(TWO_GROUPS.as_bytes()).unwrap();
-    // What comes after it is the signature.
+    // The signature follows the signed part.
     let signed = X509CertificationRequest::from_der(&whole).unwrap().1.certification_request_info.raw.len();
     for at in 0..signed {
         let mut damaged = whole.to_vec();

@@ -1,4 +1,5 @@
-//! Tokens that are kept in Secrets: they have no end, and count as long as their Secret has them.
+//! Legacy service account tokens, which are stored in Secrets. They never expire and are valid while their Secret
+//! contains them.
 //!
 //! Source of the claims: `pkg/serviceaccount/legacy.go`.
 
@@ -6,22 +7,22 @@ use super::{TokenError, TokenIssuer};
 use orlop_apimachinery::UserInfo;
 use serde::{Deserialize, Serialize};
 
-/// `iss` of such tokens, whatever that of others is.
+/// The `iss` claim of these tokens, regardless of the configured issuer.
 const ISSUER: &str = "kubernetes/serviceaccount";
 
-/// Whose token it is, and where it is kept.
+/// The service account of a token and the Secret that stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretToken {
-    /// Namespace of both.
+    /// The namespace of the Secret and the service account.
     #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
     pub namespace: String,
     /// Name of the Secret.
     #[serde(rename = "kubernetes.io/serviceaccount/secret.name")]
     pub secret: String,
-    /// Name of the account.
+    /// Name of the service account.
     #[serde(rename = "kubernetes.io/serviceaccount/service-account.name")]
     pub account: String,
-    /// Uid of the account.
+    /// UID of the service account.
     #[serde(rename = "kubernetes.io/serviceaccount/service-account.uid")]
     pub account_uid: String,
 }
@@ -39,7 +40,7 @@ impl SecretToken {
         format!("system:serviceaccount:{}:{}", self.namespace, self.account)
     }
 
-    /// The user whom the token stands for.
+    /// Returns the user that the token authenticates.
     #[must_use]
     pub fn user(&self) -> UserInfo {
         UserInfo::service_account(&self.namespace, &self.account, &self.account_uid)
@@ -47,7 +48,7 @@ impl SecretToken {
 }
 
 impl TokenIssuer {
-    /// A signed token without an end.
+    /// Issues a signed token that never expires.
     ///
     /// # Errors
     /// [`TokenError::Sign`]
@@ -55,8 +56,8 @@ impl TokenIssuer {
         self.sign(&Claims { iss: ISSUER.to_owned(), sub: token.subject(), token })
     }
 
-    /// What a token of ours that is kept in a Secret says; `None` for all else. It is for this server alone. Whether its
-    /// Secret still has it is for the caller to see.
+    /// Returns the claims if the token is a legacy token of this cluster. Its only audience is this API server. The
+    /// caller must check that the Secret still contains the token.
     #[must_use]
     pub fn verify_for_secret(&self, token: &str, audiences: &[String]) -> Option<SecretToken> {
         if !audiences.is_empty() && !audiences.iter().any(|a| self.audiences.contains(a)) {
@@ -74,7 +75,7 @@ mod tests {
     use crate::{Names, Pki};
 
     #[test]
-    fn a_token_for_a_secret_is_no_other_token() {
+    fn legacy_and_bound_tokens_are_not_interchangeable() {
         let directory = tempfile::tempdir().unwrap();
         let local = std::net::IpAddr::from([127, 0, 0, 1]);
         let names = Names {
