@@ -1,5 +1,5 @@
-//! Says what `cargo install` would miss a quarter of an hour later. Cargo begins with the crates that most others wait for,
-//! such as this one, and runs the program's own build script among the last.
+//! Reports missing build prerequisites that `cargo install` would otherwise hit 15 minutes later. Cargo builds widely
+//! used crates such as this one first, and runs the binary's own build script near the end.
 
 fn main() {
     orlop_preflight::check_build();

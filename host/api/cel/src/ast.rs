@@ -1,24 +1,24 @@
-//! The tree of an expression: nodes in one table, which name each other by their place in it.
+//! The syntax tree of an expression, stored as a table of nodes that refer to each other by index.
 
 use crate::MAX_LEVELS;
 use crate::functions::Entry;
 use crate::pattern::Pattern;
 use crate::value::Value;
 
-/// The place of a node.
+/// The index of a node.
 pub(crate) type NodeId = usize;
 
-/// What an expression consists of.
+/// The kinds of expression.
 #[derive(Debug)]
 pub(crate) enum Expr {
-    /// It was told that this is none.
+    /// A placeholder for an expression whose error has been reported.
     Broken,
     Literal(Value<'static>),
-    /// A name that nobody has looked up yet.
+    /// An unresolved name.
     Ident(Box<str>),
     /// A variable of the environment.
     Variable(usize),
-    /// What a macro bound.
+    /// A variable bound by a macro.
     Local(usize),
     /// A composed variable: `variables.x`.
     Composed(usize),
@@ -38,7 +38,7 @@ pub(crate) enum Expr {
         yes: NodeId,
         no: NodeId,
     },
-    /// `true` beside an item that is left out where it is absent.
+    /// Each item is paired with whether it is optional, that is, omitted when absent.
     List(Vec<(NodeId, bool)>),
     Map(Vec<Pair>),
     Object {
@@ -60,16 +60,16 @@ pub(crate) enum Form {
     Optional,
 }
 
-/// A call of a function; of a member function with its target first among the arguments.
+/// A function call. The receiver of a member function is the first argument.
 #[derive(Debug)]
 pub(crate) struct Call {
     pub(crate) name: Box<str>,
     pub(crate) is_member: bool,
     pub(crate) args: Vec<NodeId>,
-    /// Filled in by the checker, with the signatures that fit.
+    /// Set by the type checker, together with the matching overloads.
     pub(crate) function: Option<&'static Entry>,
     pub(crate) overloads: Vec<usize>,
-    /// Of a pattern that is a literal.
+    /// The compiled regular expression, if the argument is a literal.
     pub(crate) pattern: Option<Pattern>,
 }
 
@@ -89,19 +89,19 @@ pub(crate) struct Assignment {
     pub(crate) is_optional: bool,
 }
 
-/// What a macro makes of the items of a list or the entries of a map.
+/// The result that a comprehension macro builds from a list or map.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Goal {
+pub(crate) enum FoldKind {
     All,
     Exists,
     ExistsOne,
     /// The items that pass.
     Filter,
-    /// A list of what the body gives.
+    /// A list of the body's results.
     List,
-    /// A map of the same keys.
+    /// A map with the same keys.
     Map,
-    /// A map of the entries that the body gives.
+    /// A map of the entries that the body returns.
     Entries,
 }
 
@@ -109,11 +109,11 @@ pub(crate) enum Goal {
 #[derive(Debug)]
 pub(crate) struct Fold {
     pub(crate) range: NodeId,
-    /// One or two.
+    /// One or two iteration variables.
     pub(crate) names: Vec<Box<str>>,
-    pub(crate) goal: Goal,
+    pub(crate) goal: FoldKind,
     pub(crate) filter: Option<NodeId>,
-    /// The predicate of [`Goal::Filter`], too.
+    /// The body, or the predicate for [`FoldKind::Filter`].
     pub(crate) body: NodeId,
 }
 
@@ -124,7 +124,7 @@ pub(crate) enum Binding {
     OptMap,
     /// `optFlatMap`: the body, which is an optional.
     OptFlatMap,
-    /// `sortBy`: the list in the order of the body.
+    /// `sortBy`: the list sorted by the body's result.
     SortBy,
 }
 
@@ -140,7 +140,7 @@ pub(crate) struct Bind {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) expr: Expr,
-    /// The character to which faults point.
+    /// The character offset that errors point to.
     pub(crate) at: u32,
     levels: u16,
 }
@@ -149,7 +149,7 @@ pub(crate) struct Node {
 #[derive(Debug, Default)]
 pub(crate) struct Ast {
     nodes: Vec<Node>,
-    /// Whether something is nested deeper than may be.
+    /// Whether the nesting limit was exceeded.
     pub(crate) is_too_deep: bool,
 }
 
@@ -173,7 +173,7 @@ impl Ast {
         self.nodes.get(id).map_or(0, |node| node.at)
     }
 
-    /// Takes a node's expression out, to put another one there.
+    /// Removes a node's expression so that it can be replaced.
     pub(crate) fn take(&mut self, id: NodeId) -> Expr {
         self.nodes.get_mut(id).map_or(Expr::Broken, |node| std::mem::replace(&mut node.expr, Expr::Broken))
     }
@@ -188,7 +188,7 @@ impl Ast {
         self.nodes.len()
     }
 
-    /// `a.b.c` as a name.
+    /// Returns a chain of selections as the qualified name `a.b.c`.
     pub(crate) fn qualified(&self, id: NodeId) -> Option<String> {
         let (mut parts, mut here) = (Vec::new(), id);
         loop {
@@ -208,7 +208,7 @@ impl Ast {
     }
 }
 
-/// Names the direct parts of an expression, in their order.
+/// Visits the direct children of an expression in order.
 pub(crate) fn children(expr: &Expr, mut visit: impl FnMut(NodeId)) {
     match expr {
         Expr::Broken

@@ -1,18 +1,18 @@
-//! The `authorizer` of expressions: who may do what. The host answers.
+//! The `authorizer` variable, through which expressions check permissions. The host makes the decisions.
 
 use crate::value::Value;
 use std::fmt;
 
-/// Says whether somebody may do something.
+/// Decides authorization checks for expressions.
 pub trait Authorizer: Sync {
-    /// Decides.
+    /// Returns the decision for a check.
     fn authorize(&self, check: &Check) -> Decision;
 }
 
-/// Who is meant.
+/// The identity whose permissions are checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Subject {
-    /// Whoever made the request.
+    /// The user who made the request.
     #[default]
     Requester,
     /// `authorizer.serviceAccount(namespace, name)`
@@ -24,43 +24,43 @@ pub enum Subject {
     },
 }
 
-/// What is asked.
+/// The attributes of an authorization check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Check {
-    /// Who would do it.
+    /// The identity to check.
     pub subject: Subject,
-    /// What he would do.
+    /// The verb, such as `create`.
     pub verb: String,
-    /// With something that is no resource; `None` for resources.
+    /// The path of a non-resource request; `None` for resource requests.
     pub path: Option<String>,
     /// API group.
     pub group: String,
     /// Plural name.
     pub resource: String,
-    /// Its part, if any.
+    /// The subresource, or empty.
     pub subresource: String,
     /// Empty for all.
     pub namespace: String,
     /// Empty for all.
     pub name: String,
-    /// As it was written.
+    /// The unparsed field selector.
     pub field_selector: String,
-    /// As it was written.
+    /// The unparsed label selector.
     pub label_selector: String,
 }
 
-/// The answer.
+/// The result of an authorization check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
-    /// Whether he may.
+    /// Whether the action is allowed.
     pub allowed: bool,
-    /// Why.
+    /// The reason for the decision.
     pub reason: String,
-    /// What kept the host from deciding.
+    /// The error that prevented a decision.
     pub error: Option<String>,
 }
 
-/// How far a check is described, which says what functions there are.
+/// How much of a check has been specified, which determines the available functions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     Authorizer,
@@ -70,7 +70,7 @@ pub(crate) enum Stage {
     Decision(Decision),
 }
 
-/// `authorizer` and what follows from it.
+/// The value of `authorizer`, or of a check being built from it.
 #[derive(Clone)]
 pub struct Checks<'a> {
     pub(crate) by: &'a dyn Authorizer,
@@ -109,15 +109,15 @@ impl<'a> Value<'a> {
         Self::opaque(crate::value::Opaque::Checks(checks))
     }
 
-    /// The value of one of type [`crate::Type::RESOURCE_CHECK`]: all of the check is said but its verb.
+    /// The value of a variable of type [`crate::Type::RESOURCE_CHECK`]: a check that lacks only its verb.
     pub fn resource_check(by: &'a dyn Authorizer, check: Check) -> Self {
         Self::opaque(crate::value::Opaque::Checks(Checks { by, stage: Stage::Resource, check }))
     }
 }
 
 impl crate::Type {
-    /// Of the variable `authorizer`.
+    /// The type of the variable `authorizer`.
     pub const AUTHORIZER: Self = Self::Opaque(AUTHORIZER);
-    /// Of the variable `authorizer.requestResource`.
+    /// The type of the variable `authorizer.requestResource`.
     pub const RESOURCE_CHECK: Self = Self::Opaque(RESOURCE_CHECK);
 }

@@ -1,11 +1,11 @@
-//! Types: what each part of an expression is, and whether it fits its place.
+//! The type checker.
 //!
-//! Names are looked up on the way, so that a program knows places instead.
+//! It also resolves names, so that a program refers to variables by index.
 
 mod calls;
 mod literals;
 
-use crate::ast::{Assignment, Ast, Bind, Binding, Expr, Fold, Form, Goal, NodeId};
+use crate::ast::{Assignment, Ast, Bind, Binding, Expr, Fold, FoldKind, Form, NodeId};
 use crate::issue::Issue;
 use crate::program::{Env, Program};
 use crate::solver::Solver;
@@ -17,10 +17,10 @@ use std::sync::Arc;
 pub(crate) struct Checker<'e> {
     env: &'e Env,
     ast: Ast,
-    /// By node.
+    /// Indexed by node.
     types: Vec<Type>,
     solver: Solver,
-    /// What the macros around bind.
+    /// The variables that the enclosing macros bind.
     scope: Vec<(Box<str>, Type)>,
     used: Vec<bool>,
     issues: Vec<Issue>,
@@ -32,10 +32,10 @@ impl<'e> Checker<'e> {
         Self { env, ast, types, solver: Solver::default(), scope: Vec::new(), used, issues: Vec::new() }
     }
 
-    /// Checks the whole.
+    /// Checks the whole expression.
     ///
     /// # Errors
-    /// All that is wrong.
+    /// Returns all issues found.
     pub(crate) fn run(mut self, root: NodeId) -> Result<Program, Vec<Issue>> {
         self.check(root);
         self.types = self.types.iter().map(|of| self.solver.resolve(of, true)).collect();
@@ -46,23 +46,23 @@ impl<'e> Checker<'e> {
         if !self.issues.is_empty() {
             return Err(self.issues);
         }
-        let fixed = self.fix();
+        let constants = self.fold_constants();
         let (variables, used) = (self.env.variables.clone(), self.used);
-        Ok(Program { ast: self.ast, root, types: self.types, fixed, variables, used })
+        Ok(Program { ast: self.ast, root, types: self.types, constants, variables, used })
     }
 
-    fn tell(&mut self, at: u32, message: String) {
+    fn report(&mut self, at: u32, message: String) {
         self.issues.push(Issue { at: Some(at), message });
     }
 
     fn undeclared(&mut self, at: u32, name: &str) -> Type {
-        self.tell(at, format!("undeclared reference to '{name}' (in container '')"));
+        self.report(at, format!("undeclared reference to '{name}' (in container '')"));
         Type::Error
     }
 
     fn mismatch(&mut self, at: u32, expected: &Type, found: &Type) {
         let (expected, found) = (self.solver.resolve(expected, false), self.solver.resolve(found, false));
-        self.tell(at, format!("expected type '{expected}' but found '{found}'"));
+        self.report(at, format!("expected type '{expected}' but found '{found}'"));
     }
 
     fn check(&mut self, id: NodeId) -> Type {
@@ -75,7 +75,7 @@ impl<'e> Checker<'e> {
         of
     }
 
-    /// The expression as a program knows it, and its type.
+    /// Returns the resolved expression and its type.
     fn node(&mut self, id: NodeId, expr: Expr) -> (Expr, Type) {
         let at = self.ast.at(id);
         let of = match &expr {
@@ -136,7 +136,7 @@ impl<'e> Checker<'e> {
         (expr, of)
     }
 
-    /// Checks a part that must have this type.
+    /// Checks a subexpression that must have the given type.
     fn expect(&mut self, id: NodeId, wanted: &Type) {
         let found = self.check(id);
         if !self.solver.fits(&found, wanted) {
@@ -144,7 +144,7 @@ impl<'e> Checker<'e> {
         }
     }
 
-    /// An item, or what is in it where it may be absent.
+    /// Returns the type of an item, unwrapped if the item is optional.
     fn item(&mut self, id: NodeId, is_optional: bool) -> Type {
         let found = self.check(id);
         match self.solver.resolve(&found, false) {
@@ -157,7 +157,7 @@ impl<'e> Checker<'e> {
         }
     }
 
-    /// The type of all items of a list.
+    /// Returns the common type of a list's items.
     fn join(&mut self, before: Option<Type>, found: Type) -> Type {
         let Some(before) = before else { return found };
         let fits = self.solver.fits(&found, &before);
@@ -201,7 +201,7 @@ impl<'e> Checker<'e> {
         }
         let composed = self.env.composed.as_ref()?;
         let Some(place) = composed.iter().rposition(|(name, _)| name == field) else {
-            self.tell(at, format!("undefined field '{field}'"));
+            self.report(at, format!("undefined field '{field}'"));
             return Some((Expr::Broken, Type::Error));
         };
         let of = composed.get(place).map_or(Type::Error, |(_, of)| of.clone());
@@ -209,7 +209,10 @@ impl<'e> Checker<'e> {
             Form::Test => (Expr::Literal(Value::Bool(true)), Type::Bool),
             Form::Plain => (Expr::Composed(place), of),
             Form::Optional => {
-                self.tell(at, "unsupported optional field selection: variables are always there".to_owned());
+                self.report(
+                    at,
+                    "unsupported optional field selection: variables are always present".to_owned(),
+                );
                 (Expr::Broken, Type::Error)
             }
         })
@@ -228,7 +231,7 @@ impl<'e> Checker<'e> {
             Type::Object(object) => match object.field(field) {
                 Some(decl) => decl.of.clone(),
                 None => {
-                    self.tell(at, format!("undefined field '{field}'"));
+                    self.report(at, format!("undefined field '{field}'"));
                     Type::Error
                 }
             },
@@ -238,7 +241,7 @@ impl<'e> Checker<'e> {
                 Type::Dyn
             }
             other => {
-                self.tell(at, format!("type '{other}' does not support field selection"));
+                self.report(at, format!("type '{other}' does not support field selection"));
                 Type::Error
             }
         };
@@ -249,7 +252,7 @@ impl<'e> Checker<'e> {
         }
     }
 
-    /// `Object.spec{…}`, whose fields are looked at when it is used; or a step of a JSON patch.
+    /// Checks `Object.spec{…}`, whose fields are validated only when it is used, or a JSON patch operation.
     fn object(&mut self, at: u32, name: &str, fields: &[Assignment]) -> Type {
         let given: Vec<Type> = fields.iter().map(|field| self.item(field.value, field.is_optional)).collect();
         let is_step = name == "JSONPatch";
@@ -264,14 +267,14 @@ impl<'e> Checker<'e> {
         let Type::Object(object) = &step else { return step };
         for (field, given) in fields.iter().zip(&given) {
             match object.field(&field.field) {
-                None => self.tell(at, format!("undefined field '{}'", field.field)),
+                None => self.report(at, format!("undefined field '{}'", field.field)),
                 Some(decl) if !self.solver.fits(given, &decl.of) => {
                     let (name, wanted) = (&field.field, &decl.of);
                     let given = self.solver.resolve(given, false);
-                    let why = format!(
+                    let reason = format!(
                         "expected type of field '{name}' is '{wanted}' but provided type is '{given}'"
                     );
-                    self.tell(at, why);
+                    self.report(at, reason);
                 }
                 Some(_) => {}
             }
@@ -293,8 +296,8 @@ impl<'e> Checker<'e> {
                 (Type::Dyn, Type::Dyn)
             }
             other => {
-                let why = "cannot be range of a comprehension (must be list, map, or dynamic)";
-                self.tell(self.ast.at(fold.range), format!("expression of type '{other}' {why}"));
+                let reason = "cannot be range of a comprehension (must be list, map, or dynamic)";
+                self.report(self.ast.at(fold.range), format!("expression of type '{other}' {reason}"));
                 (Type::Error, Type::Error)
             }
         };
@@ -305,17 +308,17 @@ impl<'e> Checker<'e> {
             self.expect(filter, &Type::Bool);
         }
         let result = match fold.goal {
-            Goal::All | Goal::Exists | Goal::ExistsOne => {
+            FoldKind::All | FoldKind::Exists | FoldKind::ExistsOne => {
                 self.expect(fold.body, &Type::Bool);
                 Type::Bool
             }
-            Goal::Filter => {
+            FoldKind::Filter => {
                 self.expect(fold.body, &Type::Bool);
                 Type::list(first)
             }
-            Goal::List => Type::list(self.check(fold.body)),
-            Goal::Map => Type::map(key, self.check(fold.body)),
-            Goal::Entries => {
+            FoldKind::List => Type::list(self.check(fold.body)),
+            FoldKind::Map => Type::map(key, self.check(fold.body)),
+            FoldKind::Entries => {
                 let wanted = Type::map(self.solver.fresh(), self.solver.fresh());
                 self.expect(fold.body, &wanted);
                 wanted

@@ -1,4 +1,4 @@
-//! What an evaluation costs: a simple operation 1, a tenth for each character that is looked at.
+//! Runtime costs: 1 for a simple operation, and a tenth for each character that is read.
 //!
 //! Source: `cel-go/common/cost.go`, `apiserver/pkg/cel/library/cost.go`.
 
@@ -8,53 +8,53 @@ use crate::value::{List, Map, Opaque, Value};
 pub(crate) const NEW_LIST: u64 = 10;
 pub(crate) const NEW_MAP: u64 = 30;
 pub(crate) const NEW_OBJECT: u64 = 40;
-/// Of a question to the authorizer: an expression has two.
+/// The cost of an authorization check. An expression's budget allows two.
 const CHECK: u64 = 350_000;
 
-/// How the cost of a function follows from what it is called with.
+/// How the cost of a function depends on its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Price {
+pub(crate) enum CostModel {
     One,
-    /// The authorizer decides.
+    /// Makes an authorization check.
     Check,
-    /// It reads a selector.
+    /// Parses a selector.
     Selector,
-    /// `==` and its kin: as much as the shorter side has.
+    /// `==` and other comparisons: the size of the shorter operand.
     Compare,
-    /// `+`: texts are copied, lists are not.
+    /// `+`: strings are copied, but lists are not.
     Join,
     /// `in`
     Contains,
-    /// It reads all of its first argument, that many times.
+    /// Reads its first argument this many times.
     Read(u8),
-    /// Text into bytes and back; anything else is simple.
+    /// Converts between strings and bytes. Other conversions are simple operations.
     Recode,
-    /// The same of member functions whose estimate looks at the second: `startsWith`.
+    /// Like `Read`, but the estimate uses the second argument: `startsWith`.
     Prefix,
-    /// Both texts against each other.
+    /// The product of the sizes of both strings.
     Search,
-    /// A pattern against a text.
+    /// Matches a regular expression against a string.
     Match,
-    /// All items with all that is in them.
+    /// Traverses all items recursively.
     Walk,
     /// The result is read twice.
     JoinAll,
     /// `replace` and `split`: the text is read and written.
     Replace,
     Split,
-    /// Sets: each item of one with each of the other, that many times.
+    /// Set operations: compares each item of one list with each item of the other, this many times.
     Sets(u8),
-    /// A list of that many items is made: those of the result.
+    /// Builds a list; the cost is the number of items in the result.
     Make,
     Flatten,
-    /// A list whose items are compared with each other.
+    /// Compares the items of a list with each other.
     Order,
     ContainsIp,
     ContainsCidr,
     Validate,
 }
 
-/// `n` tenths, rounded up, `times` over.
+/// Returns `times` × `n` / 10, rounded up.
 pub(crate) const fn tenths(n: u64, times: u64) -> u64 {
     n.saturating_mul(times).div_ceil(10)
 }
@@ -64,7 +64,7 @@ pub(crate) const fn pattern(length: u64) -> u64 {
     length.div_ceil(4)
 }
 
-/// Characters, bytes, items or entries; 1 for all else.
+/// Returns the number of characters, bytes, items or entries, or 1 for other values.
 pub(crate) fn size(value: &Value<'_>) -> u64 {
     let size = match value {
         Value::String(text) => text.chars().count(),
@@ -80,7 +80,7 @@ pub(crate) fn size(value: &Value<'_>) -> u64 {
                     16
                 }
             }
-            Opaque::Cidr(cidr) => usize::from(cidr.bits).div_ceil(8),
+            Opaque::Cidr(cidr) => usize::from(cidr.prefix_len()).div_ceil(8),
             _ => 1,
         },
         _ => 1,
@@ -115,9 +115,9 @@ fn walk_json(json: &serde_json::Value) -> u64 {
     }
 }
 
-/// What a call costs, the arguments aside. The result is not there yet: what depends on it is paid by the function, which
-/// asks for room.
-pub(crate) fn call(price: Price, args: &Args<'_, '_>) -> u64 {
+/// Returns the cost of a call, excluding the evaluation of its arguments. The function itself charges any cost that
+/// depends on its result, before it allocates.
+pub(crate) fn call(cost_model: CostModel, args: &Args<'_, '_>) -> u64 {
     let of = |at: usize| args.get(at).map_or(1, size);
     let compared = || {
         let Some(Value::List(items)) = args.get(0) else { return 0 };
@@ -126,45 +126,47 @@ pub(crate) fn call(price: Price, args: &Args<'_, '_>) -> u64 {
         let squared = n.saturating_mul(n);
         squared.saturating_mul(2).saturating_add(if texts { squared / 10 } else { 0 }) + 1 + NEW_LIST
     };
-    match price {
-        Price::One => 1,
-        // Paid when the result is known.
-        Price::Make => 1 + NEW_LIST,
-        Price::Check => CHECK,
-        Price::Selector => NEW_LIST + tenths(of(1), 1) + of(1).div_ceil(2) * (NEW_LIST + NEW_OBJECT),
-        Price::Compare => match args.get(0) {
+    match cost_model {
+        CostModel::One => 1,
+        // The rest is charged when the result is known.
+        CostModel::Make => 1 + NEW_LIST,
+        CostModel::Check => CHECK,
+        CostModel::Selector => NEW_LIST + tenths(of(1), 1) + of(1).div_ceil(2) * (NEW_LIST + NEW_OBJECT),
+        CostModel::Compare => match args.get(0) {
             Some(Value::Opaque(_)) => 1,
             _ => tenths(of(0).min(of(1)), 1),
         },
-        Price::Join => match args.get(0) {
+        CostModel::Join => match args.get(0) {
             Some(Value::String(_) | Value::Bytes(_)) => tenths(of(0) + of(1), 1),
             _ => 1,
         },
-        Price::Contains => match args.get(1) {
+        CostModel::Contains => match args.get(1) {
             Some(Value::List(_)) => of(1),
             _ => 1,
         },
-        Price::Read(times) => tenths(of(0), u64::from(times)),
-        Price::Recode if !matches!(args.get(0), Some(Value::String(_) | Value::Bytes(_))) => 1,
-        Price::Prefix | Price::Recode => tenths(of(0), 1),
-        Price::Search => tenths(of(0), 1).saturating_mul(tenths(of(1), 1)),
-        Price::Match => tenths(of(0) + 1, 1).saturating_mul(pattern(of(1))),
-        Price::Walk => args.get(0).map_or(0, walk),
-        Price::JoinAll => 0,
-        Price::Replace | Price::Split => tenths(of(0), 2),
-        Price::Sets(times) => of(0).saturating_mul(of(1)).saturating_mul(u64::from(times)).saturating_add(1),
-        Price::Flatten => match args.get(1) {
+        CostModel::Read(times) => tenths(of(0), u64::from(times)),
+        CostModel::Recode if !matches!(args.get(0), Some(Value::String(_) | Value::Bytes(_))) => 1,
+        CostModel::Prefix | CostModel::Recode => tenths(of(0), 1),
+        CostModel::Search => tenths(of(0), 1).saturating_mul(tenths(of(1), 1)),
+        CostModel::Match => tenths(of(0) + 1, 1).saturating_mul(pattern(of(1))),
+        CostModel::Walk => args.get(0).map_or(0, walk),
+        CostModel::JoinAll => 0,
+        CostModel::Replace | CostModel::Split => tenths(of(0), 2),
+        CostModel::Sets(times) => {
+            of(0).saturating_mul(of(1)).saturating_mul(u64::from(times)).saturating_add(1)
+        }
+        CostModel::Flatten => match args.get(1) {
             Some(Value::Int(depth)) => of(0).saturating_mul(u64::try_from(*depth).unwrap_or(0)),
             _ => of(0),
         }
         .saturating_add(1 + NEW_LIST),
-        Price::Order => compared(),
-        Price::ContainsIp | Price::ContainsCidr => {
+        CostModel::Order => compared(),
+        CostModel::ContainsIp | CostModel::ContainsCidr => {
             let own = tenths(of(0) * 2, 1);
             let text = if matches!(args.get(1), Some(Value::String(_))) { tenths(of(1), 1) } else { 0 };
-            own + text + if price == Price::ContainsCidr { tenths(of(0), 1) + 1 } else { 0 }
+            own + text + if cost_model == CostModel::ContainsCidr { tenths(of(0), 1) + 1 } else { 0 }
         }
-        Price::Validate => {
+        CostModel::Validate => {
             let longest = match args.get(0) {
                 Some(Value::Opaque(opaque)) => match &**opaque {
                     Opaque::Format(format) => format.pattern,

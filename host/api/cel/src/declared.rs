@@ -1,52 +1,49 @@
-//! Types that somebody declared, with what their schema says of sizes.
+//! Declared types, with the size bounds from their schemas.
 //!
-//! A schema that bounds nothing is bounded by what fits into a request.
+//! A value without a bound in its schema is bounded by the maximum request size.
 
 use crate::names::escape;
 use crate::types::{ObjectType, Type};
+use orlop_apimachinery::json::key::text;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Bytes of the largest request.
-const REQUEST: u64 = 3 * 1024 * 1024;
-/// The longest text of a moment or a duration, quotes included.
+/// Maximum request size in bytes.
+const MAX_REQUEST_SIZE: u64 = 3 * 1024 * 1024;
+/// Maximum length of a timestamp or duration, including quotes.
 const MAX_TIME: u64 = 32;
 /// `"2006-01-02"`
 const DATE: u64 = 12;
 
-/// A type as it was declared.
+/// A declared type with its size bounds.
 #[derive(Clone, Debug)]
 pub struct Decl {
-    /// For the checker.
+    /// The type that the checker uses.
     pub of: Type,
-    /// Characters, bytes, items or entries: no value has more.
-    pub most: u64,
-    /// Bytes of the smallest value as JSON.
-    pub least: u64,
-    /// Of a list or a map.
+    /// Maximum number of characters, bytes, items or entries.
+    pub max_size: u64,
+    /// Minimum size of a value as JSON, in bytes.
+    pub min_size: u64,
+    /// The item type of a list, or the value type of a map.
     pub items: Option<Arc<Decl>>,
-    /// How lists are compared and joined.
+    /// How lists are compared and concatenated.
     pub kind: ListKind,
 }
 
-/// A field of an object, for those who declare one by hand.
+/// A field of an object that is declared in code.
 pub type Field = (&'static str, Decl);
 
 /// `x-kubernetes-list-type`
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ListKind {
-    /// One unit.
+    /// An ordered list.
     #[default]
     Atomic,
-    /// Without an order.
+    /// An unordered set.
     Set,
-    /// Objects without an order, told apart by these fields.
+    /// Unordered objects, identified by these fields.
     Map(Vec<String>),
-}
-
-fn text<'v>(schema: &'v Value, key: &str) -> &'v str {
-    schema.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn is(schema: &Value, key: &str) -> bool {
@@ -54,10 +51,10 @@ fn is(schema: &Value, key: &str) -> bool {
 }
 
 fn bound(schema: &Value, key: &str) -> Option<u64> {
-    schema.get(key).and_then(Value::as_i64).map(|most| u64::try_from(most).unwrap_or(0))
+    schema.get(key).and_then(Value::as_i64).map(|max_size| u64::try_from(max_size).unwrap_or(0))
 }
 
-/// Fields that every resource has, whatever its schema says.
+/// Adds the fields that every resource has, regardless of its schema.
 fn with_metadata(properties: &Map<String, Value>) -> Map<String, Value> {
     let string = || serde_json::json!({"type": "string"});
     let mut out = properties.clone();
@@ -69,26 +66,26 @@ fn with_metadata(properties: &Map<String, Value>) -> Map<String, Value> {
 }
 
 impl Decl {
-    /// A type of which nothing else is known.
+    /// Declares a type without further information.
     #[must_use]
     pub const fn plain(of: Type) -> Self {
-        Self { of, most: 0, least: 1, items: None, kind: ListKind::Atomic }
+        Self { of, max_size: 0, min_size: 1, items: None, kind: ListKind::Atomic }
     }
 
     /// A list without a bound.
     #[must_use]
     pub fn list(items: Self) -> Self {
-        let most = (REQUEST - 2) / (items.least + 1);
+        let max_size = (MAX_REQUEST_SIZE - 2) / (items.min_size + 1);
         let of = Type::list(items.of.clone());
-        Self { of, most, least: 2, items: Some(Arc::new(items)), kind: ListKind::Atomic }
+        Self { of, max_size, min_size: 2, items: Some(Arc::new(items)), kind: ListKind::Atomic }
     }
 
     /// A map without a bound.
     #[must_use]
     pub fn map(values: Self) -> Self {
-        let most = (REQUEST - 2) / (values.least + 6);
+        let max_size = (MAX_REQUEST_SIZE - 2) / (values.min_size + 6);
         let of = Type::map(Type::String, values.of.clone());
-        Self { of, most, least: 2, items: Some(Arc::new(values)), kind: ListKind::Atomic }
+        Self { of, max_size, min_size: 2, items: Some(Arc::new(values)), kind: ListKind::Atomic }
     }
 
     /// An object with these fields.
@@ -97,7 +94,7 @@ impl Decl {
         let fields =
             fields.into_iter().map(|(name, decl)| (escape(name).unwrap_or_default(), decl)).collect();
         Self {
-            least: 2,
+            min_size: 2,
             ..Self::plain(Type::Object(Arc::new(ObjectType {
                 name: name.to_owned(),
                 fields,
@@ -106,22 +103,23 @@ impl Decl {
         }
     }
 
-    /// The type of a structural schema; `None` where expressions cannot see its values. `name` is what faults call it.
-    /// A resource has its type and its name, whatever its schema says.
+    /// Derives the type of a structural schema, or `None` if expressions cannot access its values. `name` is used in
+    /// error messages. A resource always exposes its kind, API version and name, regardless of its schema.
     #[must_use]
     pub fn of_schema(schema: &Value, name: &str, is_resource: bool) -> Option<Self> {
         if is(schema, "x-kubernetes-int-or-string") {
-            let most = bound(schema, "maxLength").map_or(REQUEST - 2, |most| most.saturating_mul(4));
-            return Some(Self { most, ..Self::plain(Type::Dyn) });
+            let max_size = bound(schema, "maxLength")
+                .map_or(MAX_REQUEST_SIZE - 2, |max_size| max_size.saturating_mul(4));
+            return Some(Self { max_size, ..Self::plain(Type::Dyn) });
         }
         match text(schema, "type") {
             "array" => Self::of_list(schema, name),
             "object" => Self::of_object(schema, name, is_resource),
             "string" => Some(Self::of_string(schema)),
-            "boolean" => Some(Self { least: 4, ..Self::plain(Type::Bool) }),
+            "boolean" => Some(Self { min_size: 4, ..Self::plain(Type::Bool) }),
             "number" => Some(Self::plain(Type::Double)),
             "integer" => Some(Self::plain(Type::Int)),
-            // A resource of which only that is known.
+            // A resource whose schema declares no type.
             "" if is_resource => Self::of_object(schema, name, true),
             _ => None,
         }
@@ -141,37 +139,37 @@ impl Decl {
             _ => ListKind::Atomic,
         };
         let list = Self { kind, ..Self::list(items) };
-        Some(Self { most: bound(schema, "maxItems").unwrap_or(list.most), ..list })
+        Some(Self { max_size: bound(schema, "maxItems").unwrap_or(list.max_size), ..list })
     }
 
     fn of_object(schema: &Value, name: &str, is_resource: bool) -> Option<Self> {
         let properties = schema.get("properties").and_then(Value::as_object);
         if let Some(values) = schema.get("additionalProperties").filter(|a| a.is_object() && !is_resource) {
             let map = Self::map(Self::of_inner(values, &format!("{name}.@elem"))?);
-            return Some(Self { most: bound(schema, "maxProperties").unwrap_or(map.most), ..map });
+            return Some(Self { max_size: bound(schema, "maxProperties").unwrap_or(map.max_size), ..map });
         }
         let none = Map::new();
         let properties = properties.unwrap_or(&none);
         let extended = is_resource.then(|| with_metadata(properties));
         let required = schema.get("required").and_then(Value::as_array);
-        let (mut fields, mut least) = (BTreeMap::new(), 2);
+        let (mut fields, mut min_size) = (BTreeMap::new(), 2);
         for (key, inner) in extended.as_ref().unwrap_or(properties) {
             let Some(decl) = Self::of_inner(inner, &format!("{name}.{key}")) else { continue };
-            // What has a default may be left out.
+            // A field with a default may be omitted.
             if required.is_some_and(|r| r.iter().any(|r| r == key)) && inner.get("default").is_none() {
-                least += key.len() as u64 + decl.least + 4;
+                min_size += key.len() as u64 + decl.min_size + 4;
             }
             if let Some(identifier) = escape(key) {
                 fields.insert(identifier, decl);
             }
         }
         let of = Type::Object(Arc::new(ObjectType { name: name.to_owned(), fields, is_open: false }));
-        Some(Self { least, ..Self::plain(of) })
+        Some(Self { min_size, ..Self::plain(of) })
     }
 
     fn of_string(schema: &Value) -> Self {
-        let (of, most, least) = match text(schema, "format") {
-            "byte" => (Type::Bytes, bound(schema, "maxLength").unwrap_or(REQUEST - 2), 2),
+        let (of, max_size, min_size) = match text(schema, "format") {
+            "byte" => (Type::Bytes, bound(schema, "maxLength").unwrap_or(MAX_REQUEST_SIZE - 2), 2),
             "duration" => (Type::Duration, MAX_TIME, 3),
             "date" => (Type::Timestamp, DATE, DATE),
             "date-time" => (Type::Timestamp, MAX_TIME, 21),
@@ -181,11 +179,11 @@ impl Decl {
                     values.iter().filter_map(Value::as_str).map(str::len).max().unwrap_or(0) as u64
                 });
                 // Characters have up to four bytes.
-                let most = bound(schema, "maxLength").map(|most| most.saturating_mul(4));
-                (Type::String, most.or(longest).unwrap_or(REQUEST - 2), 2)
+                let max_size = bound(schema, "maxLength").map(|max_size| max_size.saturating_mul(4));
+                (Type::String, max_size.or(longest).unwrap_or(MAX_REQUEST_SIZE - 2), 2)
             }
         };
-        Self { most, least, ..Self::plain(of) }
+        Self { max_size, min_size, ..Self::plain(of) }
     }
 
     /// The declaration of a field by its identifier.
@@ -197,9 +195,9 @@ impl Decl {
         }
     }
 
-    /// How often a value of this type can be in one request.
+    /// Returns the maximum number of values of this type that fit into one request.
     #[must_use]
     pub const fn cardinality(&self) -> u64 {
-        REQUEST / (self.least + 1)
+        MAX_REQUEST_SIZE / (self.min_size + 1)
     }
 }

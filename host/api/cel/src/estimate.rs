@@ -1,11 +1,11 @@
-//! What an expression costs at worst, by what schemas say of sizes.
+//! Estimates the worst-case cost of an expression from the size bounds in schemas.
 //!
-//! Source: `cel-go/checker/cost.go`. The figures decide which rules a definition may have, so they are upstream's.
+//! Source: `cel-go/checker/cost.go`. The estimates decide which rules a CRD may have, so they must match upstream's.
 
 mod calls;
 mod path;
 
-use crate::ast::{Binding, Expr, Fold, Form, Goal, NodeId};
+use crate::ast::{Binding, Expr, Fold, FoldKind, Form, NodeId};
 use crate::cost::{NEW_LIST, NEW_MAP, NEW_OBJECT};
 use crate::declared::Decl;
 use crate::program::Program;
@@ -13,7 +13,7 @@ use crate::types::Type;
 use crate::value::Value;
 use path::{Path, Step};
 
-/// The least and the most of something.
+/// A lower and an upper bound.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Range {
     pub(crate) min: u64,
@@ -39,12 +39,12 @@ impl Range {
         Self { min: self.min.min(other.min), max: self.max.max(other.max) }
     }
 
-    /// `factor` of it, rounded up.
+    /// Multiplies both bounds by `factor`, rounding up.
     #[expect(
         clippy::cast_precision_loss,
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
-        reason = "upstream's arithmetic; floats beyond the range become its end"
+        reason = "upstream's arithmetic; floats outside the range saturate"
     )]
     pub(crate) fn scaled(self, factor: f64) -> Self {
         let scaled = |n: u64| (n as f64 * factor).ceil() as u64;
@@ -59,21 +59,21 @@ struct Entries {
     values: Range,
 }
 
-/// What is known of a node or a local beside its cost.
+/// What is known about a node or local variable, other than its cost.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known<'p> {
     size: Option<Range>,
     entries: Option<Entries>,
-    /// Where in a schema the value comes from.
+    /// The declaration that the value comes from.
     decl: Option<&'p Decl>,
 }
 
 struct Estimator<'p> {
     program: &'p Program,
-    /// By node.
+    /// Indexed by node.
     known: Vec<Known<'p>>,
     locals: Vec<Local<'p>>,
-    /// By node.
+    /// Indexed by node.
     paths: Vec<Path<'p>>,
 }
 
@@ -85,7 +85,7 @@ struct Local<'p> {
 }
 
 impl Program {
-    /// The most that it can cost.
+    /// Returns the worst-case cost.
     #[must_use]
     pub fn estimate(&self) -> u64 {
         let known = vec![Known::default(); self.ast.len()];
@@ -95,7 +95,7 @@ impl Program {
     }
 }
 
-/// Keys of maps, of which schemas say nothing.
+/// The declaration of map keys, which schemas do not describe.
 static KEY: Decl = Decl::plain(Type::String);
 
 impl<'p> Estimator<'p> {
@@ -113,7 +113,7 @@ impl<'p> Estimator<'p> {
         self.program.types.get(id).unwrap_or(&Type::Error)
     }
 
-    /// The size of a value, as far as anything is known of it.
+    /// Returns the size bounds of a value, if known.
     fn size(&self, id: NodeId) -> Option<Range> {
         let known = self.known(id);
         let literal = match self.program.ast.expr(id) {
@@ -123,7 +123,7 @@ impl<'p> Estimator<'p> {
             Expr::Map(pairs) => Some(pairs.len() as u64),
             _ => None,
         };
-        let declared = known.decl.map(|decl| Range { min: 0, max: decl.most });
+        let declared = known.decl.map(|decl| Range { min: 0, max: decl.max_size });
         let scalar = self.type_of(id).is_scalar().then(|| Range::exactly(1));
         let tracked = known.size.or(declared).or(scalar);
         literal.map(Range::exactly).or_else(|| self.path(id).limit(tracked))
@@ -223,7 +223,7 @@ impl<'p> Estimator<'p> {
                 self.locals.pop();
                 let (size, entries) = (self.size(bind.body), self.known(bind.body).entries);
                 self.learn(id, Known { size, entries, decl: None });
-                // The value is looked at twice: whether it is there, and what it is.
+                // The value is accessed twice: to test for presence, and to read it.
                 let of = u64::from(bind.binding == Binding::OptMap);
                 let present = value.plus(body).plus(Range::exactly(NEW_LIST + 1 + of));
                 value.plus(Range::exactly(1)).plus(present.or(Range::exactly(1)))
@@ -231,7 +231,7 @@ impl<'p> Estimator<'p> {
         }
     }
 
-    /// What macros bind when they go over a value.
+    /// Returns the variables that a macro binds when it iterates over a value.
     fn bound(&self, range: NodeId, has_two: bool) -> Vec<Local<'p>> {
         let known = self.known(range);
         let is_map = matches!(self.type_of(range), Type::Map(_));
@@ -261,34 +261,34 @@ impl<'p> Estimator<'p> {
         self.locals.extend(self.bound(fold.range, fold.names.len() == 2));
         let filter = fold.filter.map(|filter| self.cost(filter));
         let body = self.cost(fold.body);
-        // An item is added to a list, an entry to a map; and `1` where it is left out.
+        // The cost of adding an item to a list or an entry to a map. Skipping one costs 1.
         let added = |by: u64| body.plus(Range::exactly(by));
         let kept = match fold.goal {
-            Goal::List => added(2 + NEW_LIST),
-            Goal::Map => added(3),
-            Goal::Entries => added(2),
+            FoldKind::List => added(2 + NEW_LIST),
+            FoldKind::Map => added(3),
+            FoldKind::Entries => added(2),
             _ => Range::default(),
         };
         let (start, step) = match fold.goal {
-            Goal::All => (1, Range { min: 3, max: body.max.saturating_add(3) }),
-            Goal::Exists => (1, Range { min: 4, max: body.max.saturating_add(4) }),
-            Goal::ExistsOne => (2, body.plus(Range { min: 1, max: 2 })),
-            Goal::Filter => (NEW_LIST + 1, body.plus(Range { min: 1, max: NEW_LIST + 3 })),
-            Goal::List | Goal::Map | Goal::Entries => {
-                let start = if fold.goal == Goal::List { NEW_LIST } else { NEW_MAP };
+            FoldKind::All => (1, Range { min: 3, max: body.max.saturating_add(3) }),
+            FoldKind::Exists => (1, Range { min: 4, max: body.max.saturating_add(4) }),
+            FoldKind::ExistsOne => (2, body.plus(Range { min: 1, max: 2 })),
+            FoldKind::Filter => (NEW_LIST + 1, body.plus(Range { min: 1, max: NEW_LIST + 3 })),
+            FoldKind::List | FoldKind::Map | FoldKind::Entries => {
+                let start = if fold.goal == FoldKind::List { NEW_LIST } else { NEW_MAP };
                 let step = filter.map_or(kept, |filter| filter.plus(kept.or(Range::exactly(1))));
                 (start + 1, step)
             }
         };
         let count = self.size_or_all(fold.range);
         let known = match fold.goal {
-            Goal::All | Goal::Exists | Goal::ExistsOne => {
+            FoldKind::All | FoldKind::Exists | FoldKind::ExistsOne => {
                 Known { size: Some(Range::exactly(1)), ..Known::default() }
             }
-            Goal::Map | Goal::Entries => Known { size: Some(count), ..Known::default() },
-            Goal::List | Goal::Filter => {
+            FoldKind::Map | FoldKind::Entries => Known { size: Some(count), ..Known::default() },
+            FoldKind::List | FoldKind::Filter => {
                 let item = match fold.goal {
-                    Goal::List => self.size_or_all(fold.body),
+                    FoldKind::List => self.size_or_all(fold.body),
                     _ => self
                         .locals
                         .get(mark)
@@ -321,7 +321,7 @@ impl<'p> Estimator<'p> {
 }
 
 fn of_decl(decl: &Decl) -> Range {
-    Range { min: 0, max: decl.most }
+    Range { min: 0, max: decl.max_size }
 }
 
 impl Entries {

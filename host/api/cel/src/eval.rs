@@ -1,7 +1,7 @@
-//! Runs programs.
+//! The interpreter.
 //!
-//! An error is a result like another one: `||` and `&&` pass over it where the other side decides. Only the end of the budget
-//! ends everything.
+//! Errors are ordinary results: `||` and `&&` ignore an error if another operand determines the result. Only an
+//! exhausted cost budget aborts the evaluation.
 
 mod fold;
 
@@ -14,70 +14,65 @@ use crate::program::Program;
 use crate::value::{Built, Key, Value};
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
-/// Why there is no value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The reason an evaluation produced no value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The expression makes no sense for these values.
+    /// The expression failed for these values. The message is cel-go's.
+    #[error("{0}")]
     Error(Arc<str>),
-    /// The budget is spent.
+    /// The cost budget is exhausted.
+    #[error("operation cancelled: actual cost limit exceeded")]
     TooExpensive,
 }
 
 impl Failure {
-    pub(crate) fn new(why: impl Into<String>) -> Self {
-        Self::Error(why.into().into())
+    pub(crate) fn new(reason: impl Into<String>) -> Self {
+        Self::Error(reason.into().into())
     }
 
-    /// Some argument has a type that the function does not know.
+    /// Converts the error of a library function.
+    pub(crate) fn of(error: impl std::error::Error) -> Self {
+        Self::new(error.to_string())
+    }
+
+    /// An argument has a type that the function does not accept.
     pub(crate) fn no_overload() -> Self {
         Self::new("no such overload")
     }
 }
 
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Error(why) => f.write_str(why),
-            Self::TooExpensive => f.write_str("operation cancelled: actual cost limit exceeded"),
-        }
-    }
-}
-
-impl std::error::Error for Failure {}
-
 /// The values of the variables of an [`crate::Env`], for any number of its programs.
 #[derive(Debug)]
 pub struct Activation<'a> {
     variables: Vec<Option<Value<'a>>>,
-    /// What `variables.x` stands for, and what came of those that were needed.
+    /// The programs behind `variables.x`, with the cached results of those already evaluated.
     composed: Vec<(&'a Program, Option<Outcome<'a>>)>,
-    /// What macros bound.
+    /// The variables bound by macros.
     locals: Vec<Value<'a>>,
-    /// The first of the locals of the program that runs.
+    /// The index of the running program's first local variable.
     base: usize,
     levels: u16,
     left: u64,
 }
 
 impl<'a> Activation<'a> {
-    /// Values in the order of the variables; `None` for one that has none now.
+    /// Takes the values in the order of the variables' declarations. `None` leaves a variable unbound.
     #[must_use]
     pub fn new(variables: Vec<Option<Value<'a>>>) -> Self {
         Self { variables, composed: Vec::new(), locals: Vec::new(), base: 0, levels: 0, left: 0 }
     }
 
-    /// Adds what [`crate::Env::compose`] declared, in its order. Each is run when it is first needed.
+    /// Adds a variable declared with [`crate::Env::compose`], in declaration order. It is evaluated on first use.
     pub fn compose(&mut self, program: &'a Program) {
         self.composed.push((program, None));
     }
 
-    /// The value of a program, and what it cost.
+    /// Evaluates a program and returns its result and its cost.
     ///
     /// # Errors
-    /// The first is the failure of the expression.
+    /// The first element is an error if the evaluation failed.
     pub fn run(&mut self, program: &'a Program, budget: u64) -> (Result<Value<'a>, Failure>, u64) {
         self.left = budget;
         self.locals.clear();
@@ -89,13 +84,13 @@ impl<'a> Activation<'a> {
         (value, budget - self.left)
     }
 
-    fn pay(&mut self, cost: u64) -> Result<(), Failure> {
+    fn charge(&mut self, cost: u64) -> Result<(), Failure> {
         self.left = self.left.checked_sub(cost).ok_or(Failure::TooExpensive)?;
         Ok(())
     }
 
     fn eval(&mut self, program: &'a Program, id: NodeId) -> Outcome<'a> {
-        // Composed variables lead from one expression to the next.
+        // Composed variables can nest one evaluation inside another.
         if self.levels > MAX_LEVELS * 2 {
             return Err(Failure::new("expression recursion limit exceeded"));
         }
@@ -106,14 +101,14 @@ impl<'a> Activation<'a> {
     }
 
     fn node(&mut self, program: &'a Program, id: NodeId) -> Outcome<'a> {
-        if let Some(fixed) = program.fixed(id) {
-            return Ok(fixed.clone());
+        if let Some(constants) = program.constants(id) {
+            return Ok(constants.clone());
         }
         match program.ast.expr(id) {
             Expr::Literal(value) => Ok(value.clone()),
             Expr::Variable(at) => self.variable(program, *at),
             Expr::Local(at) => {
-                self.pay(1)?;
+                self.charge(1)?;
                 self.locals.get(self.base + at).cloned().ok_or_else(Failure::no_overload)
             }
             Expr::Composed(at) => self.composed(*at),
@@ -130,19 +125,19 @@ impl<'a> Activation<'a> {
             Expr::Object { name, fields } => self.object(program, name, fields),
             Expr::Fold(fold) => self.fold(program, fold),
             Expr::Bind(bind) => self.bind(program, bind),
-            // The checker leaves none.
+            // The type checker removes both.
             Expr::Broken | Expr::Ident(_) => Err(Failure::no_overload()),
         }
     }
 
     fn variable(&mut self, program: &Program, at: usize) -> Outcome<'a> {
-        self.pay(1)?;
+        self.charge(1)?;
         let value = self.variables.get(at).cloned().flatten();
         value.ok_or_else(|| Failure::new(format!("no such attribute(s): {}", program.variable(at))))
     }
 
     fn composed(&mut self, at: usize) -> Outcome<'a> {
-        self.pay(1)?;
+        self.charge(1)?;
         let (program, known) = self.composed.get(at).ok_or_else(Failure::no_overload)?;
         if let Some(known) = known {
             return known.clone();
@@ -161,7 +156,7 @@ impl<'a> Activation<'a> {
     fn select(&mut self, program: &'a Program, of: NodeId, field: &str, form: Form) -> Outcome<'a> {
         let value = self.eval(program, of)?;
         if form != Form::Test {
-            self.pay(1)?;
+            self.charge(1)?;
         }
         let (value, was_optional) = match value {
             Value::Optional(None) if form == Form::Test => return Ok(Value::Bool(false)),
@@ -187,7 +182,7 @@ impl<'a> Activation<'a> {
     fn call(&mut self, program: &'a Program, call: &'a Call) -> Outcome<'a> {
         let function = call.function.ok_or_else(Failure::no_overload)?.function;
         if let ("or" | "orValue", [optional, other]) = (function.name, call.args.as_slice()) {
-            self.pay(1)?;
+            self.charge(1)?;
             return match self.eval(program, *optional)? {
                 Value::Optional(Some(value)) if function.name == "orValue" => Ok((*value).clone()),
                 Value::Optional(None) => self.eval(program, *other),
@@ -197,12 +192,12 @@ impl<'a> Activation<'a> {
         }
         let values = call.args.iter().map(|arg| self.eval(program, *arg)).collect::<Result<Vec<_>, _>>()?;
         let args = Args { values: &values, pattern: call.pattern.as_ref(), left: Cell::new(self.left) };
-        let value = args.pay(cost::call(function.price, &args)).and_then(|()| (function.run)(&args));
+        let value = args.charge(cost::call(function.cost_model, &args)).and_then(|()| (function.run)(&args));
         self.left = args.left.get();
         value
     }
 
-    /// The first term that decides does, whatever failed before it.
+    /// Evaluates `||` or `&&`. The first decisive term determines the result, even if earlier terms failed.
     fn logic(&mut self, program: &'a Program, is_or: bool, terms: &[NodeId]) -> Outcome<'a> {
         let mut failure = None;
         for term in terms {
@@ -218,7 +213,7 @@ impl<'a> Activation<'a> {
     }
 
     fn list(&mut self, program: &'a Program, items: &[(NodeId, bool)]) -> Outcome<'a> {
-        self.pay(NEW_LIST)?;
+        self.charge(NEW_LIST)?;
         let mut out = Vec::with_capacity(items.len());
         for (item, is_optional) in items {
             let value = self.eval(program, *item)?;
@@ -228,7 +223,7 @@ impl<'a> Activation<'a> {
     }
 
     fn map(&mut self, program: &'a Program, pairs: &[Pair]) -> Outcome<'a> {
-        self.pay(NEW_MAP)?;
+        self.charge(NEW_MAP)?;
         let mut out = BTreeMap::new();
         for pair in pairs {
             let key = self.eval(program, pair.key)?;
@@ -246,7 +241,7 @@ impl<'a> Activation<'a> {
     }
 
     fn object(&mut self, program: &'a Program, name: &str, fields: &[Assignment]) -> Outcome<'a> {
-        self.pay(NEW_OBJECT)?;
+        self.charge(NEW_OBJECT)?;
         let mut out = BTreeMap::new();
         for assignment in fields {
             let value = self.eval(program, assignment.value)?;

@@ -1,7 +1,7 @@
-//! The functions that expressions may call, each with its signatures, its price and what it does.
+//! The function library: each function's signatures, cost and implementation.
 //!
-//! A signature is written `string.(string, int) -> int`, where what stands before the dot is the target of a member
-//! function, and a capital letter any type that is the same in all its places.
+//! A signature is written `string.(string, int) -> int`. The type before the dot is the receiver of a member function,
+//! and a capital letter is a type parameter.
 
 pub(crate) mod authorize;
 pub(crate) mod convert;
@@ -19,7 +19,7 @@ pub(crate) mod time;
 pub(crate) mod url;
 
 use crate::authorizer::{AUTHORIZER, RESOURCE_CHECK};
-use crate::cost::{Price, tenths};
+use crate::cost::{CostModel, tenths};
 use crate::eval::Failure;
 use crate::pattern::Pattern;
 use crate::types::Type;
@@ -30,11 +30,11 @@ use std::sync::LazyLock;
 
 pub(crate) type Outcome<'a> = Result<Value<'a>, Failure>;
 
-/// What a function is called with.
+/// The arguments of a call.
 pub(crate) struct Args<'c, 'a> {
     pub(crate) values: &'c [Value<'a>],
     pub(crate) pattern: Option<&'c Pattern>,
-    /// The budget that is left.
+    /// The remaining cost budget.
     pub(crate) left: Cell<u64>,
 }
 
@@ -43,15 +43,15 @@ impl<'a> Args<'_, 'a> {
         self.values.get(at)
     }
 
-    /// Pays for what the function is about to make.
-    pub(crate) fn pay(&self, cost: u64) -> Result<(), Failure> {
+    /// Charges for a value that the function is about to build.
+    pub(crate) fn charge(&self, cost: u64) -> Result<(), Failure> {
         self.left.set(self.left.get().checked_sub(cost).ok_or(Failure::TooExpensive)?);
         Ok(())
     }
 
-    /// Pays for text of so many bytes.
-    pub(crate) fn pay_text(&self, bytes: usize) -> Result<(), Failure> {
-        self.pay(tenths(bytes as u64, 1))
+    /// Charges for a string of this many bytes.
+    pub(crate) fn charge_text(&self, bytes: usize) -> Result<(), Failure> {
+        self.charge(tenths(bytes as u64, 1))
     }
 
     pub(crate) fn text(&self, at: usize) -> Result<&str, Failure> {
@@ -83,10 +83,10 @@ impl<'a> Args<'_, 'a> {
     }
 }
 
-/// A function as its module describes it.
+/// A function as declared in its module.
 pub(crate) struct Function {
     pub(crate) name: &'static str,
-    pub(crate) price: Price,
+    pub(crate) cost_model: CostModel,
     pub(crate) signatures: &'static [&'static str],
     pub(crate) run: for<'a> fn(&Args<'_, 'a>) -> Outcome<'a>,
 }
@@ -94,15 +94,15 @@ pub(crate) struct Function {
 impl Function {
     pub(crate) const fn new(
         name: &'static str,
-        price: Price,
+        cost_model: CostModel,
         signatures: &'static [&'static str],
         run: for<'a> fn(&Args<'_, 'a>) -> Outcome<'a>,
     ) -> Self {
-        Self { name, price, signatures, run }
+        Self { name, cost_model, signatures, run }
     }
 }
 
-/// A function with its signatures as types.
+/// A function with parsed signatures.
 pub(crate) struct Entry {
     pub(crate) function: &'static Function,
     pub(crate) overloads: Vec<Overload>,
@@ -117,10 +117,10 @@ impl std::fmt::Debug for Entry {
 #[derive(Debug)]
 pub(crate) struct Overload {
     pub(crate) is_member: bool,
-    /// The target first.
+    /// The argument types, starting with the receiver.
     pub(crate) args: Vec<Type>,
     pub(crate) result: Type,
-    /// How many parameters there are.
+    /// The number of type parameters.
     pub(crate) params: usize,
 }
 
@@ -184,7 +184,7 @@ fn count(of: &Type, params: &mut usize) {
     }
 }
 
-/// The parts between commas that are in no brackets.
+/// Splits at commas that are outside parentheses.
 fn split(text: &str) -> Vec<&str> {
     let (mut out, mut depth, mut from) = (Vec::new(), 0, 0);
     for (at, c) in text.char_indices() {
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_signature_can_be_read() {
+    fn every_signature_parses() {
         for entry in ENTRIES.values() {
             let function = entry.function;
             assert_eq!(entry.overloads.len(), function.signatures.len(), "{}", function.name);
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn members_have_their_target_first() {
+    fn the_receiver_is_the_first_argument() {
         let read = overload("map(A, list(B)).(A, int) -> optional(B)").unwrap();
         let map = Type::map(Type::Param(0), Type::list(Type::Param(1)));
         assert_eq!(read.args, [map, Type::Param(0), Type::Int]);

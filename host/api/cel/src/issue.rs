@@ -1,40 +1,40 @@
-//! What is wrong with an expression, and where.
+//! Compile errors and their positions.
 
 use crate::MAX_CHARACTERS;
 use std::fmt;
 use std::sync::Arc;
 
-/// Most issues that are told.
-const MOST: usize = 100;
-/// Bytes of a line above which it is not shown.
+/// Maximum number of issues that are reported.
+const MAX_ISSUES: usize = 100;
+/// Source lines longer than this many bytes are not shown.
 const LONG_LINE: usize = 16_384;
 
-/// One fault.
+/// One compile error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issue {
-    /// The character at which it begins; none where it is about the whole.
+    /// The character offset, or `None` if the error concerns the whole expression.
     pub at: Option<u32>,
-    /// What is wrong.
+    /// The error message.
     pub message: String,
 }
 
-/// The faults of one expression. Displays them with the lines that they are in.
+/// The compile errors of one expression. `Display` shows each with its source line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issues {
     source: Arc<str>,
-    /// In the order of their places.
+    /// Sorted by position.
     pub issues: Vec<Issue>,
 }
 
 impl Issues {
     pub(crate) fn new(source: &str, mut issues: Vec<Issue>) -> Self {
         issues.sort_by_key(|issue| issue.at.map_or(0, |at| at + 1));
-        // Nothing is shown of what is too long to be read.
+        // Do not quote a source that exceeds the length limit.
         let shown = if source.len() > MAX_CHARACTERS * 4 { "" } else { source };
         Self { source: shown.into(), issues }
     }
 
-    /// Line and column from 0, and the line.
+    /// Returns the zero-based line and column, and the line's text.
     fn locate(&self, at: u32) -> (usize, usize, &str) {
         let mut left = at as usize;
         let mut lines = self.source.split('\n').enumerate().peekable();
@@ -56,7 +56,7 @@ impl Issues {
             return Ok(());
         }
         write!(f, "\n | {}\n | ", line.replace('\t', " "))?;
-        // Wide characters get a wide mark below them.
+        // Wide characters get a wide marker, so that the columns align.
         let mut characters = line.chars();
         for wide in characters.by_ref().take(column).map(|c| !c.is_ascii()) {
             f.write_str(if wide { "．" } else { "." })?;
@@ -67,13 +67,13 @@ impl Issues {
 
 impl fmt::Display for Issues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, issue) in self.issues.iter().take(MOST).enumerate() {
+        for (i, issue) in self.issues.iter().take(MAX_ISSUES).enumerate() {
             if i > 0 {
                 f.write_str("\n")?;
             }
             self.show(issue, f)?;
         }
-        match self.issues.len().checked_sub(MOST) {
+        match self.issues.len().checked_sub(MAX_ISSUES) {
             Some(more @ 1..) => write!(f, "\n{more} more errors were truncated"),
             _ => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! Views of JSON as values, and values as JSON.
+//! Conversions between JSON and CEL values.
 
 use crate::declared::{Decl, ListKind};
 use crate::eval::Failure;
@@ -12,10 +12,10 @@ use serde_json::Value as Json;
 use std::sync::Arc;
 
 impl<'a> Value<'a> {
-    /// The value of some JSON, as it was declared; without a declaration its type follows from it.
+    /// Wraps JSON as a value of the declared type. Without a declaration, the type is inferred.
     ///
     /// # Errors
-    /// Where it is not what was declared.
+    /// Fails if the JSON does not match the declaration.
     pub fn of_json(json: &'a Json, decl: Option<&'a Decl>) -> Result<Self, Failure> {
         let decl = decl.filter(|decl| !matches!(decl.of, Type::Dyn));
         let Some(decl) = decl else { return Ok(Self::of_any(json)) };
@@ -28,7 +28,7 @@ impl<'a> Value<'a> {
             (Type::Bool, Json::Bool(is)) => Self::Bool(*is),
             (Type::Int, Json::Number(number)) => match (number.as_i64(), number.as_f64()) {
                 (Some(number), _) => Self::Int(number),
-                // What the schema takes for an integer is one here.
+                // A number that the schema accepts as an integer is an integer here too.
                 (None, Some(float)) => {
                     let whole = crate::value::whole(float).and_then(|whole| i64::try_from(whole).ok());
                     Self::Int(whole.ok_or_else(invalid)?)
@@ -47,9 +47,9 @@ impl<'a> Value<'a> {
             ),
             (Type::Timestamp, Json::String(text)) => {
                 let date = format!("{text}T00:00:00Z");
-                let moment = if text.len() == 10 { &date } else { text };
-                let why = |e| Failure::new(format!("Invalid date-time formatted string {text}: {e}"));
-                Self::Timestamp(moment.parse().map_err(why)?)
+                let timestamp = if text.len() == 10 { &date } else { text };
+                let reason = |e| Failure::new(format!("Invalid date-time formatted string {text}: {e}"));
+                Self::Timestamp(timestamp.parse().map_err(reason)?)
             }
             _ => return Err(invalid()),
         };
@@ -71,12 +71,12 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The value as JSON: moments and durations as their text, bytes in base64.
+    /// Converts the value to JSON. Timestamps and durations become strings, and bytes become base64.
     ///
     /// # Errors
-    /// Where it has no such form.
+    /// Fails if the value has no JSON form.
     pub fn to_json(&self) -> Result<Json, Failure> {
-        let why = || Failure::new(format!("unsupported type conversion of {} to JSON", self.type_name()));
+        let reason = || Failure::new(format!("unsupported type conversion of {} to JSON", self.type_name()));
         let json = match self {
             Self::Null => Json::Null,
             Self::Bool(is) => (*is).into(),
@@ -84,7 +84,7 @@ impl<'a> Value<'a> {
             Self::Uint(number) => (*number).into(),
             Self::Double(number) => match crate::value::whole(*number).and_then(|n| i64::try_from(n).ok()) {
                 Some(whole) => whole.into(),
-                None => serde_json::Number::from_f64(*number).ok_or_else(why)?.into(),
+                None => serde_json::Number::from_f64(*number).ok_or_else(reason)?.into(),
             },
             Self::String(text) => (**text).into(),
             Self::Bytes(bytes) => STANDARD.encode(bytes).into(),
@@ -97,7 +97,7 @@ impl<'a> Value<'a> {
             Self::Map(Map::Values(entries)) => {
                 let mut out = serde_json::Map::new();
                 for (key, value) in &**entries {
-                    let Key::String(key) = key else { return Err(why()) };
+                    let Key::String(key) = key else { return Err(reason()) };
                     out.insert((**key).to_owned(), value.to_json()?);
                 }
                 out.into()
@@ -110,7 +110,7 @@ impl<'a> Value<'a> {
                 }
                 out.into()
             }
-            Self::Optional(None) | Self::Type(_) | Self::Opaque(_) => return Err(why()),
+            Self::Optional(None) | Self::Type(_) | Self::Opaque(_) => return Err(reason()),
         };
         Ok(json)
     }
@@ -154,7 +154,7 @@ impl<'a> List<'a> {
         self.iter().collect()
     }
 
-    /// How it is compared and joined.
+    /// Returns how the list is compared and concatenated.
     pub(crate) fn kind(&self) -> &ListKind {
         match self {
             Self::Json(_, Some(decl)) => &decl.kind,
@@ -171,7 +171,7 @@ impl<'a> Map<'a> {
         }
     }
 
-    /// The value of a key; of a declared object, that of a field by its identifier.
+    /// Looks up a key. For a declared object, the key is the field's escaped identifier.
     pub(crate) fn get(&self, key: &Value<'_>) -> Option<Result<Value<'a>, Failure>> {
         match (self, key) {
             (Self::Values(entries), key) => entries.get(&Key::of(key)?).cloned().map(Ok),

@@ -1,4 +1,4 @@
-//! Text into tokens.
+//! The lexer.
 
 use crate::issue::Issue;
 
@@ -21,7 +21,7 @@ pub(crate) enum Kind {
 pub(crate) struct Token<'s> {
     pub(crate) kind: Kind,
     pub(crate) text: &'s str,
-    /// The character at which it begins.
+    /// The character offset at which the token starts.
     pub(crate) at: u32,
 }
 
@@ -31,14 +31,14 @@ impl Token<'_> {
     }
 }
 
-/// The longer ones first.
+/// Longer symbols come first.
 const SYMBOLS: [&str; 25] = [
     "==", "!=", "<=", ">=", "&&", "||", "<", ">", "[", "]", "{", "}", "(", ")", ".", ",", "-", "!", "?", ":",
     "+", "*", "/", "%", "=",
 ];
 const WORDS: [&str; 4] = ["in", "true", "false", "null"];
 
-/// The tokens, with one for the end behind them. What is none is told and left out.
+/// Returns the tokens followed by an end token. Invalid input is reported and skipped.
 pub(crate) fn tokens<'s>(source: &'s str, issues: &mut Vec<Issue>) -> Vec<Token<'s>> {
     let mut out = Vec::new();
     let (mut rest, mut at) = (source, 0_u32);
@@ -69,7 +69,7 @@ pub(crate) fn tokens<'s>(source: &'s str, issues: &mut Vec<Issue>) -> Vec<Token<
     out
 }
 
-/// Kind and length in bytes; or the length of what is no token.
+/// Returns the next token's kind and length in bytes, or the length of the invalid input.
 fn token(rest: &str, first: char) -> Result<(Kind, usize), usize> {
     if let Some(length) = text(rest) {
         let is_bytes = matches!(first, 'b' | 'B');
@@ -96,7 +96,7 @@ fn token(rest: &str, first: char) -> Result<(Kind, usize), usize> {
         let is_closed = rest.get(1 + inner..).is_some_and(|tail| tail.starts_with('`'));
         return if inner > 0 && is_closed { Ok((Kind::Escaped, inner + 2)) } else { Err(1) };
     }
-    // A single `=` is no operator, but stands in the table so that it is told as one character.
+    // A single `=` is not an operator. It is in the table so that its error quotes exactly one character.
     match SYMBOLS.iter().find(|symbol| rest.starts_with(**symbol)) {
         Some(&"=") | None => Err(first.len_utf8()),
         Some(symbol) => Ok((Kind::Symbol, symbol.len())),
@@ -129,7 +129,7 @@ fn number(rest: &str) -> (Kind, usize) {
     if is_float { (Kind::Float, length) } else { with_suffix(length) }
 }
 
-/// The length of a string or of bytes with their quotes; `None` where none begins here.
+/// Returns the length of a string or bytes literal including its quotes, or `None` if none starts here.
 fn text(rest: &str) -> Option<Result<usize, usize>> {
     let letters = rest.bytes().take_while(|b| b"bBrR".contains(b)).count();
     let prefix = rest.get(..letters)?;
@@ -149,7 +149,7 @@ fn text(rest: &str) -> Option<Result<usize, usize>> {
         at += match tail.chars().next() {
             None => return Some(Err(rest.len())),
             Some('\n' | '\r') if quote.len() == 1 => return Some(Err(at)),
-            // What an escape means is looked at when the literal is read.
+            // Escapes are interpreted later, when the literal is parsed.
             Some('\\') if !is_raw => 1 + tail.chars().nth(1).map_or(0, char::len_utf8),
             Some(other) => other.len_utf8(),
         };

@@ -1,16 +1,16 @@
-//! The Common Expression Language, as Kubernetes speaks it: parsed, checked against declared types, priced, evaluated.
+//! The Common Expression Language as Kubernetes uses it: parser, type checker, cost estimator and interpreter.
 //!
-//! Pure: no I/O and no clock, so it compiles for WebAssembly too. An [`Env`] says which variables there are; it turns a text
-//! into a [`Program`] once, and an [`Activation`] runs programs on values. Values are views of the JSON that they came from:
-//! only what an expression touches is converted.
+//! The crate does no I/O and reads no clock, so it also compiles for WebAssembly. An [`Env`] declares the variables and
+//! compiles source text into a [`Program`]. An [`Activation`] evaluates programs. Values are views of the underlying
+//! JSON, so only the parts that an expression accesses are converted.
 //!
-//! Errors are worded as cel-go's, costs are counted as there: what is accepted, refused and told is the same.
+//! Error messages and costs match cel-go's, so the same expressions are accepted and rejected, with the same messages.
 //!
-//! Invariants: an expression is no longer than [`MAX_CHARACTERS`] and no deeper than [`MAX_LEVELS`], so recursion ends;
-//! each step of an evaluation is paid for before the next, and so is room for what a function makes.
+//! Invariants: an expression is at most [`MAX_CHARACTERS`] long and [`MAX_LEVELS`] deep, which bounds recursion. Each
+//! evaluation step is charged before the next one runs, and memory for a result is charged before it is allocated.
 //!
-//! Why not a crate: `cel` has a parser (with an ANTLR runtime below it) and an interpreter, but no static types, which say
-//! what is wrong with a rule when it is written, and no costs, which bound it. What is left of it is less than what it costs.
+//! The `cel` crate is not used. It has a parser (on an ANTLR runtime) and an interpreter, but no static types to reject
+//! a rule when it is written, and no costs to bound it. The remaining benefit does not justify the dependency.
 #![forbid(unsafe_code)]
 
 mod ast;
@@ -45,9 +45,9 @@ pub use program::{Env, Program, Variable};
 pub use types::{ObjectType, Type};
 pub use value::{Built, Key, List, Map, Text, Value};
 
-/// Characters of an expression.
+/// Maximum length of an expression in characters.
 pub const MAX_CHARACTERS: usize = 100_000;
-/// How deep expressions may be nested.
+/// Maximum nesting depth of an expression.
 pub const MAX_LEVELS: u16 = 250;
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
-//! Calls that are none: `has`, `all`, `map` and their kin take names and expressions instead of values.
+//! Macros such as `has`, `all` and `map`, which look like calls but take names and expressions instead of values.
 
-use crate::ast::{Bind, Binding, Expr, Fold, Form, Goal, NodeId};
+use crate::ast::{Bind, Binding, Expr, Fold, FoldKind, Form, NodeId};
 use crate::parser::Parser;
 
-/// What macros of the first kind say of an argument that is no name.
+/// The error that the standard macros report for an argument that is not a name.
 const SIMPLE: &str = "argument must be a simple name";
 const IDENTIFIER: &str = "argument is not an identifier";
 const TAKEN: &str = "iteration variable overwrites accumulator variable";
 
-/// `has(a.b)`; `None` where the name is that of a function.
+/// Expands `has(a.b)`. Returns `None` if the name is not a macro.
 pub(crate) fn global(parser: &mut Parser<'_>, at: u32, name: &str, args: &[NodeId]) -> Option<NodeId> {
     let [arg] = args else { return None };
     if name != "has" {
@@ -20,11 +20,11 @@ pub(crate) fn global(parser: &mut Parser<'_>, at: u32, name: &str, args: &[NodeI
         return Some(parser.ast.add(place, Expr::Select { of, field, form: Form::Test }));
     }
     let place = parser.ast.at(*arg);
-    parser.tell(place, "invalid argument to has() macro");
+    parser.report(place, "invalid argument to has() macro");
     Some(parser.ast.add(at, Expr::Broken))
 }
 
-/// `target.name(args)`; `None` where the name is that of a function.
+/// Expands `target.name(args)`. Returns `None` if the name is not a macro.
 pub(crate) fn member(
     parser: &mut Parser<'_>,
     at: u32,
@@ -32,7 +32,7 @@ pub(crate) fn member(
     target: NodeId,
     args: &[NodeId],
 ) -> Option<NodeId> {
-    use Goal::{All, Entries, Exists, ExistsOne, Filter, List, Map};
+    use FoldKind::{All, Entries, Exists, ExistsOne, Filter, List, Map};
     let (goal, names, has_filter) = match (name, args.len()) {
         ("all", 2) => (All, 1, false),
         ("all", 3) => (All, 2, false),
@@ -55,8 +55,8 @@ pub(crate) fn member(
         _ => return None,
     };
     let (idents, rest) = args.split_at_checked(names)?;
-    let why = if matches!(name, "map" | "filter") { IDENTIFIER } else { SIMPLE };
-    let Some(names) = idents.iter().map(|id| ident(parser, *id, why)).collect::<Option<Vec<_>>>() else {
+    let reason = if matches!(name, "map" | "filter") { IDENTIFIER } else { SIMPLE };
+    let Some(names) = idents.iter().map(|id| ident(parser, *id, reason)).collect::<Option<Vec<_>>>() else {
         return Some(parser.ast.add(at, Expr::Broken));
     };
     if let [one, other] = names.as_slice()
@@ -64,7 +64,7 @@ pub(crate) fn member(
     {
         let (place, message) =
             (idents.last().map_or(at, |id| parser.ast.at(*id)), format!("duplicate variable name: {one}"));
-        parser.tell(place, message);
+        parser.report(place, message);
     }
     let (filter, body) = match rest {
         [filter, body] if has_filter => (Some(*filter), *body),
@@ -82,28 +82,28 @@ fn bind(
     args: &[NodeId],
 ) -> Option<NodeId> {
     let [name, body] = args else { return None };
-    let why = match binding {
+    let reason = match binding {
         Binding::OptMap => "optMap() variable name must be a simple identifier",
         Binding::OptFlatMap => "optFlatMap() variable name must be a simple identifier",
         Binding::SortBy => IDENTIFIER,
     };
-    let expr = match ident(parser, *name, why) {
+    let expr = match ident(parser, *name, reason) {
         Some(name) => Expr::Bind(Box::new(Bind { value, name, binding, body: *body })),
         None => Expr::Broken,
     };
     Some(parser.ast.add(at, expr))
 }
 
-fn ident(parser: &mut Parser<'_>, id: NodeId, why: &str) -> Option<Box<str>> {
+fn ident(parser: &mut Parser<'_>, id: NodeId, reason: &str) -> Option<Box<str>> {
     let found = match parser.ast.expr(id) {
         Expr::Ident(name) if &**name == "__result__" => Err(TAKEN),
         Expr::Ident(name) => Ok(name.clone()),
-        _ => Err(why),
+        _ => Err(reason),
     };
     match found {
         Ok(name) => Some(name),
-        Err(why) => {
-            parser.tell(parser.ast.at(id), why);
+        Err(reason) => {
+            parser.report(parser.ast.at(id), reason);
             None
         }
     }

@@ -1,4 +1,4 @@
-//! Names of fields that are no identifiers of the language: `a.b` is `a__dot__b`.
+//! Escapes field names that are not valid CEL identifiers: `a.b` becomes `a__dot__b`.
 
 const RESERVED: [&str; 21] = [
     "true",
@@ -31,7 +31,7 @@ pub(crate) fn is_reserved(name: &str) -> bool {
     RESERVED.contains(&name)
 }
 
-/// The identifier of a field; `None` where it can have none.
+/// Returns the identifier for a field name, or `None` if the name cannot be escaped.
 #[must_use]
 pub fn escape(name: &str) -> Option<String> {
     if name.is_empty() || name.starts_with(|c: char| c.is_ascii_digit()) {
@@ -56,7 +56,7 @@ pub fn escape(name: &str) -> Option<String> {
     Some(out)
 }
 
-/// The field that an identifier names; `None` where it has an escape that means nothing.
+/// Returns the field name for an identifier, or `None` if it contains an unknown escape.
 #[must_use]
 pub fn unescape(identifier: &str) -> Option<String> {
     let inner = identifier.strip_prefix("__").and_then(|rest| rest.strip_suffix("__"));
@@ -69,7 +69,7 @@ pub fn unescape(identifier: &str) -> Option<String> {
         let (plain, tail) = rest.split_at(begin);
         out.push_str(plain);
         let word = tail.get(2..).unwrap_or_default();
-        // Two underlines with no word between them and the next are themselves.
+        // A double underscore is literal unless a word and another double underscore follow it.
         match word.find("__").filter(|end| *end > 0 && !word.get(..*end).unwrap_or_default().contains('_')) {
             None => {
                 out.push_str("__");
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_come_back_as_they_were() {
+    fn escaping_round_trips() {
         for (name, identifier) in [
             ("namespace", "__namespace__"),
             ("x-prop", "x__dash__prop"),

@@ -1,6 +1,6 @@
-//! Tokens into a tree, by the grammar of the language.
+//! The parser.
 //!
-//! Invariant: it recurses only through [`Parser::expression`], which counts how deep it is.
+//! Invariant: all recursion goes through [`Parser::expression`], which limits the depth.
 
 use crate::ast::{Ast, Call, Expr, Form, NodeId};
 use crate::issue::Issue;
@@ -9,7 +9,7 @@ use crate::{MAX_CHARACTERS, MAX_LEVELS, macros};
 
 mod terms;
 
-/// Binary operators and how strongly they bind.
+/// Binary operators and their precedence.
 const OPERATORS: [(&str, u8); 12] = [
     ("<", 1),
     ("<=", 1),
@@ -25,7 +25,7 @@ const OPERATORS: [(&str, u8); 12] = [
     ("%", 3),
 ];
 
-/// A fault was told that leaves nothing to read on with.
+/// An error has been reported from which the parser cannot recover.
 pub(crate) struct Stop;
 
 type Parsed<T> = Result<T, Stop>;
@@ -38,10 +38,10 @@ pub(crate) struct Parser<'s> {
     pub(crate) issues: Vec<Issue>,
 }
 
-/// The tree and its root.
+/// Returns the syntax tree and its root.
 ///
 /// # Errors
-/// All faults that were found.
+/// Returns all syntax errors found.
 pub(crate) fn parse(source: &str) -> Result<(Ast, NodeId), Vec<Issue>> {
     let length = source.chars().count();
     if length > MAX_CHARACTERS {
@@ -74,7 +74,7 @@ impl<'s> Parser<'s> {
         token
     }
 
-    /// Takes the next token where it is this symbol.
+    /// Consumes the next token if it is this symbol.
     fn eat(&mut self, symbol: &str) -> Option<u32> {
         let token = self.peek();
         token.is(symbol).then(|| {
@@ -83,7 +83,7 @@ impl<'s> Parser<'s> {
         })
     }
 
-    pub(crate) fn tell(&mut self, at: u32, message: impl Into<String>) {
+    pub(crate) fn report(&mut self, at: u32, message: impl Into<String>) {
         self.issues.push(Issue { at: Some(at), message: message.into() });
     }
 
@@ -95,10 +95,10 @@ impl<'s> Parser<'s> {
         }
     }
 
-    /// Something else stands where one of `expected` should.
+    /// Reports that the next token is not one of `expected`.
     fn unexpected<T>(&mut self, expected: &str) -> Parsed<T> {
         let Token { text, at, .. } = self.peek();
-        self.tell(at, format!("Syntax error: mismatched input '{text}' expecting {expected}"));
+        self.report(at, format!("Syntax error: mismatched input '{text}' expecting {expected}"));
         Err(Stop)
     }
 
@@ -113,10 +113,10 @@ impl<'s> Parser<'s> {
         let root = self.expression()?;
         let token = self.peek();
         if token.kind != Kind::End {
-            // One token too many is told as such.
+            // A single trailing token is reported as extraneous.
             let is_last = self.tokens.get(self.next + 1).is_some_and(|next| next.kind == Kind::End);
             let how = if is_last { "extraneous" } else { "mismatched" };
-            self.tell(token.at, format!("Syntax error: {how} input '{}' expecting <EOF>", token.text));
+            self.report(token.at, format!("Syntax error: {how} input '{}' expecting <EOF>", token.text));
             return Err(Stop);
         }
         Ok(root)
@@ -140,7 +140,7 @@ impl<'s> Parser<'s> {
         Ok(self.ast.add(at, Expr::Choice { condition, yes, no }))
     }
 
-    /// Terms of `||`, or those of `&&`.
+    /// Parses the terms of `||` or of `&&`.
     fn logic(&mut self, is_or: bool) -> Parsed<NodeId> {
         let operator = if is_or { "||" } else { "&&" };
         let term = |parser: &mut Self| if is_or { parser.logic(false) } else { parser.binary(1) };
@@ -153,11 +153,11 @@ impl<'s> Parser<'s> {
         Ok(place.map_or(first, |at| self.ast.add(at, Expr::Logic { is_or, terms })))
     }
 
-    fn binary(&mut self, least: u8) -> Parsed<NodeId> {
+    fn binary(&mut self, min_size: u8) -> Parsed<NodeId> {
         let mut left = self.unary()?;
         loop {
             let token = self.peek();
-            let found = OPERATORS.iter().find(|(symbol, strength)| token.is(symbol) && *strength >= least);
+            let found = OPERATORS.iter().find(|(symbol, strength)| token.is(symbol) && *strength >= min_size);
             let Some((symbol, strength)) = found else { return Ok(left) };
             self.next += 1;
             let right = self.binary(strength + 1)?;
@@ -171,7 +171,7 @@ impl<'s> Parser<'s> {
             let Some(at) = self.eat(symbol) else { continue };
             let next = self.peek();
             if symbol == "-" && matches!(next.kind, Kind::Int | Kind::Float) {
-                // The least integer has no positive counterpart.
+                // The minimum integer has no positive counterpart.
                 self.next += 1;
                 let number = self.number(Token { at, ..next }, "-");
                 return self.member(number);
@@ -198,7 +198,7 @@ impl<'s> Parser<'s> {
             .add(at, Expr::Call(Call { name: name.into(), is_member, args, function, overloads, pattern }))
     }
 
-    /// What follows a primary expression: fields, calls, indexes.
+    /// Parses the selections, calls and indexes that follow a primary expression.
     fn member(&mut self, mut here: NodeId) -> Parsed<NodeId> {
         loop {
             if let Some(at) = self.eat(".") {
@@ -235,26 +235,26 @@ impl<'s> Parser<'s> {
         match token.kind {
             Kind::Identifier => Ok(token.text),
             Kind::Escaped => {
-                self.tell(token.at, "unsupported syntax: '`'");
+                self.report(token.at, "unsupported syntax: '`'");
                 Err(Stop)
             }
             _ => {
                 self.next -= 1;
                 let (text, at) = (token.text, token.at);
-                let why = if matches!(text, "true" | "false" | "null" | "in") {
+                let reason = if matches!(text, "true" | "false" | "null" | "in") {
                     format!("mismatched input '{text}' expecting IDENTIFIER")
                 } else if token.kind == Kind::End {
                     "no viable alternative at input '.'".to_owned()
                 } else {
                     format!("no viable alternative at input '.{text}'")
                 };
-                self.tell(at, format!("Syntax error: {why}"));
+                self.report(at, format!("Syntax error: {reason}"));
                 Err(Stop)
             }
         }
     }
 
-    /// Expressions between commas, up to a closing bracket.
+    /// Parses comma-separated expressions up to a closing bracket.
     fn items(&mut self, close: &str) -> Parsed<Vec<NodeId>> {
         let mut items = Vec::new();
         if self.eat(close).is_some() {
@@ -275,7 +275,7 @@ impl<'s> Parser<'s> {
         }
         let Token { text, at, kind } = self.peek();
         if kind == Kind::End {
-            self.tell(at, format!("Syntax error: missing '{close}' at '{text}'"));
+            self.report(at, format!("Syntax error: missing '{close}' at '{text}'"));
             return Err(Stop);
         }
         self.unexpected(&format!("{{'{close}', ','}}"))

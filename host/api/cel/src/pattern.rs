@@ -1,24 +1,36 @@
-//! Regular expressions, which are Go's here.
+//! Regular expressions in Go's syntax.
 //!
-//! Go knows ASCII alone behind `\d`, `\w`, `\s` and `\b`, and takes a bracket inside of a class for itself.
+//! In Go, `\d`, `\w`, `\s` and `\b` match only ASCII, and a bracket inside a class is a literal.
 
 use regex::{Regex, RegexBuilder};
 
-/// Bytes that a compiled pattern may take.
-const MOST: usize = 1 << 20;
+/// Maximum size of a compiled pattern in bytes.
+const MAX_COMPILED_SIZE: usize = 1 << 20;
 
 /// A compiled pattern.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern(pub(crate) Regex);
 
+/// The reason a pattern cannot be compiled.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PatternError {
+    #[error("expression too large")]
+    TooLarge,
+    /// Holds the last line of the `regex` crate's message.
+    #[error("{0}")]
+    Syntax(String),
+}
+
 impl Pattern {
     /// # Errors
-    /// What is wrong with it.
-    pub(crate) fn new(pattern: &str) -> Result<Self, String> {
-        compile_pattern(pattern, MOST).map(Self).map_err(|e| match e {
-            regex::Error::CompiledTooBig(_) => "expression too large".to_owned(),
+    /// Fails if the pattern is invalid or too large.
+    pub(crate) fn new(pattern: &str) -> Result<Self, PatternError> {
+        compile_pattern(pattern, MAX_COMPILED_SIZE).map(Self).map_err(|e| match e {
+            regex::Error::CompiledTooBig(_) => PatternError::TooLarge,
             other => {
-                other.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
+                let message = other.to_string();
+                let last_line = message.lines().last().unwrap_or_default();
+                PatternError::Syntax(last_line.trim_start_matches("error: ").to_owned())
             }
         })
     }
@@ -77,7 +89,7 @@ fn translate(pattern: &str) -> String {
                 if characters.next_if_eq(&'^').is_some() {
                     out.push('^');
                 }
-                // Right behind the opening, the closing bracket is a character.
+                // A closing bracket directly after the opening one is a literal.
                 if characters.next_if_eq(&']').is_some() {
                     out.push_str("\\]");
                 }
@@ -113,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_mean_what_go_means() {
+    fn patterns_match_like_go() {
         check(r"^\d+$", "12", true);
         check(r"^\d+$", "\u{0661}", false);
         check(r"^[\w.-]{1,253}$", "a-b.c", true);
@@ -123,10 +135,10 @@ mod tests {
         check(r"\bfoo\b", "a foo b", true);
         check(r"(?i)^[\p{L}\p{N}]+$", "\u{c9}1", true);
         assert_eq!(
-            Pattern::new(&format!("(?si){}", r"\p{Any}".repeat(30))).unwrap_err(),
+            Pattern::new(&format!("(?si){}", r"\p{Any}".repeat(30))).unwrap_err().to_string(),
             "expression too large"
         );
         assert!(Pattern::new("(").is_err());
-        assert_eq!(Pattern::new("(a{1000}){1000}").unwrap_err(), "expression too large");
+        assert_eq!(Pattern::new("(a{1000}){1000}").unwrap_err().to_string(), "expression too large");
     }
 }

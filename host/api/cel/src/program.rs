@@ -1,4 +1,4 @@
-//! What expressions are checked against, and what is left of them to run.
+//! Compilation environments and compiled programs.
 
 use crate::ast::{Ast, NodeId};
 use crate::check::Checker;
@@ -12,36 +12,36 @@ use std::sync::Arc;
 /// A variable that expressions may use.
 #[derive(Clone, Debug)]
 pub struct Variable {
-    /// `self`, or one with a dot: `authorizer.requestResource`.
+    /// A name such as `self`, or a dotted name such as `authorizer.requestResource`.
     pub name: &'static str,
     /// Its type.
     pub decl: Decl,
 }
 
-/// The variables of some expressions.
+/// The environment in which expressions are compiled.
 #[derive(Clone, Debug, Default)]
 pub struct Env {
     pub(crate) variables: Arc<Vec<Variable>>,
-    /// `variables.x`; `None` where there is no `variables`.
+    /// The fields of `variables`, or `None` if `variables` is not available.
     pub(crate) composed: Option<Vec<(String, Type)>>,
     /// Whether expressions may write `Object{…}`, `Object.field{…}` and `JSONPatch{…}`.
     pub(crate) makes_objects: bool,
 }
 
 impl Env {
-    /// The variables that there are. An [`crate::Activation`] has their values in the same order.
+    /// Declares the variables. An [`crate::Activation`] takes their values in the same order.
     #[must_use]
     pub fn new(variables: Vec<Variable>) -> Self {
         Self { variables: Arc::new(variables), composed: None, makes_objects: false }
     }
 
-    /// Expressions may name what [`Self::compose`] adds.
+    /// Enables `variables`, whose fields [`Self::compose`] adds.
     #[must_use]
     pub fn composing(self) -> Self {
         Self { composed: Some(Vec::new()), ..self }
     }
 
-    /// Expressions may write `Object{…}`, `Object.field{…}` and `JSONPatch{…}`.
+    /// Enables the literals `Object{…}`, `Object.field{…}` and `JSONPatch{…}`.
     #[must_use]
     pub fn making_objects(self) -> Self {
         Self { makes_objects: true, ..self }
@@ -58,32 +58,32 @@ impl Env {
         self.composed.get_or_insert_default().push((name.to_owned(), of));
     }
 
-    /// Parses and checks an expression.
+    /// Parses and type-checks an expression.
     ///
     /// # Errors
-    /// All that is wrong with it.
+    /// Returns all issues found.
     pub fn compile(&self, source: &str) -> Result<Program, Issues> {
         let (ast, root) = parse(source).map_err(|issues| Issues::new(source, issues))?;
         Checker::new(self, ast).run(root).map_err(|issues| Issues::new(source, issues))
     }
 }
 
-/// An expression that was checked.
+/// A type-checked expression.
 #[derive(Debug)]
 pub struct Program {
     pub(crate) ast: Ast,
     pub(crate) root: NodeId,
-    /// By node.
+    /// Indexed by node.
     pub(crate) types: Vec<Type>,
-    /// By node, where its value is always the same.
-    pub(crate) fixed: Vec<Option<Value<'static>>>,
+    /// The precomputed values of constant nodes, indexed by node.
+    pub(crate) constants: Vec<Option<Value<'static>>>,
     pub(crate) variables: Arc<Vec<Variable>>,
-    /// By variable, whether it is used.
+    /// Whether each variable is used.
     pub(crate) used: Vec<bool>,
 }
 
 impl Program {
-    /// The type of its value.
+    /// Returns the type of the result.
     #[must_use]
     pub fn output(&self) -> &Type {
         self.types.get(self.root).unwrap_or(&Type::Error)
@@ -95,8 +95,8 @@ impl Program {
         self.variables.iter().zip(&self.used).any(|(variable, used)| *used && variable.name == name)
     }
 
-    pub(crate) fn fixed(&self, id: NodeId) -> Option<&Value<'static>> {
-        self.fixed.get(id).and_then(Option::as_ref)
+    pub(crate) fn constants(&self, id: NodeId) -> Option<&Value<'static>> {
+        self.constants.get(id).and_then(Option::as_ref)
     }
 
     pub(crate) fn variable(&self, at: usize) -> &str {

@@ -1,25 +1,25 @@
-//! Which types fit each other, and what parameters stand for.
+//! Type unification: decides whether types are compatible, and infers type parameters.
 
 use crate::types::Type;
 use std::sync::Arc;
 
-/// What is known of the parameters of one expression's types.
+/// The bindings of the type parameters of one expression.
 #[derive(Debug, Default)]
 pub(crate) struct Solver {
-    /// By parameter.
+    /// Indexed by parameter.
     known: Vec<Option<Type>>,
-    /// What was known before, so that a signature that does not fit leaves nothing behind.
+    /// Previous bindings, so that a failed overload match can be undone.
     trail: Vec<(usize, Option<Type>)>,
 }
 
 impl Solver {
-    /// A parameter of which nothing is known.
+    /// Returns a new, unbound parameter.
     pub(crate) fn fresh(&mut self) -> Type {
         self.known.push(None);
         Type::Param(self.known.len() - 1)
     }
 
-    /// So many of them; returns the first.
+    /// Creates `count` parameters and returns the index of the first.
     pub(crate) fn fresh_many(&mut self, count: usize) -> usize {
         let first = self.known.len();
         self.known.resize(first + count, None);
@@ -36,7 +36,7 @@ impl Solver {
         }
     }
 
-    /// The type with all that is known put in; `Dyn` for the rest where `is_final`.
+    /// Substitutes the bound parameters. If `is_final` is set, unbound ones become `Dyn`.
     pub(crate) fn resolve(&self, of: &Type, is_final: bool) -> Type {
         let inner = |inner: &Type| self.resolve(inner, is_final);
         match of {
@@ -53,7 +53,7 @@ impl Solver {
         }
     }
 
-    /// Whether all fit together. Where not, nothing was learned.
+    /// Returns whether all pairs unify. If not, no binding is changed.
     pub(crate) fn all_fit(&mut self, given: &[Type], wanted: &[Type]) -> bool {
         let mark = self.trail.len();
         let fit = given.len() == wanted.len() && given.iter().zip(wanted).all(|(a, b)| self.unify(a, b));
@@ -67,7 +67,7 @@ impl Solver {
         fit
     }
 
-    /// Whether a value of one type can stand where one of the other should.
+    /// Returns whether `given` is assignable to `wanted`.
     pub(crate) fn fits(&mut self, given: &Type, wanted: &Type) -> bool {
         self.all_fit(std::slice::from_ref(given), std::slice::from_ref(wanted))
     }
@@ -94,7 +94,7 @@ impl Solver {
         }
     }
 
-    /// A parameter stands for a type. One that does already keeps the more general.
+    /// Binds a parameter to a type. If it is already bound, it keeps the more general type.
     fn learn(&mut self, param: usize, of: &Type) -> bool {
         let of = self.resolve(of, false);
         if of == Type::Param(param) {

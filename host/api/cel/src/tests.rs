@@ -1,4 +1,4 @@
-//! Whole expressions: what they give, what is told of broken ones, what they cost.
+//! Tests of whole expressions: results, error messages and costs.
 
 use crate::{
     Activation, Authorizer, Check, Decision, Decl, Env, Failure, MAX_LEVELS, Program, Subject, Type, Value,
@@ -7,10 +7,10 @@ use crate::{
 use serde_json::{Value as Json, json};
 
 mod costs;
-mod faults;
+mod errors;
 mod libraries;
 
-/// `self` as a schema declares it, and `any` without one.
+/// Declares `self` with the schema, and `any` without one.
 fn env(schema: &Json) -> Env {
     let decl = Decl::of_schema(schema, "selfType", false).unwrap();
     let any = Decl::plain(Type::Dyn);
@@ -31,7 +31,7 @@ fn run(schema: &Json, data: &Json, source: &str) -> Result<Json, String> {
     value.and_then(|value| value.to_json()).map_err(|failure| failure.to_string())
 }
 
-/// Expressions without variables.
+/// Evaluates an expression that uses no variables.
 fn plain(source: &str) -> Result<Json, String> {
     run(&json!({"type": "object"}), &json!({}), source)
 }
@@ -45,8 +45,8 @@ fn is_true(sources: &[&str]) {
 
 #[track_caller]
 fn fails(cases: &[(&str, &str)]) {
-    for (source, why) in cases {
-        assert_eq!(plain(source), Err((*why).to_owned()), "{source}");
+    for (source, reason) in cases {
+        assert_eq!(plain(source), Err((*reason).to_owned()), "{source}");
     }
 }
 
@@ -75,7 +75,7 @@ fn numbers_do_not_wrap() {
 }
 
 #[test]
-fn a_side_that_decides_hides_the_failure_of_the_other() {
+fn a_decisive_operand_hides_an_error_in_the_other() {
     is_true(&[
         "1 / 0 > 0 || true",
         "!(1 / 0 > 0 && false)",
@@ -91,7 +91,7 @@ fn a_side_that_decides_hides_the_failure_of_the_other() {
 }
 
 #[test]
-fn macros_go_over_lists_and_maps() {
+fn macros_iterate_over_lists_and_maps() {
     is_true(&[
         "[1, 2, 3].map(x, x * 2) == [2, 4, 6]",
         "[1, 2, 3].map(x, x > 1, x * 2) == [4, 6]",
@@ -112,7 +112,7 @@ fn macros_go_over_lists_and_maps() {
 }
 
 #[test]
-fn optionals_carry_absence() {
+fn optionals_propagate_absence() {
     is_true(&[
         "optional.of(1).value() == 1 && !optional.none().hasValue()",
         "{'a': {'b': 1}}.?a.?b == optional.of(1) && !{'a': {'b': 1}}.?x.?b.hasValue()",
@@ -142,7 +142,7 @@ fn literals_are_read_with_their_escapes() {
 }
 
 #[test]
-fn moments_and_durations_are_computed() {
+fn timestamp_and_duration_arithmetic() {
     is_true(&[
         "timestamp('2024-02-29T12:30:00Z') + duration('24h') == timestamp('2024-03-01T12:30:00Z')",
         "timestamp('2024-02-29T12:30:00Z') - timestamp('2024-02-29T12:00:00Z') == duration('30m')",
@@ -162,7 +162,7 @@ fn moments_and_durations_are_computed() {
 }
 
 #[test]
-fn schemas_say_what_json_is() {
+fn schemas_determine_the_types_of_json() {
     let schema = json!({"type": "object", "properties": {
         "ratio": {"type": "number"},
         "data": {"type": "string", "format": "byte"},
@@ -255,16 +255,20 @@ fn the_host_authorizes() {
 }
 
 #[test]
-fn what_is_nested_too_deep_is_refused() {
-    let most = usize::from(MAX_LEVELS);
+fn excessive_nesting_is_rejected() {
+    let max_size = usize::from(MAX_LEVELS);
     for source in
         ["(".repeat(5000), "[".repeat(5000), vec!["1"; 5000].join(" + "), format!("any{}", ".a".repeat(5000))]
     {
-        let why = env(&json!({"type": "object"})).compile(&source).unwrap_err().to_string();
-        assert!(why.contains("recursion limit exceeded"), "{}", why.chars().take(200).collect::<String>());
+        let reason = env(&json!({"type": "object"})).compile(&source).unwrap_err().to_string();
+        assert!(
+            reason.contains("recursion limit exceeded"),
+            "{}",
+            reason.chars().take(200).collect::<String>()
+        );
     }
-    // What may be this deep can be run, too.
-    assert_eq!(plain(&vec!["1"; most].join(" + ")), Ok(json!(most)));
+    // An expression at the depth limit can also be evaluated.
+    assert_eq!(plain(&vec!["1"; max_size].join(" + ")), Ok(json!(max_size)));
     assert_eq!(plain(&vec!["true"; 5000].join(" && ")), Ok(json!(true)));
     let failure = Failure::TooExpensive.to_string();
     let endless = "[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]";

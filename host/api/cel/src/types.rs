@@ -5,30 +5,30 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// What is known of a value before there is one.
+/// The static type of an expression.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Type {
-    /// Anything: operations on it are checked when they happen.
+    /// Any value. Operations on it are checked at run time.
     Dyn,
-    /// Of what is wrong; it fits everywhere, so that one fault is told once.
+    /// The type of an invalid expression. It is compatible with every type, so that each error is reported once.
     Error,
     /// `null`
     Null,
     /// `true` and `false`
     Bool,
-    /// 64 bits with a sign.
+    /// A signed 64-bit integer.
     Int,
-    /// 64 bits without one.
+    /// An unsigned 64-bit integer.
     Uint,
     /// A float.
     Double,
-    /// Text.
+    /// A string.
     String,
     /// Bytes.
     Bytes,
-    /// A moment.
+    /// A timestamp.
     Timestamp,
-    /// A span of time.
+    /// A duration.
     Duration,
     /// A list of items of one type.
     List(Arc<Type>),
@@ -40,20 +40,20 @@ pub enum Type {
     Type(Arc<Type>),
     /// Named fields.
     Object(Arc<ObjectType>),
-    /// What only functions know: quantities, addresses, the authorizer.
+    /// A type that only library functions handle, such as quantities, IP addresses and the authorizer.
     Opaque(&'static str),
-    /// Any type, but the same one in all places of a signature.
+    /// A type parameter of a signature.
     Param(usize),
 }
 
 /// An object with declared fields.
 #[derive(Debug)]
 pub struct ObjectType {
-    /// As it is told in faults.
+    /// The name used in error messages.
     pub name: String,
-    /// By the identifiers of their names.
+    /// Keyed by escaped identifier.
     pub fields: BTreeMap<String, Decl>,
-    /// Whether it may have any other field.
+    /// Whether undeclared fields are allowed.
     pub is_open: bool,
 }
 
@@ -64,7 +64,7 @@ impl PartialEq for ObjectType {
 }
 
 impl ObjectType {
-    /// The declaration of a field. Fields that are named as words of the language are found by their plain names, too.
+    /// Returns the declaration of a field. A field whose name is a reserved word is also found by its unescaped name.
     #[must_use]
     pub fn field(&self, identifier: &str) -> Option<&Decl> {
         self.fields.get(identifier).or_else(|| {
@@ -93,14 +93,14 @@ impl Type {
         Self::Optional(Arc::new(inner))
     }
 
-    /// What `Object{…}` makes.
+    /// The type of `Object{…}`.
     #[must_use]
     pub fn made_object() -> Self {
         let (name, fields) = ("Object".to_owned(), BTreeMap::new());
         Self::Object(Arc::new(ObjectType { name, fields, is_open: true }))
     }
 
-    /// A step of a JSON patch that an expression makes.
+    /// The type of `JSONPatch{…}`.
     #[must_use]
     pub fn json_patch() -> Self {
         let text = || Decl::plain(Self::String);
@@ -115,7 +115,7 @@ impl Type {
         matches!(self, Self::Dyn | Self::Error)
     }
 
-    /// Whether each value counts 1 where sizes are estimated.
+    /// Returns whether values of this type have size 1 in cost estimates.
     pub(crate) fn is_scalar(&self) -> bool {
         match self {
             Self::Bool | Self::Int | Self::Uint | Self::Double | Self::Timestamp | Self::Duration => true,
@@ -147,7 +147,7 @@ impl Type {
         }
     }
 
-    /// The type of this name, as far as expressions may name it.
+    /// Returns the type with this name, if expressions can name it.
     pub(crate) fn named(name: &str) -> Option<Self> {
         let any = || Self::Dyn;
         let found = match name {
@@ -188,7 +188,8 @@ impl fmt::Display for Type {
     }
 }
 
-/// The types of a call as they are told: `(int, string)`, and `list(int).(string)` of a member function.
+/// Formats the argument types of a call for error messages: `(int, string)`, or `list(int).(string)` for a member
+/// function.
 pub(crate) fn signature(args: &[Type], is_member: bool) -> String {
     let (target, args) = match args.split_first() {
         Some((target, rest)) if is_member => (format!("{target}."), rest),

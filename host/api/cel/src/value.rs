@@ -3,7 +3,6 @@
 use crate::authorizer::Checks;
 use crate::declared::Decl;
 use crate::functions::format::Format;
-use crate::functions::net::Cidr;
 use crate::functions::semver::Version;
 use crate::functions::url::Url;
 use crate::types::Type;
@@ -16,26 +15,26 @@ use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// A value, or the view of one that lies elsewhere.
+/// A value, which may borrow from JSON.
 #[derive(Clone, Debug)]
 pub enum Value<'a> {
     /// `null`
     Null,
     /// `true` or `false`
     Bool(bool),
-    /// An integer with a sign.
+    /// A signed integer.
     Int(i64),
-    /// One without.
+    /// An unsigned integer.
     Uint(u64),
     /// A float.
     Double(f64),
-    /// Text.
+    /// A string.
     String(Text<'a>),
     /// Bytes.
     Bytes(Arc<[u8]>),
-    /// A moment.
+    /// A timestamp.
     Timestamp(Timestamp),
-    /// Nanoseconds.
+    /// A duration in nanoseconds.
     Duration(i64),
     /// A list.
     List(List<'a>),
@@ -45,9 +44,9 @@ pub enum Value<'a> {
     Optional(Option<Arc<Value<'a>>>),
     /// A type, by its name.
     Type(Arc<str>),
-    /// An object that an expression made.
+    /// An object built by an object literal.
     Built(Arc<Built<'a>>),
-    /// What only functions know.
+    /// A value that only library functions handle.
     Opaque(Arc<Opaque<'a>>),
 }
 
@@ -56,12 +55,12 @@ pub enum Value<'a> {
 pub struct Built<'a> {
     /// `Object.spec`
     pub name: Box<str>,
-    /// By the names of the fields, not by their identifiers.
+    /// Keyed by field name, not by escaped identifier.
     pub fields: BTreeMap<String, Value<'a>>,
 }
 
 impl Built<'_> {
-    /// Which part has another type than its place says: `Object.spec` belongs at `spec`.
+    /// Returns a message if a nested object's type name does not match its path: `Object.spec` belongs at `spec`.
     #[must_use]
     pub fn misnamed(&self) -> Option<String> {
         self.misnamed_at("Object")
@@ -78,7 +77,7 @@ impl Built<'_> {
     }
 }
 
-/// The same of whatever a field holds. Items of a list have the type of the list's place.
+/// Checks the type names in a field's value. The items of a list use the list's path.
 fn misnamed(value: &Value<'_>, place: &str) -> Option<String> {
     match value {
         Value::Built(built) => built.misnamed_at(place),
@@ -88,7 +87,7 @@ fn misnamed(value: &Value<'_>, place: &str) -> Option<String> {
     }
 }
 
-/// Values that expressions hand from function to function.
+/// Values that only library functions create and consume.
 #[derive(Clone, Debug)]
 pub enum Opaque<'a> {
     #[doc(hidden)]
@@ -96,7 +95,7 @@ pub enum Opaque<'a> {
     #[doc(hidden)]
     Ip(IpAddr),
     #[doc(hidden)]
-    Cidr(Cidr),
+    Cidr(ipnet::IpNet),
     #[doc(hidden)]
     Url(Url),
     #[doc(hidden)]
@@ -107,12 +106,12 @@ pub enum Opaque<'a> {
     Checks(Checks<'a>),
 }
 
-/// Text, borrowed where it can be.
+/// A string that is borrowed if possible.
 #[derive(Clone, Debug)]
 pub enum Text<'a> {
-    /// Part of something that outlives the evaluation.
+    /// Borrowed from data that outlives the evaluation.
     Borrowed(&'a str),
-    /// Made by it.
+    /// Created during the evaluation.
     Shared(Arc<str>),
 }
 
@@ -142,7 +141,7 @@ impl<'a> From<&'a str> for Text<'a> {
 /// A list.
 #[derive(Clone, Debug)]
 pub enum List<'a> {
-    /// As it was declared; `None` for types that follow from the values.
+    /// A view of JSON with its declaration. Without one, types are inferred from the values.
     Json(&'a [Json], Option<&'a Decl>),
     /// Made by an expression.
     Values(Arc<Vec<Value<'a>>>),
@@ -151,22 +150,22 @@ pub enum List<'a> {
 /// A map, or an object.
 #[derive(Clone, Debug)]
 pub enum Map<'a> {
-    /// As it was declared; `None` for types that follow from the values.
+    /// A view of JSON with its declaration. Without one, types are inferred from the values.
     Json(&'a serde_json::Map<String, Json>, Option<&'a Decl>),
     /// Made by an expression.
     Values(Arc<BTreeMap<Key, Value<'a>>>),
 }
 
-/// A key of a map. Numbers are the same key whatever their type.
+/// A map key. Equal numbers are the same key, regardless of their type.
 #[derive(Clone, Debug)]
 pub enum Key {
     /// A boolean.
     Bool(bool),
     /// An integer.
     Int(i64),
-    /// One without a sign.
+    /// An unsigned integer.
     Uint(u64),
-    /// Text.
+    /// A string.
     String(Arc<str>),
 }
 
@@ -180,7 +179,7 @@ impl Key {
         }
     }
 
-    /// `None` for values that are no keys.
+    /// Returns `None` for values that cannot be keys.
     pub(crate) fn of(value: &Value<'_>) -> Option<Self> {
         match value {
             Value::Bool(is) => Some(Self::Bool(*is)),
@@ -222,14 +221,14 @@ impl Ord for Key {
     }
 }
 
-/// A float as an integer, where it is one.
+/// Converts a float to an integer if it has no fraction.
 #[expect(clippy::cast_possible_truncation, reason = "the range is checked")]
 pub(crate) fn whole(number: f64) -> Option<i128> {
     (number.fract() == 0.0 && number.abs() < 1e30).then_some(number as i128)
 }
 
 impl<'a> Value<'a> {
-    /// Text that the value owns.
+    /// Creates an owned string value.
     pub(crate) fn text(text: impl Into<String>) -> Self {
         Self::String(Text::from(text.into()))
     }
@@ -280,7 +279,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// What `optional.ofNonZeroValue` takes for none.
+    /// Returns whether `optional.ofNonZeroValue` treats the value as absent.
     pub(crate) fn is_zero(&self) -> bool {
         match self {
             Self::Null => true,

@@ -1,18 +1,17 @@
-//! The door through which admission plugins are called.
+//! The interface through which the API server calls admission plugins.
 //!
-//! The pipeline of a write is: decode, default, prepare, **mutate**, validate, **validate by
-//! plugins**, store. The implementation runs its plugins in their order within each phase, and may
-//! gather the requests of several concurrent calls into one batch.
+//! A write goes through these steps: decode, default, prepare, **mutating admission**, validate, **validating
+//! admission**, store. The implementation runs the plugins of each phase in order, and may batch the requests of
+//! concurrent calls.
 //!
-//! Invariant: a request that some plugin denies, or that could not be asked about under a
-//! fail-closed policy, reaches the store never.
+//! Invariant: a request is never stored if a plugin denies it, or if a fail-closed plugin could not be called.
 
 use async_trait::async_trait;
 use orlop_apimachinery::{Gvk, Gvr, Object, Status, UserInfo};
 use serde_json::Value;
 use std::sync::Arc;
 
-/// What the request does. The words are those of `AdmissionReview`.
+/// The operation of a request, named as in `AdmissionReview`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
     /// POST, a PUT or an apply that creates.
@@ -26,7 +25,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// `CREATE`, `UPDATE`, `DELETE`, `CONNECT`
+    /// `CREATE`, `UPDATE`, `DELETE`, `CONNECT_TIMEOUT`
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -41,9 +40,9 @@ impl Operation {
 /// One request, as plugins see it.
 #[derive(Clone, Debug)]
 pub struct AdmissionRequest {
-    /// Unique per request; also names it in logs.
+    /// Unique per request; also identifies it in logs.
     pub uid: String,
-    /// What is done.
+    /// The operation.
     pub operation: Operation,
     /// The resource that the URL names.
     pub gvr: Gvr,
@@ -57,23 +56,23 @@ pub struct AdmissionRequest {
     pub name: String,
     /// The object as it would be stored; `None` for Delete. Mutating plugins change it in place.
     pub object: Option<Value>,
-    /// The object as it is stored; `None` for Create. Parsed by whoever needs more than metadata.
+    /// The stored object; `None` for Create. Plugins that need more than its metadata parse it themselves.
     pub old_object: Option<Arc<Object>>,
-    /// Who asks.
+    /// The authenticated user.
     pub user: UserInfo,
     /// `CreateOptions`, `UpdateOptions`, `PatchOptions` or `DeleteOptions`.
     pub options: Value,
-    /// Nothing will be stored, so plugins with effects beyond the object must not have them.
+    /// Whether this is a dry run, in which plugins must not have side effects.
     pub dry_run: bool,
 }
 
-/// What the plugins say about one request.
+/// The combined result of the plugins for one request.
 #[derive(Clone, Debug, Default)]
 pub struct Verdict {
-    /// `None` lets it pass; a `Status` (mostly 403 Forbidden) is sent to the client as it is.
+    /// `None` admits the request. A `Status`, usually 403 Forbidden, is sent to the client unchanged.
     pub denied: Option<Box<Status>>,
-    /// Whether `object` was changed (mutate only): defaults are applied again and the change is
-    /// ascribed to the request's field manager.
+    /// Whether the mutating phase changed `object`. If so, defaults are applied again, and the change is attributed to
+    /// the request's field manager.
     pub changed: bool,
     /// Sent as `Warning: 299` headers.
     pub warnings: Vec<String>,
@@ -82,41 +81,41 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Lets the request pass unchanged.
+    /// Admits the request unchanged.
     #[must_use]
     pub fn allow() -> Self {
         Self::default()
     }
 
-    /// Refuses the request.
+    /// Rejects the request.
     #[must_use]
     pub fn deny(status: Status) -> Self {
         Self { denied: Some(Box::new(status)), ..Self::default() }
     }
 }
 
-/// What allowing answers rest on besides the request.
+/// The state, other than the request itself, on which a decision to admit depends.
 pub trait Grounds: Send + Sync {
-    /// Whether nothing of it has changed, so that an equal request would get the same answer. Equal are requests that differ
-    /// in their user, their uid and the generated name of their object alone.
+    /// Returns whether that state is unchanged, so that an equivalent request would get the same verdict. Requests are
+    /// equivalent if they differ only in their user, their uid and the generated name of their object.
     fn hold(&self) -> bool;
 }
 
 /// The set of active admission plugins.
 #[async_trait]
 pub trait Admission: Send + Sync + 'static {
-    /// Whether any plugin wants to see such requests at all; others skip both phases. Must be
-    /// cheap: it is asked on every write.
+    /// Returns whether any plugin handles such requests. If none does, both phases are skipped. Must be cheap, because
+    /// it is called for every write.
     fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool;
 
-    /// What allowing answers about such requests rest on, as it is now; `None` where a plugin has to see each of them.
+    /// Returns the current state on which admitting such requests depends, or `None` if a plugin must see every
+    /// request.
     fn grounds(&self, _operation: Operation, _gvr: &Gvr, _subresource: &str) -> Option<Arc<dyn Grounds>> {
         None
     }
 
-    /// Runs the mutating phase. Plugins run in their order, each sees what the one before it left
-    /// in [`AdmissionRequest::object`]. Returns exactly one verdict per request, in order; a denied
-    /// request's object no longer matters.
+    /// Runs the mutating phase. Plugins run in order, and each sees [`AdmissionRequest::object`] as the previous one
+    /// left it. Returns exactly one verdict per request, in order. The object of a denied request is ignored.
     async fn mutate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict>;
 
     /// Runs the validating phase on the final objects. Returns exactly one verdict per request, in
@@ -124,7 +123,7 @@ pub trait Admission: Send + Sync + 'static {
     async fn validate(&self, requests: &[AdmissionRequest]) -> Vec<Verdict>;
 }
 
-/// No plugins: everything passes.
+/// An implementation without plugins, which admits everything.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoAdmission;
 

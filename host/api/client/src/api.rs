@@ -1,4 +1,4 @@
-//! The API as a trait.
+//! The [`ApiClient`] trait and its option types.
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -9,19 +9,20 @@ use std::sync::Arc;
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
-    /// The API server answered with a failure; `Status` says whether a retry can help.
+    /// The API server returned an error. The `Status` shows whether a retry can help.
     #[error(transparent)]
     Status(#[from] Status),
-    /// No answer: connection refused, reset or timed out. Retryable; a write may have happened.
+    /// No response arrived: the connection was refused, was reset or timed out. Retryable, but a write may have been
+    /// applied.
     #[error("the API server could not be reached: {message}")]
     Transport {
-        /// What the transport said.
+        /// The transport's error message.
         message: String,
     },
 }
 
 impl ApiError {
-    /// Whether the server answered with `reason`.
+    /// Returns whether the server responded with `reason`.
     #[must_use]
     pub fn is(&self, reason: Reason) -> bool {
         matches!(self, Self::Status(s) if s.is(reason))
@@ -93,8 +94,8 @@ pub struct WatchOptions {
     pub resource_version: Option<u64>,
     /// Watch-list: the current state as `Added`, then a bookmark with `initial_events_end`.
     pub send_initial_events: bool,
-    /// Dotted paths with commas between them: changes of nothing but other fields need not be told. Only Orlop's own server
-    /// takes the hint, and only over HTTPS.
+    /// A hint: comma-separated dotted paths of the fields of interest. The server may skip events that change only
+    /// other fields. Only Orlop's server uses the hint, and only over HTTPS.
     pub changed: &'static str,
 }
 
@@ -112,24 +113,24 @@ pub struct WriteOptions {
 /// Options of delete.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
-    /// `None` takes the object's own default.
+    /// `None` uses the object's default.
     pub grace_period_seconds: Option<i64>,
-    /// Fails with Conflict where the uid differs; empty for no precondition.
+    /// Precondition: the request fails with Conflict if the uid differs. Empty for no precondition.
     pub uid: String,
-    /// Fails with Conflict where the resourceVersion differs.
+    /// Precondition: the request fails with Conflict if the resourceVersion differs.
     pub resource_version: Option<u64>,
-    /// `None` takes the type's default (Background).
+    /// `None` uses the type's default (Background).
     pub propagation: Option<Propagation>,
 }
 
 /// `propagationPolicy`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagation {
-    /// Dependents go after the owner.
+    /// Dependents are deleted after the owner.
     Background,
-    /// Dependents go before the owner.
+    /// Dependents are deleted before the owner.
     Foreground,
-    /// Dependents stay.
+    /// Dependents are kept.
     Orphan,
 }
 
@@ -158,11 +159,11 @@ pub struct ObjectList {
 /// One event of a watch, in revision order.
 #[derive(Clone, Debug)]
 pub enum WatchEvent {
-    /// The object appeared (or began to match the selectors).
+    /// The object was created, or started to match the selectors.
     Added(Arc<Object>),
     /// The object changed.
     Modified(Arc<Object>),
-    /// The object went (or ceased to match the selectors); its last state.
+    /// The object was deleted, or stopped matching the selectors. Holds its last state.
     Deleted(Arc<Object>),
     /// Nothing happened up to `resource_version`.
     Bookmark {
@@ -184,26 +185,28 @@ pub struct ApiResource {
     pub namespaced: bool,
     /// `get`, `list`, …
     pub verbs: Vec<String>,
-    /// Whether it is served in the version that the group prefers. The same objects may be served in others, too.
+    /// Whether this is the group's preferred version. The same objects may also be served in other versions.
     pub preferred: bool,
-    /// Whether another server is known to answer for it. That may be away for long, and keeps its objects when it is.
+    /// Whether an aggregated API server is known to serve it. Such a server may be unavailable for a long time without
+    /// losing its objects.
     pub aggregated: bool,
 }
 
-/// A running watch. An `Err` item ends it; `Expired` asks for a new list.
+/// A running watch. An `Err` item ends it. After `Expired`, the caller must list again.
 pub type WatchStream = BoxStream<'static, Result<WatchEvent, ApiError>>;
 
-/// The API. All methods are cancel-safe in the sense of HTTP: a cancelled write may have happened.
+/// A client of the Kubernetes API. All methods are cancel-safe as HTTP is: a cancelled write may have been applied.
 #[async_trait]
 pub trait ApiClient: Send + Sync + 'static {
-    /// Whether informers should begin with a watch-list: the objects come one by one, and not in one large answer.
+    /// Returns whether informers should start with a watch-list, which streams the objects instead of returning one
+    /// large response.
     fn prefers_watch_list(&self) -> bool {
         false
     }
 
-    /// Discovery: all resources that are served now, custom ones included, without their subresources.
+    /// Returns all currently served resources from discovery, including custom resources but not subresources.
     async fn resources(&self) -> Result<Vec<ApiResource>, ApiError> {
-        Err(Status::failure(Reason::NotFound, "this client knows no discovery").into())
+        Err(Status::failure(Reason::NotFound, "this client does not support discovery").into())
     }
 
     /// Linearizable read of one object (or its `scale` or other readable subresource).
@@ -229,8 +232,8 @@ pub trait ApiClient: Send + Sync + 'static {
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError>;
 
-    /// POST of a `Binding`: puts the pod `at` on a node, as long as it is the one of this uid. A method of its own because a
-    /// scheduler does this for every pod.
+    /// POST of a `Binding`: assigns the pod `at` to a node if the pod still has this uid. This is a separate method
+    /// because the scheduler calls it for every pod.
     async fn bind(&self, at: ResourceRef<'_>, uid: &str, node: &str) -> Result<(), ApiError> {
         let body = serde_json::json!({
             "apiVersion": "v1", "kind": "Binding",
@@ -241,7 +244,7 @@ pub trait ApiClient: Send + Sync + 'static {
         self.create(at.subresource("binding"), body, &WriteOptions::default()).await.map(drop)
     }
 
-    /// PUT: replaces; optimistic where the body has a resourceVersion.
+    /// PUT: replaces the object, with optimistic concurrency if the body has a resourceVersion.
     async fn update(
         &self,
         at: ResourceRef<'_>,
@@ -258,6 +261,6 @@ pub trait ApiClient: Send + Sync + 'static {
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError>;
 
-    /// DELETE; `Ok` where the object is gone or its deletion has begun.
+    /// DELETE. Returns `Ok` once the object is deleted or its deletion has started.
     async fn delete(&self, at: ResourceRef<'_>, options: &DeleteOptions) -> Result<(), ApiError>;
 }

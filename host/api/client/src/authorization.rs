@@ -1,20 +1,20 @@
-//! May he? The question, the answer, and the trait of those who decide.
+//! Authorization: request attributes, decisions and the [`Authorizer`] trait.
 
 use async_trait::async_trait;
 use orlop_apimachinery::UserInfo;
 use serde_json::Value;
 
-/// What is asked for.
+/// The attributes of the request being authorized.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Attributes<'a> {
-    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`; for other
-    /// paths the lower-case method.
+    /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete` or `deletecollection`. For non-resource requests,
+    /// the lower-case HTTP method.
     pub verb: &'a str,
     /// API group of the resource.
     pub group: &'a str,
     /// Version of the resource.
     pub version: &'a str,
-    /// Plural; empty for other paths.
+    /// The plural resource name; empty for non-resource requests.
     pub resource: &'a str,
     /// Empty for the object itself.
     pub subresource: &'a str,
@@ -22,7 +22,7 @@ pub struct Attributes<'a> {
     pub namespace: &'a str,
     /// Empty for collections.
     pub name: &'a str,
-    /// Path of a request that is not for a resource; else empty.
+    /// The path of a non-resource request; otherwise empty.
     pub path: &'a str,
 }
 
@@ -37,28 +37,28 @@ impl Attributes<'_> {
         }
     }
 
-    /// Whether nothing can change.
+    /// Returns whether the verb is read-only.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
         matches!(self.verb, "get" | "list" | "watch" | "head" | "options")
     }
 }
 
-/// An answer. The text says why, for logs and reviews; it may be empty.
+/// An authorization decision. The string is the reason, for logs and access reviews, and may be empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// He may.
+    /// The request is allowed.
     Allow(String),
-    /// He may not, whatever others say.
+    /// The request is denied, regardless of other authorizers.
     Deny(String),
-    /// Nothing speaks for it; ends as a refusal.
+    /// No rule allows the request. It is denied unless another authorizer allows it.
     NoOpinion(String),
 }
 
-/// Decides who may do what.
+/// Decides whether a user may make a request.
 #[async_trait]
 pub trait Authorizer: Send + Sync + 'static {
-    /// The decision. Must be quick: it is asked for every request.
+    /// Returns the decision. Must be fast, because it is called for every request.
     async fn authorize(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision;
 
     /// What `user` may do in `namespace`: `resourceRules` and `nonResourceRules` of a

@@ -1,14 +1,14 @@
-//! Records Kubernetes Events as client-go's recorder does: equal ones are counted, similar ones combined, and
-//! one object cannot flood the API.
+//! Records Kubernetes Events like client-go's recorder: identical events are counted, similar ones are combined, and
+//! each object is rate-limited.
 //!
-//! Recording never delays anybody: what happened goes through a bounded queue, and is dropped when it is full.
-//! An Event that the API refuses is given up; where the API cannot be reached, all wait for it.
+//! Recording never blocks. Events go through a bounded queue and are dropped when it is full. An Event that the API
+//! server rejects is dropped. While the API server is unreachable, all events wait.
 //!
-//! What happens once to each of very many objects goes through [`EventRecorder::record_once`]: it is neither compared
-//! nor remembered, and follows at a pace that leaves the API to others.
+//! Use [`EventRecorder::record_once`] for events that happen once to each of very many objects. They bypass
+//! correlation, and are throttled so that they do not crowd out other requests.
 
 mod correlator;
-mod pace;
+mod throttle;
 
 use crate::api::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use crate::write::Reference;
@@ -18,24 +18,24 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::Gvr;
-use pace::Pace;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use throttle::Throttle;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
-/// Tries of one Event while the API cannot be reached, and the longest pause between two.
-const TRIES: u32 = 12;
+/// Maximum number of attempts per Event while the API server is unreachable, and the longest pause between two.
+const MAX_ATTEMPTS: u32 = 12;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
-/// Longest message, in bytes.
-const LONGEST: usize = 1024;
-/// Time between two complaints of one kind.
-const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
+/// Maximum message length in bytes.
+const MAX_MESSAGE_LENGTH: usize = 1024;
+/// Minimum interval between two log warnings of the same kind.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Something that happened to an object.
 #[derive(Clone, Debug, Default)]
@@ -50,15 +50,15 @@ pub struct Occurrence {
     pub reason: String,
     /// What was done, such as `Binding`; may be empty.
     pub action: String,
-    /// For a reader.
+    /// A human-readable description.
     pub message: String,
-    /// When.
+    /// The time of the occurrence.
     pub at: Timestamp,
-    /// Who says so where it is not the recorder's [`EventSource::component`], such as a profile of the scheduler.
+    /// The reporting component if it differs from [`EventSource::component`], such as a scheduler profile.
     pub component: String,
 }
 
-/// Who records.
+/// The component that records events.
 #[derive(Clone, Debug, Default)]
 pub struct EventSource {
     /// Such as `kubelet`.
@@ -67,14 +67,14 @@ pub struct EventSource {
     pub host: String,
 }
 
-/// How a recorder works; the default is client-go's way.
+/// Options of a recorder. The defaults match client-go.
 #[derive(Clone, Copy, Debug)]
 pub struct RecorderOptions {
-    /// What may wait to be written, of each kind; more is dropped.
+    /// The capacity of each queue. Further events are dropped.
     pub waiting: usize,
-    /// Writes under way.
+    /// Maximum number of concurrent writes.
     pub concurrent: usize,
-    /// Time between two writes of a count that goes up, after the second one.
+    /// Minimum interval between updates of an Event's count, after the second write.
     pub count_every: SignedDuration,
 }
 
@@ -84,7 +84,7 @@ impl Default for RecorderOptions {
     }
 }
 
-/// Takes what happened; cheap to clone.
+/// Queues events for writing. Cheap to clone.
 #[derive(Clone)]
 pub struct EventRecorder {
     queue: mpsc::Sender<Occurrence>,
@@ -93,8 +93,8 @@ pub struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// A recorder, and the future that writes what it takes; it ends when all recorders are gone. Dropping it
-    /// earlier loses what waits.
+    /// Returns a recorder and the future that writes its events. The future ends when all clones of the recorder are
+    /// dropped. Dropping the future earlier loses the queued events.
     pub fn new(
         client: Arc<dyn ApiClient>,
         source: EventSource,
@@ -102,7 +102,7 @@ impl EventRecorder {
         Self::with_options(client, source, RecorderOptions::default())
     }
 
-    /// The same, working in another way.
+    /// Like [`Self::new`], with custom options.
     pub fn with_options(
         client: Arc<dyn ApiClient>,
         source: EventSource,
@@ -115,21 +115,21 @@ impl EventRecorder {
             client,
             source,
             lost: lost.clone(),
-            dropped: Complaint::default(),
-            failed: Complaint::default(),
+            dropped: WarningLimiter::default(),
+            failed: WarningLimiter::default(),
         };
         (Self { queue, once, lost }, writer.run(inbox, inbox_of_once, options))
     }
 
-    /// Records what happened; drops it where too much waits.
+    /// Queues an event, or drops it if the queue is full.
     pub fn record(&self, occurrence: Occurrence) {
         if self.queue.try_send(occurrence).is_err() {
             self.lost.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Records what happens to its object only once. It waits behind everything else, and is dropped without a word where
-    /// too much waits; then it is not even made.
+    /// Queues an event that happens only once to its object, at the lowest priority. If the queue is full, the event is
+    /// dropped silently and `occurrence` is not called.
     pub fn record_once(&self, occurrence: impl FnOnce() -> Occurrence) {
         if let Ok(place) = self.once.try_reserve() {
             place.send(occurrence());
@@ -137,14 +137,14 @@ impl EventRecorder {
     }
 }
 
-/// When something was last complained about.
+/// Rate-limits a log warning by remembering when it was last logged.
 #[derive(Default)]
-struct Complaint(Mutex<Option<Instant>>);
+struct WarningLimiter(Mutex<Option<Instant>>);
 
-impl Complaint {
+impl WarningLimiter {
     fn is_due(&self) -> bool {
         let mut last = self.0.lock();
-        let due = last.is_none_or(|at| at.elapsed() >= COMPLAIN_EVERY);
+        let due = last.is_none_or(|at| at.elapsed() >= WARN_INTERVAL);
         if due {
             *last = Some(Instant::now());
         }
@@ -155,10 +155,10 @@ impl Complaint {
 struct Writer {
     client: Arc<dyn ApiClient>,
     source: EventSource,
-    /// What found no room, and nobody was told of yet.
+    /// The number of dropped events that have not been logged yet.
     lost: Arc<AtomicU64>,
-    dropped: Complaint,
-    failed: Complaint,
+    dropped: WarningLimiter,
+    failed: WarningLimiter,
 }
 
 impl Writer {
@@ -169,7 +169,7 @@ impl Writer {
         options: RecorderOptions,
     ) {
         let mut correlator = Correlator::new(options.count_every);
-        let mut pace = Pace::new();
+        let mut throttle = Throttle::new();
         let mut writes = FuturesUnordered::new();
         loop {
             let is_free = writes.len() < options.concurrent;
@@ -178,12 +178,12 @@ impl Writer {
                 Some(()) = writes.next() => continue,
                 occurrence = inbox.recv(), if is_free => {
                     let Some(occurrence) = occurrence else { break };
-                    self.tell_of_lost();
+                    self.log_dropped();
                     let Some(entry) = correlator.take(&occurrence) else { continue };
                     (occurrence, entry)
                 }
-                Some(occurrence) = async { pace.ready().await; once.recv().await }, if is_free => {
-                    pace.step();
+                Some(occurrence) = async { throttle.ready().await; once.recv().await }, if is_free => {
+                    throttle.step();
                     let entry = Entry::first(&occurrence);
                     (occurrence, entry)
                 }
@@ -193,16 +193,16 @@ impl Writer {
         while writes.next().await.is_some() {}
     }
 
-    fn tell_of_lost(&self) {
+    fn log_dropped(&self) {
         if self.lost.load(Ordering::Relaxed) > 0 && self.dropped.is_due() {
             let events = self.lost.swap(0, Ordering::Relaxed);
             let source = &self.source.component;
-            tracing::warn!(source, events, "too many events at once, some were dropped");
+            tracing::warn!(source, events, "the event queue is full, some events were dropped");
         }
     }
 
     async fn write(&self, occurrence: Occurrence, entry: Entry) {
-        for attempt in 0..TRIES {
+        for attempt in 0..MAX_ATTEMPTS {
             let error = match self.send(&occurrence, &entry).await {
                 Ok(()) => return,
                 Err(error) => error,
@@ -210,15 +210,15 @@ impl Writer {
             let (reason, source) = (&occurrence.reason, &self.source.component);
             match &error {
                 ApiError::Transport { .. } => {
-                    tracing::debug!(source, reason, %error, "an event waits for the API");
+                    tracing::debug!(source, reason, %error, "cannot reach the API server to write an event, retrying");
                     let pause = Duration::from_millis(250 << attempt).min(MAX_PAUSE);
                     tokio::time::sleep(pause).await;
                 }
-                // Its namespace is ending or gone; so is whoever would read it.
+                // The namespace is terminating or deleted, so nobody would read the event.
                 error if error.is_not_found() || error.is(orlop_apimachinery::Reason::Forbidden) => return,
-                // Said once in a while: the next ones are likely to fail for the same reason.
+                // Log only occasionally, because the next events will probably fail for the same reason.
                 error if self.failed.is_due() => {
-                    tracing::warn!(source, reason, %error, "an event was refused");
+                    tracing::warn!(source, reason, %error, "the API server rejected an event");
                     return;
                 }
                 _ => return,
@@ -234,7 +234,7 @@ impl Writer {
             let patch = json!({"count": entry.count, "message": message, "lastTimestamp": seconds(o.at)});
             let at = ResourceRef::new(&EVENTS, namespace, &entry.name);
             match self.client.patch(at, PatchType::Merge, Bytes::from(patch.to_string()), &options).await {
-                // It has expired, or was never written; it begins anew with what is known of it.
+                // The Event has expired or was never written. Create it again with the current count.
                 Err(error) if error.is_not_found() => {}
                 result => return result.map(drop),
             }
@@ -242,7 +242,7 @@ impl Writer {
         let body = self.body(o, entry, namespace, &message);
         let at = ResourceRef::new(&EVENTS, namespace, "");
         match self.client.create(at, Bytes::from(body.to_string()), &options).await {
-            // An earlier try got through, although its answer did not.
+            // An earlier attempt succeeded, but its response was lost.
             Err(error) if error.is(orlop_apimachinery::Reason::AlreadyExists) => Ok(()),
             result => result.map(drop),
         }
@@ -279,13 +279,13 @@ fn seconds(at: Timestamp) -> String {
     at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// A text that is too long loses its end, and says so.
+/// Truncates a long message and marks the truncation.
 fn cut(text: &str) -> String {
     const MARK: &str = " ...";
-    if text.len() <= LONGEST {
+    if text.len() <= MAX_MESSAGE_LENGTH {
         return text.to_owned();
     }
-    let mut end = LONGEST - MARK.len();
+    let mut end = MAX_MESSAGE_LENGTH - MARK.len();
     while !text.is_char_boundary(end) {
         end -= 1;
     }
@@ -297,9 +297,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_messages_lose_their_end() {
+    fn long_messages_are_truncated() {
         assert_eq!(cut("short"), "short");
         let long = cut(&"ä".repeat(900));
-        assert!(long.len() <= LONGEST && long.ends_with("ä ..."), "{long}");
+        assert!(long.len() <= MAX_MESSAGE_LENGTH && long.ends_with("ä ..."), "{long}");
     }
 }

@@ -1,10 +1,11 @@
-//! The API over HTTPS, from one of several servers.
+//! An API client over HTTPS, with failover between several servers.
 //!
-//! Requests and watches share one HTTP/2 connection to one server. Where that server goes, becomes silent or gives no good
-//! answers, the next request goes to another one; reads are tried again by themselves, and so are writes that certainly
-//! reached nobody. A write that may have happened is an [`ApiError::Transport`](crate::ApiError::Transport).
+//! Requests and watches share one HTTP/2 connection to one server. If that server disconnects, stops responding or
+//! keeps failing, the next request goes to another one. Reads are retried automatically, and so are writes that
+//! certainly did not reach a server. A write that may have been applied fails with
+//! [`ApiError::Transport`](crate::ApiError::Transport).
 //!
-//! Nothing here is particular to our own server: it speaks to Kubernetes' API server in the same way.
+//! The client works the same way with kube-apiserver.
 //!
 //! ```no_run
 //! use orlop_client::https::{HttpsClient, HttpsConfig};
@@ -15,7 +16,7 @@
 //! # async fn example(tls: std::sync::Arc<rustls::ClientConfig>) -> Result<(), Box<dyn std::error::Error>> {
 //! let servers = vec!["https://10.0.0.1:6443".parse()?, "https://10.0.0.2:6443".parse()?];
 //! let client = HttpsClient::new(HttpsConfig::new(servers, tls, "orlop-agent/0.1"))?;
-//! // Keeps the list of servers current; the agent writes it down for its next start.
+//! // Keeps the list of servers current. The agent saves it for its next start.
 //! let follow = client.follow_masters(|masters| println!("{masters:?}"), CancellationToken::new());
 //! let nodes = client.list(&Gvr::new("", "v1", "nodes"), &ListOptions::default()).await?;
 //! # let _ = (follow, nodes);
@@ -64,40 +65,42 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long a watch lasts, in seconds, as upstream: its end costs nothing, and spreads clients over the servers.
-const WATCH: std::ops::Range<u64> = 300..600;
-/// A server that does not end a watch in time is not waited for.
+/// The range of watch timeouts in seconds, as upstream. Restarting a watch is cheap and spreads clients over the
+/// servers.
+const WATCH_TIMEOUT: std::ops::Range<u64> = 300..600;
+/// How long to wait for a server to end a watch after its timeout.
 const GRACE: Duration = Duration::from_secs(30);
 
 /// Settings of an [`HttpsClient`].
 #[derive(Clone, Debug)]
 pub struct HttpsConfig {
-    /// Where to begin. They stay the last resort when the cluster has named its masters.
+    /// The initial servers. They remain as a fallback after the client has discovered the cluster's masters.
     pub servers: Vec<ServerAddress>,
-    /// Whom to trust and what to show. Certificates that its resolver and its verifier exchange count from the next
-    /// connection on, which comes within 40 minutes; see [`HttpsClient::set_tls`].
+    /// The trust roots and the client certificate. If its resolver or verifier switches certificates, they take effect
+    /// with the next connection, which is opened within 40 minutes. See [`HttpsClient::set_tls`].
     pub tls: Arc<ClientConfig>,
-    /// What the certificates of all servers name, where it is not the host of their address.
+    /// The name to verify in every server's certificate, if it differs from the host in the address.
     pub server_name: Option<ServerName<'static>>,
-    /// A bearer token, for who has no certificate.
+    /// A bearer token, for clients without a certificate.
     pub token: Option<TokenSource>,
     /// `program/version`
     pub user_agent: String,
-    /// What else each request says.
+    /// Additional headers for every request.
     pub headers: HeaderMap,
-    /// How long a request is tried again.
-    pub patience: Duration,
-    /// How long a server may take to begin an answer, and to go on with it.
+    /// How long a request is retried.
+    pub retry_timeout: Duration,
+    /// How long to wait for a response to start, and for each further part of its body.
     pub deadline: Duration,
-    /// Where connections run.
+    /// Tracks the tasks of the connections.
     pub tracker: TaskTracker,
-    /// Ends connections with all that is on them. Cancel it when nobody needs the API any more, which may be later than the
-    /// end of other parts.
+    /// Closes all connections and their requests. Cancel it only when no component needs the API any more, which may be
+    /// after other components have stopped.
     pub cancel: CancellationToken,
 }
 
 impl HttpsConfig {
-    /// The usual patience (10 s) and deadline (30 s), with a tracker and a token of its own.
+    /// Returns the default settings: a retry timeout of 10 s, a deadline of 30 s, and a new tracker and cancellation
+    /// token.
     #[must_use]
     pub fn new(servers: Vec<ServerAddress>, tls: Arc<ClientConfig>, user_agent: &str) -> Self {
         Self {
@@ -107,7 +110,7 @@ impl HttpsConfig {
             token: None,
             user_agent: user_agent.to_owned(),
             headers: HeaderMap::new(),
-            patience: Duration::from_secs(10),
+            retry_timeout: Duration::from_secs(10),
             deadline: Duration::from_secs(30),
             tracker: TaskTracker::new(),
             cancel: CancellationToken::new(),
@@ -115,16 +118,16 @@ impl HttpsConfig {
     }
 }
 
-/// Why settings make no client. Whoever wrote them must correct them.
+/// The settings are invalid, and the caller must correct them.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// There is no server.
+    /// The list of servers is empty.
     #[error("a client needs the address of at least one API server")]
     NoServers,
-    /// The user agent cannot stand in a header.
-    #[error("{text:?} cannot be a user agent")]
+    /// The user agent is not a valid header value.
+    #[error("invalid user agent {text:?}")]
     UserAgent {
-        /// What it was to be.
+        /// The rejected value.
         text: String,
     },
 }
@@ -151,7 +154,7 @@ struct Shared {
     token: Option<TokenSource>,
     user_agent: HeaderValue,
     headers: HeaderMap,
-    patience: Duration,
+    retry_timeout: Duration,
     deadline: Duration,
 }
 
@@ -160,7 +163,7 @@ struct Shared {
 pub struct HttpsClient(Arc<Shared>);
 
 impl HttpsClient {
-    /// A client. It connects when it is asked for something.
+    /// Creates a client. It connects on the first request.
     ///
     /// # Errors
     /// [`ConfigError`]
@@ -181,20 +184,20 @@ impl HttpsClient {
             token: config.token,
             user_agent,
             headers: config.headers,
-            patience: config.patience,
+            retry_timeout: config.retry_timeout,
             deadline: config.deadline,
         })))
     }
 
-    /// Uses other TLS settings, or the same ones after their certificates were exchanged, from the next request on. Watches
-    /// go on as they are.
+    /// Uses these TLS settings from the next request on. Also call it after the certificates in the current settings
+    /// have changed. Running watches are not affected.
     pub fn set_tls(&self, tls: &ClientConfig) {
         if let Some(pool) = self.0.backend.pool() {
             pool.set_tls(tls);
         }
     }
 
-    /// Asks for a path that is no resource; the answer as it came.
+    /// Requests a non-resource path and returns the response body unchanged.
     ///
     /// # Errors
     /// [`ApiError`]
@@ -210,12 +213,12 @@ impl HttpsClient {
         body: Bytes,
     ) -> Result<Arc<Object>, ApiError> {
         let request = Request { method, target: target.as_str(), accept: JSON, content_type, body };
-        let answer = self.0.whole(&request).await?;
-        objects::object(&answer).map(Arc::new).map_err(|e| objects::nonsense("an object", &e))
+        let response = self.0.whole(&request).await?;
+        objects::object(&response).map(Arc::new).map_err(|e| objects::invalid_response("an object", &e))
     }
 }
 
-/// Gives the object the name that the caller addressed, where it has none.
+/// Sets the object's name from the request path if the body has none.
 fn named(body: Bytes, name: &str) -> Bytes {
     if name.is_empty() {
         return body;
@@ -231,7 +234,7 @@ fn named(body: Bytes, name: &str) -> Bytes {
             }
             _ => body,
         },
-        // What it is, the server says better.
+        // Leave it to the server to report what is wrong with the body.
         _ => body,
     }
 }
@@ -248,8 +251,8 @@ impl ApiClient for HttpsClient {
 
     async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError> {
         let target = Target::object(&at)?;
-        let answer = self.0.whole(&Request::get(target.as_str())).await?;
-        objects::object(&answer).map(Arc::new).map_err(|e| objects::nonsense("an object", &e))
+        let response = self.0.whole(&Request::get(target.as_str())).await?;
+        objects::object(&response).map(Arc::new).map_err(|e| objects::invalid_response("an object", &e))
     }
 
     async fn query(&self, at: ResourceRef<'_>, parameters: &[(&str, &str)]) -> Result<Bytes, ApiError> {
@@ -265,7 +268,7 @@ impl ApiClient for HttpsClient {
     }
 
     async fn watch(&self, gvr: &Gvr, options: &WatchOptions) -> Result<WatchStream, ApiError> {
-        let lifetime = Duration::from_secs(rand::random_range(WATCH));
+        let lifetime = Duration::from_secs(rand::random_range(WATCH_TIMEOUT));
         let target = Target::collection(gvr, &options.namespace).watching(options, lifetime);
         let opened = self.0.open(&Request::get(target.as_str())).await?;
         Ok(watch::events(opened, lifetime + GRACE))

@@ -1,10 +1,10 @@
 //! A local, indexed cache of one resource, kept current by list and watch.
 //!
-//! The cache holds the `Arc<Object>`s that the client hands out: in process they are the very
-//! ones of the API server's watch cache, so an informer costs its maps and nothing else.
+//! The cache holds the `Arc<Object>`s that the client returns. In the API server's process these are shared with its
+//! watch cache, so an informer costs only its maps.
 //!
-//! Handlers run on the informer's task, in revision order, after the cache was updated. They must
-//! be quick (put a key on a queue, apply a delta to a table) and never block.
+//! Handlers run on the informer's task, in revision order, after the cache has been updated. They must be fast (enqueue
+//! a key, apply a delta to a table) and must never block.
 
 mod reflector;
 mod services;
@@ -32,9 +32,9 @@ pub type Handler = Box<dyn Fn(&Delta) + Send + Sync>;
 /// One change. `old` and `new` are never both `None`.
 #[derive(Clone, Debug)]
 pub struct Delta {
-    /// State before; `None` where the object is new.
+    /// The previous state; `None` if the object is new.
     pub old: Option<Arc<Object>>,
-    /// State after; `None` where the object is gone.
+    /// The new state; `None` if the object was deleted.
     pub new: Option<Arc<Object>>,
 }
 
@@ -87,9 +87,9 @@ impl Informer {
         Self { client, gvr, options, index_fns: Vec::new(), handlers: Vec::new(), changed: "" }
     }
 
-    /// Only these fields of the cached objects have to be current; see [`crate::WatchOptions::changed`].
+    /// Declares that only these fields of the cached objects must be current. See [`crate::WatchOptions::changed`].
     #[must_use]
-    pub const fn minding(mut self, paths: &'static str) -> Self {
+    pub const fn with_fields_of_interest(mut self, paths: &'static str) -> Self {
         self.changed = paths;
         self
     }
@@ -179,7 +179,7 @@ impl Writer {
             self.change(key, None);
         }
         for object in items {
-            // A large cluster takes seconds, in which Leases are to be renewed on the same threads.
+            // This takes seconds in a large cluster, and the same threads must keep renewing Leases.
             tokio::task::coop::consume_budget().await;
             let key = key_of(&object);
             let known = self.cache.state.read().objects.get(&key).map(|o| o.meta().resource_version);
@@ -219,7 +219,7 @@ impl Cache {
         self.state.read().objects.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -231,22 +231,21 @@ impl Cache {
         *self.revision.borrow()
     }
 
-    /// Counts what has changed in the cache: while it stays the same, so does every object.
+    /// Returns a counter of changes. While it stays the same, no cached object has changed.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.state.read().changes
     }
 
-    /// Waits for the first list. Cancel-safe. Returns `false` where the informer ended first.
+    /// Waits for the first list. Cancel-safe. Returns `false` if the informer stopped first.
     pub async fn synced(&self) -> bool {
         self.reached(1).await
     }
 
-    /// Waits until the cache has seen `revision`. Cancel-safe. Returns `false` where the informer
-    /// ended first.
+    /// Waits until the cache has seen `revision`. Cancel-safe. Returns `false` if the informer stopped first.
     ///
-    /// A revision at which another resource was written is reached only by a bookmark: wait only
-    /// for revisions of this resource's own objects.
+    /// Wait only for revisions of this resource's own objects. The cache reaches a revision of another resource only
+    /// through a bookmark.
     pub async fn reached(&self, revision: u64) -> bool {
         let mut seen = self.revision.clone();
         seen.wait_for(|r| *r >= revision).await.is_ok()
@@ -265,11 +264,11 @@ mod tests {
     use orlop_apimachinery::ObjectMeta;
 
     #[tokio::test]
-    async fn others_have_their_turns_while_a_long_list_is_taken_in() {
-        let (told, revision) = watch::channel(0);
+    async fn a_long_list_yields_to_other_tasks() {
+        let (on_change, revision) = watch::channel(0);
         let state = State { objects: HashMap::new(), indexes: Vec::new(), resource_version: 0, changes: 0 };
         let cache = Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::default(), revision };
-        let writer = Writer { cache: cache.clone(), handlers: Vec::new(), revision: told };
+        let writer = Writer { cache: cache.clone(), handlers: Vec::new(), revision: on_change };
         let meta = |at: u32| ObjectMeta { name: at.to_string().into(), ..ObjectMeta::default() };
         let objects = (0..5_000).map(|at| Arc::new(Object::from_parts("{}".into(), meta(at)))).collect();
         let taking = tokio::spawn(async move { writer.replace(objects, 7).await });

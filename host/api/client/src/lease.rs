@@ -1,13 +1,12 @@
 //! Leader election on `coordination.k8s.io/v1` Leases.
 //!
-//! One of several processes holds the Lease and renews it; the others watch it and take it over
-//! when it was not renewed for its duration, as measured by their own clocks from when they saw
-//! the last renewal. Fields and times are those of client-go's `leaderelection`.
+//! One process holds and renews the Lease. The others take it over if it has not been renewed for its duration,
+//! measured on their own clocks from when they saw the last renewal. Fields and timings match client-go's
+//! `leaderelection`.
 //!
-//! Invariant: a process believes itself to be leader for at most [`LeaderConfig::renew_deadline`]
-//! after the start of its last successful renewal, which is shorter than the time after which
-//! another may take over. Work done as leader carries a [`Fence`] and asks [`Leader::holds`]
-//! before each write.
+//! Invariant: a process considers itself the leader for at most [`LeaderConfig::renew_deadline`] after the start of its
+//! last successful renewal. That is shorter than the time after which another process may take over. Work done as the
+//! leader carries a [`Fence`] and checks [`Leader::holds`] before each write.
 
 use crate::api::{ApiClient, ApiError, ResourceRef, WriteOptions};
 use bytes::Bytes;
@@ -20,18 +19,18 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Where Leases live.
+/// The Lease resource.
 pub static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
-/// Which Lease, as whom, and how patiently.
+/// The Lease, identity and timings of an election.
 #[derive(Clone, Debug)]
 pub struct LeaderConfig {
     /// Namespace of the Lease.
     pub namespace: String,
     /// Name of the Lease.
     pub name: String,
-    /// `spec.holderIdentity`: different for any two processes that may run at the same time. A
-    /// process that comes back with the identity it had leads again without waiting.
+    /// `spec.holderIdentity`. It must differ between any two processes that may run at the same time. A process that
+    /// restarts with the same identity regains leadership without waiting.
     pub identity: String,
     /// How long the others wait after a renewal before they take over.
     pub lease_duration: Duration,
@@ -39,7 +38,7 @@ pub struct LeaderConfig {
     pub renew_deadline: Duration,
     /// Time between two attempts.
     pub retry_period: Duration,
-    /// Give the Lease back on shutdown, so that another leads at once.
+    /// Whether to release the Lease on shutdown, so that another process takes over immediately.
     pub release_on_cancel: bool,
 }
 
@@ -59,7 +58,7 @@ impl LeaderConfig {
     }
 }
 
-/// Names one term of one leader; a later term compares greater.
+/// Identifies one leadership term. A later term compares greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fence {
     /// `spec.leaseTransitions` of the term.
@@ -68,7 +67,7 @@ pub struct Fence {
     pub resource_version: u64,
 }
 
-/// Who leads, as far as this process knows.
+/// The current leader, as far as this process knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Leadership {
     /// Another process, or nobody yet (empty).
@@ -94,7 +93,7 @@ impl Leader {
         self.leadership.clone()
     }
 
-    /// The current term, where this process leads.
+    /// Returns the current term if this process is the leader.
     #[must_use]
     pub fn fence(&self) -> Option<Fence> {
         match *self.leadership.borrow() {
@@ -103,7 +102,7 @@ impl Leader {
         }
     }
 
-    /// Whether the term of `fence` still runs: what was decided in it may be written.
+    /// Returns whether the term of `fence` is still current, so that decisions made in it may be written.
     #[must_use]
     pub fn holds(&self, fence: Fence) -> bool {
         self.fence() == Some(fence)
@@ -156,7 +155,7 @@ impl LeaderElector {
         }
     }
 
-    /// Waits for leadership, keeps it, returns when it is lost.
+    /// Acquires leadership, renews it, and returns when it is lost.
     async fn campaign(&mut self) {
         loop {
             match self.attempt(self.config.renew_deadline).await {
@@ -178,7 +177,7 @@ impl LeaderElector {
                 Ok(true) => continue,
                 Ok(false) => break,
                 Err(error) => {
-                    tracing::warn!(name = %self.config.name, %error, "the leader lease was not renewed, retrying");
+                    tracing::warn!(name = %self.config.name, %error, "could not renew the leader lease, retrying");
                 }
             }
             if Instant::now() >= until {
@@ -202,11 +201,11 @@ impl LeaderElector {
         });
     }
 
-    /// One attempt to take or renew the Lease; whether this process leads.
+    /// Makes one attempt to acquire or renew the Lease. Returns whether this process is the leader.
     async fn attempt(&mut self, within: Duration) -> Result<bool, ApiError> {
         let began = Instant::now();
         let Ok(outcome) = tokio::time::timeout(within, self.acquire_or_renew()).await else {
-            return Err(ApiError::Transport { message: "no answer in time".into() });
+            return Err(ApiError::Transport { message: "the request timed out".into() });
         };
         let Some(object) = outcome? else {
             self.step_down();
@@ -228,7 +227,7 @@ impl LeaderElector {
 
     async fn acquire_or_renew(&mut self) -> Result<Option<Arc<Object>>, ApiError> {
         let leading = matches!(*self.leadership.borrow(), Leadership::Leading(_));
-        // The leader renews what it wrote itself without reading it again.
+        // The leader renews the Lease that it last wrote without reading it again.
         if leading && let Some((known, _)) = self.observed.clone() {
             match self.write(&known).await {
                 Ok(object) => return Ok(Some(self.observe(object))),
@@ -315,9 +314,9 @@ impl LeaderElector {
         match tokio::time::timeout(self.config.retry_period, write).await {
             Ok(Ok(_)) => tracing::info!(name = %self.config.name, "released the leader lease"),
             Ok(Err(error)) => {
-                tracing::warn!(name = %self.config.name, %error, "the leader lease was not released")
+                tracing::warn!(name = %self.config.name, %error, "could not release the leader lease")
             }
-            Err(_) => tracing::warn!(name = %self.config.name, "the leader lease was not released in time"),
+            Err(_) => tracing::warn!(name = %self.config.name, "timed out releasing the leader lease"),
         }
     }
 }
@@ -330,7 +329,7 @@ fn encode(value: &Value) -> Bytes {
     Bytes::from(value.to_string())
 }
 
-/// Now as `meta/v1.MicroTime`.
+/// Returns the current time as `meta/v1.MicroTime`.
 #[must_use]
 pub fn micro_time() -> String {
     format!("{:.6}", jiff::Timestamp::now())

@@ -1,8 +1,7 @@
-//! How every part but the apiserver reaches the API.
+//! The client through which all other components use the API server.
 //!
-//! [`ApiClient`] is the one door: in process it is the apiserver's loopback, which shares
-//! `Arc<Object>` with the watch cache; elsewhere it speaks HTTPS. [`Informer`] keeps a local
-//! cache of one resource on top of it.
+//! [`ApiClient`] is the only interface. In the API server's process it is a loopback client that shares `Arc<Object>`s
+//! with the watch cache; elsewhere it uses HTTPS. [`Informer`] builds a local cache of one resource on top of it.
 #![forbid(unsafe_code)]
 
 pub mod admission;

@@ -1,29 +1,29 @@
-//! What plugins say and do at the moment: their logs, and recordings of their calls.
+//! Live streams from plugins: their logs, and recordings of their calls.
 //!
-//! The API server knows no plugin; whoever runs them answers.
+//! The API server knows nothing about plugins, so the component that runs them implements this trait.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use orlop_apimachinery::Status;
 use std::collections::BTreeMap;
 
-/// Whoever runs the plugins. The plugin is that of a `Plugin` object, which exists; the parameters are those of the
-/// query, each with its first value. A stream ends when it is dropped.
+/// Streams data from running plugins. The plugin name is that of an existing `Plugin` object. The parameters are the
+/// query parameters, each with its first value. A stream ends when it is dropped.
 pub trait PluginStreams: Send + Sync + 'static {
-    /// What the plugin logs.
+    /// Streams the plugin's log.
     ///
     /// # Errors
-    /// What the client gets.
+    /// Returns the `Status` to send to the client.
     fn log(
         &self,
         plugin: &str,
         parameters: &BTreeMap<String, String>,
     ) -> Result<BoxStream<'static, Bytes>, Status>;
 
-    /// The plugin's calls, with all that it is shown.
+    /// Streams the plugin's calls with all their input.
     ///
     /// # Errors
-    /// What the client gets.
+    /// Returns the `Status` to send to the client.
     fn record(
         &self,
         plugin: &str,

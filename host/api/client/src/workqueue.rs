@@ -1,19 +1,19 @@
 //! A queue of keys with client-go's semantics.
 //!
-//! - A key is in the queue at most once; adding it again while it waits changes nothing.
-//! - A key is handed to one worker at a time. Added while it is being worked on, it comes again
-//!   after [`WorkQueue::done`].
-//! - [`WorkQueue::add_rate_limited`] waits by the number of failures of the key (5 ms, doubled
-//!   each time, at most 1000 s), and by a bucket over all keys (10 per second, burst of 100).
+//! - A key is queued at most once. Adding a queued key has no effect.
+//! - Only one worker processes a key at a time. A key that is added while it is being processed is
+//!   queued again after [`WorkQueue::done`].
+//! - [`WorkQueue::add_rate_limited`] applies exponential backoff per key (5 ms to 1000 s) and a
+//!   token bucket over all keys (10 per second, burst of 100).
 //!
-//! Source of the numbers: `k8s.io/client-go/util/workqueue`, `DefaultTypedControllerRateLimiter`.
+//! Source of the constants: `k8s.io/client-go/util/workqueue`, `DefaultTypedControllerRateLimiter`.
 //!
-//! Nothing runs in the background: delayed keys become ready inside [`WorkQueue::get`], which
-//! sleeps until the first of them is due. An idle queue costs nothing.
+//! There is no background task. Delayed keys become ready inside [`WorkQueue::get`], which sleeps until the first one
+//! is due, so an idle queue costs nothing.
 
-mod measures;
+mod metrics;
 
-use measures::Measures;
+use metrics::QueueMetrics;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
@@ -23,7 +23,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// How failures are slowed down.
+/// The rate limits for retries.
 #[derive(Clone, Copy, Debug)]
 pub struct RateLimits {
     /// Delay after the first failure of a key.
@@ -32,7 +32,7 @@ pub struct RateLimits {
     pub max: Duration,
     /// Retries per second over all keys.
     pub per_second: f64,
-    /// Retries that may come at once.
+    /// The burst size of the token bucket.
     pub burst: f64,
 }
 
@@ -60,7 +60,7 @@ impl<K> Clone for WorkQueue<K> {
 
 struct Shared<K> {
     state: Mutex<State<K>>,
-    /// Wakes one waiter of `get`: something became ready, or the first delay changed.
+    /// Wakes one waiter of `get` when a key becomes ready or the earliest due time changes.
     wake: Notify,
 }
 
@@ -68,11 +68,11 @@ struct State<K> {
     limits: RateLimits,
     /// Ready keys that no worker holds, in order. A subset of `dirty`.
     queue: VecDeque<K>,
-    /// Keys that must be worked on, and since when.
+    /// Keys that need processing, with the time at which they were added.
     dirty: HashMap<K, Instant>,
-    /// Keys that a worker holds, and since when.
+    /// Keys being processed, with their start time.
     processing: HashMap<K, Instant>,
-    /// Delayed keys by due time; stale where `due` says otherwise.
+    /// Delayed keys by due time. An entry is stale if `due` disagrees with it.
     heap: BinaryHeap<Reverse<(Instant, u64)>>,
     delayed: HashMap<u64, K>,
     due: HashMap<K, (Instant, u64)>,
@@ -81,7 +81,7 @@ struct State<K> {
     tokens: f64,
     refilled: Instant,
     closed: bool,
-    measures: Option<Measures>,
+    metrics: Option<QueueMetrics>,
 }
 
 impl<K: Clone + Eq + Hash> Default for WorkQueue<K> {
@@ -107,24 +107,24 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
             tokens: limits.burst,
             refilled: Instant::now(),
             closed: false,
-            measures: None,
+            metrics: None,
         };
         Self { shared: Arc::new(Shared { state: Mutex::new(state), wake: Notify::new() }) }
     }
 
-    /// An empty queue that metrics know by this name.
+    /// Creates an empty queue that reports metrics under this name.
     #[must_use]
     pub fn named(name: &str) -> Self
     where
         K: Send + 'static,
     {
         let queue = Self::default();
-        queue.shared.state.lock().measures = Some(Measures::new(name));
+        queue.shared.state.lock().metrics = Some(QueueMetrics::new(name));
         let shared = Arc::downgrade(&queue.shared);
         orlop_telemetry::metrics::before_reading(move || {
             let Some(shared) = shared.upgrade() else { return false };
             let state = shared.state.lock();
-            state.measures.as_ref().inspect(|m| m.show(state.queue.len(), state.processing.values()));
+            state.metrics.as_ref().inspect(|m| m.show(state.queue.len(), state.processing.values()));
             true
         });
         queue
@@ -138,7 +138,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         }
     }
 
-    /// Adds a key when `delay` has passed. Of several delays of one key the earliest counts.
+    /// Adds a key after `delay`. If the key is already delayed, the earlier time wins.
     pub fn add_after(&self, key: K, delay: Duration) {
         if delay.is_zero() {
             return self.add(key);
@@ -149,15 +149,14 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         }
     }
 
-    /// Adds a key after the delay that its failures so far ask for, and counts one more.
-    /// Returns the delay.
+    /// Adds a key after its current backoff, and counts another failure. Returns the delay.
     pub fn add_rate_limited(&self, key: K) -> Duration {
         let delay = self.shared.state.lock().penalty(&key);
         self.add_after(key, delay);
         delay
     }
 
-    /// Forgets the failures of a key, because it succeeded or is given up.
+    /// Resets a key's backoff, after it has succeeded or been abandoned.
     pub fn forget(&self, key: &K) {
         self.shared.state.lock().failures.remove(key);
     }
@@ -168,19 +167,19 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         self.shared.state.lock().failures.get(key).copied().unwrap_or(0)
     }
 
-    /// Takes the next key, waiting for one; `None` after [`WorkQueue::shut_down`].
-    /// Call [`WorkQueue::done`] when it is worked off. Cancel-safe.
+    /// Waits for the next key. Returns `None` after [`WorkQueue::shut_down`]. Call [`WorkQueue::done`] after processing
+    /// the key. Cancel-safe.
     pub async fn get(&self) -> Option<K> {
         self.get_batch(1).await.and_then(|mut keys| keys.pop())
     }
 
-    /// Takes all keys that are ready, at most `max`, waiting for the first; `None` after
-    /// [`WorkQueue::shut_down`]. Each needs its [`WorkQueue::done`]. Cancel-safe.
+    /// Waits for a key, then takes up to `max` ready keys. Returns `None` after [`WorkQueue::shut_down`]. Call
+    /// [`WorkQueue::done`] for each key. Cancel-safe.
     pub async fn get_batch(&self, max: usize) -> Option<Vec<K>> {
         loop {
             let next = {
                 let mut state = self.shared.state.lock();
-                let next = state.ripen(Instant::now());
+                let next = state.promote_due(Instant::now());
                 if !state.queue.is_empty() {
                     let keys: Vec<K> = (0..max.max(1)).map_while(|_| state.take()).collect();
                     let more = !state.queue.is_empty();
@@ -192,7 +191,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
                 }
                 if state.closed {
                     drop(state);
-                    // The next waiter must learn of it, too.
+                    // Pass the wake-up on to the next waiter.
                     self.shared.wake.notify_one();
                     return None;
                 }
@@ -208,12 +207,12 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         }
     }
 
-    /// Ends the work on a key; it becomes ready at once where it was added meanwhile.
+    /// Marks a key as processed. If it was added again in the meantime, it becomes ready immediately.
     pub fn done(&self, key: &K) {
         let ready = {
             let mut state = self.shared.state.lock();
-            if let (Some(since), Some(measures)) = (state.processing.remove(key), &state.measures) {
-                measures.worked.observe(since.elapsed().as_secs_f64());
+            if let (Some(since), Some(metrics)) = (state.processing.remove(key), &state.metrics) {
+                metrics.worked.observe(since.elapsed().as_secs_f64());
             }
             if state.dirty.contains_key(key) && !state.closed {
                 state.queue.push_back(key.clone());
@@ -246,7 +245,7 @@ impl<K: Clone + Eq + Hash> WorkQueue<K> {
         state.queue.is_empty() && state.processing.is_empty() && state.due.is_empty()
     }
 
-    /// Takes no more keys and ends [`WorkQueue::get`] once the ready ones are taken.
+    /// Stops accepting keys. [`WorkQueue::get`] returns `None` once the ready keys have been taken.
     pub fn shut_down(&self) {
         self.shared.state.lock().closed = true;
         self.shared.wake.notify_one();
@@ -260,7 +259,7 @@ impl<K: Clone + Eq + Hash> State<K> {
             return false;
         }
         self.dirty.insert(key.clone(), Instant::now());
-        self.measures.as_ref().inspect(|measures| measures.adds.inc());
+        self.metrics.as_ref().inspect(|metrics| metrics.adds.inc());
         if self.processing.contains_key(&key) {
             return false;
         }
@@ -283,8 +282,8 @@ impl<K: Clone + Eq + Hash> State<K> {
         first
     }
 
-    /// Moves what is due to the queue; the due time of the next.
-    fn ripen(&mut self, now: Instant) -> Option<Instant> {
+    /// Moves the due keys to the queue and returns the next due time.
+    fn promote_due(&mut self, now: Instant) -> Option<Instant> {
         while let Some(Reverse((at, serial))) = self.heap.peek().copied() {
             let stale = !self.delayed.contains_key(&serial);
             if at > now && !stale {
@@ -302,15 +301,15 @@ impl<K: Clone + Eq + Hash> State<K> {
     fn take(&mut self) -> Option<K> {
         let key = self.queue.pop_front()?;
         let now = Instant::now();
-        if let (Some(since), Some(measures)) = (self.dirty.remove(&key), &self.measures) {
-            measures.waited.observe((now - since).as_secs_f64());
+        if let (Some(since), Some(metrics)) = (self.dirty.remove(&key), &self.metrics) {
+            metrics.waited.observe((now - since).as_secs_f64());
         }
         self.processing.insert(key.clone(), now);
         Some(key)
     }
 
     fn penalty(&mut self, key: &K) -> Duration {
-        self.measures.as_ref().inspect(|measures| measures.retries.inc());
+        self.metrics.as_ref().inspect(|metrics| metrics.retries.inc());
         let failures = self.failures.entry(key.clone()).or_insert(0);
         let factor = 1u32.checked_shl((*failures).min(31)).unwrap_or(u32::MAX);
         *failures = failures.saturating_add(1);
@@ -333,7 +332,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_key_waits_once_and_is_held_by_one_worker() {
+    async fn a_key_is_queued_once_and_held_by_one_worker() {
         let queue = WorkQueue::default();
         queue.add("a");
         queue.add("a");
@@ -349,7 +348,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn delays_ripen_in_order_and_the_earliest_counts() {
+    async fn delays_expire_in_order_and_the_earliest_wins() {
         let queue = WorkQueue::default();
         let start = Instant::now();
         queue.add_after("late", Duration::from_secs(60));

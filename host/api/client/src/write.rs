@@ -1,4 +1,5 @@
-//! Writes that plugins ask for, as documented in `wit/controller/controller.wit`: their format in JSON, and how each is done.
+//! The writes that plugins request, as documented in `wit/controller/controller.wit`: their JSON format and their
+//! execution.
 
 use crate::api::{ApiClient, ApiError, DeleteOptions, PatchType, Propagation, ResourceRef, WriteOptions};
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Write {
-    /// What is done.
+    /// The operation.
     pub op: Op,
     /// `v1` or `apps/v1`; not needed for events.
     #[serde(default)]
@@ -22,7 +23,7 @@ pub struct Write {
     /// Empty for cluster-scoped objects.
     #[serde(default)]
     pub namespace: String,
-    /// Empty in creations, whose body names the object.
+    /// Empty for a create, whose body names the object.
     #[serde(default)]
     pub name: String,
     /// `status`, `finalize` …; empty for the object.
@@ -31,28 +32,28 @@ pub struct Write {
     /// Object or patch.
     #[serde(default)]
     pub body: Value,
-    /// Creations: so many objects of the same body, which has `generateName`.
+    /// For a create: the number of objects to create from the body, which must use `generateName`.
     #[serde(default)]
     pub count: Option<usize>,
-    /// Patches and deletions: refused where the object's uid differs.
+    /// For a patch or delete: a precondition on the object's uid.
     #[serde(default)]
     pub uid: String,
-    /// Patches and deletions: refused where the object's resourceVersion differs.
+    /// For a patch or delete: a precondition on the object's resourceVersion.
     #[serde(default)]
     pub resource_version: String,
-    /// Patches: the body is a JSON patch, not a merge patch.
+    /// For a patch: whether the body is a JSON patch rather than a merge patch.
     #[serde(default)]
     pub json_patch: bool,
-    /// Deletions.
+    /// For a delete: the grace period.
     #[serde(default)]
     pub grace_period_seconds: Option<i64>,
-    /// Deletions: `Background`, `Foreground` or `Orphan`.
+    /// For a delete: `Background`, `Foreground` or `Orphan`.
     #[serde(default)]
     pub propagation: String,
-    /// Neighbours that are parallel form a group, applied with a slow start.
+    /// Adjacent parallel writes form a batch, which is executed with a slow start.
     #[serde(default)]
     pub parallel: bool,
-    /// Reasons of failures that do not end the plan, such as `NotFound`.
+    /// Error reasons that do not abort the plan, such as `NotFound`.
     #[serde(default)]
     pub ignore: Vec<String>,
     /// Recorded after success; for `op: event`, the event.
@@ -102,7 +103,7 @@ impl Write {
         Gvr::from_api_version(&self.api_version, &self.resource)
     }
 
-    /// Whether the plugin does not mind the failure, by its reason or one of its causes.
+    /// Returns whether the plugin ignores this error, by its reason or by one of its causes.
     #[must_use]
     pub fn ignores(&self, error: &ApiError) -> bool {
         let ApiError::Status(status) = error else { return false };
@@ -140,11 +141,11 @@ impl Write {
         patch
     }
 
-    /// Does one creation, update, patch or deletion once, whatever `count` says; what was written, where there
-    /// is something. Events and deletions of collections are not done here.
+    /// Performs one create, update, patch or delete, ignoring `count`, and returns the written object if there is one.
+    /// Events and collection deletes are not handled here.
     ///
     /// # Errors
-    /// What the API server says.
+    /// Returns the API server's error.
     pub async fn perform(
         &self,
         client: &dyn ApiClient,
@@ -171,10 +172,11 @@ impl Write {
                 client.patch(at, PatchType::Merge, patch, &options).await.map(Some)
             }
             Op::Delete => client.delete(at, &self.deletion()).await.map(|()| None),
-            Op::DeleteCollection | Op::Event => {
-                Err(Status::bad_request(format!("a plugin's write of op {:?} is not possible here", self.op))
-                    .into())
-            }
+            Op::DeleteCollection | Op::Event => Err(Status::bad_request(format!(
+                "the plugin write operation {:?} is not supported here",
+                self.op
+            ))
+            .into()),
         }
     }
 }
@@ -188,9 +190,10 @@ pub struct Event {
     pub kind: String,
     /// Such as `SuccessfulCreate`.
     pub reason: String,
-    /// For a reader; `{name}` becomes the name of the written object, `{error}` the failure.
+    /// A human-readable message. `{name}` is replaced with the name of the written object, and `{error}` with the
+    /// error.
     pub message: String,
-    /// The object that it is about; without one, the key's own.
+    /// The involved object. Defaults to the object of the key being reconciled.
     pub about: Option<Reference>,
 }
 

@@ -1,4 +1,4 @@
-//! Events as they reach the API.
+//! Tests of the Events that the recorder writes to the API.
 
 use jiff::Timestamp;
 use orlop_apimachinery::{Gvr, Status};
@@ -32,7 +32,7 @@ fn happened(message: &str) -> Occurrence {
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeated_news_are_counted_and_refused_ones_given_up() {
+async fn repeated_events_are_counted_and_rejected_ones_dropped() {
     let api = MemoryApi::new();
     let source = EventSource { component: "kubelet".into(), host: "node-a".into() };
     let (recorder, write) = EventRecorder::new(api.client(), source);

@@ -1,4 +1,4 @@
-//! Elections over an API in memory, in paused time.
+//! Tests of leader election against an in-memory API, with paused time.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use orlop_client::lease::LEASES;
@@ -83,11 +83,11 @@ async fn a_leader_that_cannot_renew_gives_up_before_another_takes_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_same_identity_comes_back_at_once() {
+async fn the_same_identity_regains_leadership_immediately() {
     let (api, tasks) = (MemoryApi::new(), TaskTracker::new());
     let one = join(&api, "one", &tasks);
     leads(&one).await;
-    // As after kill -9: nothing is released.
+    // As after `kill -9`, the Lease is not released.
     api.intercept(|call| match call.verb {
         Verb::Update => Err(ApiError::Transport { message: "killed".into() }),
         _ => Ok(()),

@@ -1,5 +1,5 @@
-//! Server-side apply: merge what a manager wants, take away what it wanted before and wants no
-//! more, and refuse where another manager's field would change.
+//! Server-side apply: merges a manager's configuration, removes the fields that the manager no longer applies, and
+//! rejects changes to fields that other managers own.
 
 use crate::gvk::{Gvr, split_api_version};
 use crate::managed_fields::field_set::{FieldSet, PathElement, render};
@@ -12,14 +12,14 @@ use crate::schema::{SchemaSet, TypeId};
 use crate::status::{Cause, Details, Reason, Status};
 use serde_json::{Map, Value};
 
-/// Conflicts that one response lists.
+/// Maximum number of conflicts in one response.
 const MAX_CONFLICTS: usize = 1000;
-/// Owns the fields of an object that has no managers when it is first applied.
+/// The manager that owns the existing fields when an object without managers is first applied.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
-/// Bytes that the annotations of an object may have together.
+/// Maximum total size of an object's annotations.
 const MAX_ANNOTATION_BYTES: usize = 256 << 10;
 
-/// A field that the manager wants to change and another owns.
+/// A field that the applying manager would change but another manager owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conflict {
     /// `"kubectl" using apps/v1`
@@ -28,22 +28,22 @@ pub struct Conflict {
     pub path: String,
 }
 
-/// Why an apply is refused.
+/// The reason an apply request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// Other managers own fields with other values. Answered 409; `force` takes them over.
+    /// Other managers own some of the fields, with different values. Returned as 409; `force` takes ownership.
     #[error("{}", message(.0))]
     Conflicts(Vec<Conflict>),
-    /// The configuration may not be applied at all. Answered 400.
+    /// The configuration is invalid. Returned as 400.
     #[error("{0}")]
     BadRequest(String),
-    /// The stored entries cannot be read. Answered 500.
+    /// The stored `managedFields` cannot be decoded. Returned as 500.
     #[error("the stored managed fields cannot be read")]
     Stored(#[source] ManagedFieldsError),
 }
 
 impl ApplyError {
-    /// As the client sees it; `gvr` and `name` are of the object.
+    /// Converts the error to the `Status` for the client. `gvr` and `name` identify the object.
     #[must_use]
     pub fn to_status(&self, gvr: &Gvr, name: &str) -> Status {
         match self {
@@ -98,15 +98,15 @@ fn describe(entry: &Entry) -> String {
     text
 }
 
-/// Applies `config` on `live` (`None` where the object does not exist yet) and returns the new
-/// object with its `managedFields`, before defaulting. `config` must have the types of the schema.
-/// Its nulls and empty lists are owned and merged like other values, so the result must be normalized. Where nothing
-/// changes, the result equals `live`.
+/// Applies `config` to `live` (`None` if the object does not exist yet) and returns the new object with its
+/// `managedFields`, before defaulting.
 ///
-/// `reset` are fields that this endpoint does not let its callers own.
+/// `config` must match the schema's types. Its nulls and empty lists are owned and merged like other values, so the
+/// caller must normalize the result. If nothing changes, the result equals `live`. `reset` holds the fields that
+/// callers of this endpoint cannot own.
 ///
 /// # Errors
-/// [`ApplyError`]
+/// Returns [`ApplyError`] for conflicts, an invalid configuration or undecodable `managedFields`.
 pub fn apply(
     set: &SchemaSet,
     id: TypeId,
@@ -152,7 +152,7 @@ pub fn apply(
     };
     let comparison = compare(set, id, &old, &object).without(&STRIPPED, reset);
     let changed = comparison.modified.union(&comparison.added);
-    // What kubectl applied on the client's side before, it may go on changing.
+    // kubectl may take over the fields that it previously set with client-side apply.
     let allowed = if force || writer.manager != "kubectl" {
         FieldSet::default()
     } else {
@@ -189,29 +189,29 @@ pub fn apply(
     Ok(object)
 }
 
-/// The refusal of a configuration that its type has no place for, as upstream says it. `faults` are such as
-/// `.spec.foo: field not declared in schema`.
+/// Builds upstream's error for a configuration that does not match its schema. An example of `errors` is `.spec.foo:
+/// field not declared in schema`.
 #[must_use]
-pub fn untypable(config: &Value, faults: &[String]) -> ApplyError {
+pub fn untypable(config: &Value, errors: &[String]) -> ApplyError {
     let text = |path: &str| config.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let (group, version) = split_api_version(text("/apiVersion"));
     let separator = if group.is_empty() { "" } else { "/" };
-    let faults = match faults {
+    let errors = match errors {
         [one] => one.clone(),
         several => format!("errors:\n  {}", several.join("\n  ")),
     };
     ApplyError::BadRequest(format!(
-        "failed to create typed patch object ({}/{}; {group}{separator}{version}, Kind={}): {faults}",
+        "failed to create typed patch object ({}/{}; {group}{separator}{version}, Kind={}): {errors}",
         text("/metadata/namespace"),
         text("/metadata/name"),
         text("/kind")
     ))
 }
 
-/// Where `kubectl apply` without `--server-side` keeps what it applied.
+/// The annotation in which client-side `kubectl apply` stores the configuration.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The fields that a client-side apply set and that still are as it set them.
+/// Returns the fields that client-side apply set and that have not changed since.
 fn client_side_applied(set: &SchemaSet, id: TypeId, live: &Value) -> FieldSet {
     let annotation =
         live.get("metadata").and_then(|m| m.get("annotations")).and_then(|a| a.get(LAST_APPLIED));
@@ -224,8 +224,8 @@ fn client_side_applied(set: &SchemaSet, id: TypeId, live: &Value) -> FieldSet {
         .difference(&difference.removed)
 }
 
-/// Where the annotation of client-side apply exists, it follows what kubectl applies now. The text is the one that
-/// kubectl would write, or `kubectl diff` would report it.
+/// Updates the last-applied annotation, if present, to the new configuration. The text must be exactly what kubectl
+/// would write, or `kubectl diff` would report a change.
 fn keep_annotation(object: &mut Value, config: &Value) {
     let annotations = object.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut);
     let Some(annotations) = annotations.filter(|all| all.get(LAST_APPLIED).is_some_and(|text| text != ""))
@@ -267,9 +267,9 @@ fn find_conflicts(managed: &Managed, own: Option<usize>, changed: &FieldSet) -> 
     conflicts
 }
 
-/// Takes away what the manager owned by its last apply and neither it nor anybody else wants now. `None` if
-/// there is no such field.
-#[expect(clippy::too_many_arguments, reason = "one step of apply, named for its own sake")]
+/// Removes the fields from the manager's previous apply that no manager owns any more. Returns `None` if there are
+/// none.
+#[expect(clippy::too_many_arguments, reason = "this is one step of apply, extracted for readability")]
 fn prune(
     set: &SchemaSet,
     root: View<'_>,
@@ -290,8 +290,9 @@ fn prune(
     let last = named(last);
     let everything = named(&typed::field_set(set, id, merged));
     let pruned = remove(&last);
-    // What others own, or what this manager still wants, comes back. An object's name is nobody's, and always wanted:
-    // without it all metadata would go with the last field of it that the manager gave up.
+    // Restore the fields that other managers own or that this manager still applies. No manager owns the name, but it
+    // is always kept: otherwise all metadata would be removed along with the last metadata field that the manager gave
+    // up.
     let mut owned = wanted.union(&fields(&[&["metadata", "name"]]));
     for (at, entry) in managed.entries.iter().enumerate() {
         if own != Some(at) {
@@ -300,7 +301,7 @@ fn prune(
     }
     let kept = named(&typed::field_set(set, id, &pruned));
     let pruned = remove(&everything.difference(&kept.union(&named(&owned))));
-    // So does what nobody owns and what lay below a removed item.
+    // Also restore unowned fields that were nested in a removed item.
     let kept = named(&typed::field_set(set, id, &pruned));
     let gone = everything.difference(&kept).intersection(&last);
     Some(
@@ -308,7 +309,7 @@ fn prune(
     )
 }
 
-/// Convenience for tests and callers that build reset sets: `["status"]` and the like.
+/// Builds a field set from paths such as `["status"]`, for tests and for `reset` sets.
 #[must_use]
 pub fn fields(paths: &[&[&str]]) -> FieldSet {
     let mut set = FieldSet::default();

@@ -1,9 +1,9 @@
-//! Errors with their causes, on one line.
+//! Formats an error and its sources on one line.
 
 use std::error::Error;
 use std::fmt;
 
-/// Prints an error and what caused it, separated by colons.
+/// Displays an error followed by its sources, separated by colons.
 #[derive(Clone, Copy, Debug)]
 pub struct ErrorChain<'a>(pub &'a dyn Error);
 

@@ -1,4 +1,4 @@
-//! The size of a JSON document, in the measures on which the cost of processing it depends.
+//! Measures of a JSON document that determine the cost of processing it.
 
 use serde_json::Value;
 

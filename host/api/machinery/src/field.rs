@@ -1,4 +1,4 @@
-//! Field paths and validation faults, worded as `k8s.io/apimachinery/pkg/util/validation/field`.
+//! Field paths and validation errors, worded as in `k8s.io/apimachinery/pkg/util/validation/field`.
 
 use crate::status::Cause;
 use serde_json::Value;
@@ -9,38 +9,38 @@ use std::fmt;
 pub struct Path(String);
 
 impl Path {
-    /// A first field.
+    /// Returns the path of a top-level field.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self(name.to_owned())
     }
 
-    /// The root itself.
+    /// Returns the empty path.
     #[must_use]
     pub fn root() -> Self {
         Self::default()
     }
 
-    /// A field of the object here.
+    /// Appends a field name.
     #[must_use]
     pub fn child(&self, name: &str) -> Self {
-        // Paths are made for every field that is checked, and mostly for nothing: no formatting.
+        // A path is built for every validated field and is rarely used, so avoid the cost of `format!`.
         if self.0.is_empty() { Self(name.to_owned()) } else { Self([&self.0, ".", name].concat()) }
     }
 
-    /// An item of the list here.
+    /// Appends a list index.
     #[must_use]
     pub fn index(&self, at: usize) -> Self {
         Self(format!("{}[{at}]", self.0))
     }
 
-    /// An entry of the map here.
+    /// Appends a map key.
     #[must_use]
     pub fn key(&self, key: &str) -> Self {
         Self(format!("{}[{key}]", self.0))
     }
 
-    /// The text.
+    /// Returns the path as text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -53,7 +53,7 @@ impl fmt::Display for Path {
     }
 }
 
-/// A value as Kubernetes prints it in a fault: strings quoted as Go's `%q`, the rest as JSON.
+/// Formats a value as Kubernetes does in validation errors: strings like Go's `%q`, other values as JSON.
 #[must_use]
 pub fn quoted(value: &Value) -> String {
     match value {
@@ -63,10 +63,10 @@ pub fn quoted(value: &Value) -> String {
     }
 }
 
-/// Bytes of an error's message or path that are kept. A message may quote a value of any size, once for each error.
+/// Maximum length of an error's message or path. A message may quote a value of any size, once for each error.
 const MAX_TEXT_BYTES: usize = 4096;
 
-/// Replaces the middle of a long text: a message ends with its explanation.
+/// Shortens a long text in the middle, because a message ends with its explanation.
 #[must_use]
 pub fn abbreviated(text: String) -> String {
     if text.len() <= MAX_TEXT_BYTES {
@@ -130,20 +130,20 @@ pub fn not_found(path: &Path, value: impl Into<Value>) -> Cause {
 
 /// `Too long: may not be more than N bytes`
 #[must_use]
-pub fn too_long(path: &Path, most: usize) -> Cause {
-    let detail = if most == 1 {
+pub fn too_long(path: &Path, max: usize) -> Cause {
+    let detail = if max == 1 {
         "may not be more than 1 byte".to_owned()
     } else {
-        format!("may not be more than {most} bytes")
+        format!("may not be more than {max} bytes")
     };
     cause(path, "FieldValueTooLong", format!("Too long: {detail}"))
 }
 
-/// `Too many: N: must have at most M items`
+/// `Too many: N: must have at max M items`
 #[must_use]
-pub fn too_many(path: &Path, actual: usize, most: usize) -> Cause {
-    let items = if most == 1 { "item" } else { "items" };
-    cause(path, "FieldValueTooMany", format!("Too many: {actual}: must have at most {most} {items}"))
+pub fn too_many(path: &Path, actual: usize, max: usize) -> Cause {
+    let items = if max == 1 { "item" } else { "items" };
+    cause(path, "FieldValueTooMany", format!("Too many: {actual}: must have at most {max} {items}"))
 }
 
 /// `Invalid value: "x": detail`, reason FieldValueTypeInvalid.

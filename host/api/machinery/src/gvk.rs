@@ -1,9 +1,9 @@
-//! Names of kinds and of resources: group, version and kind or plural.
+//! Identifiers of kinds and resources: group, version, and kind or plural name.
 
 use std::borrow::Cow;
 use std::fmt;
 
-/// A resource: what a URL names (`apps/v1`, `deployments`).
+/// Group, version and resource, as they appear in a URL (`apps/v1`, `deployments`).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Gvr {
     /// API group; empty for the core group.
@@ -14,7 +14,7 @@ pub struct Gvr {
     pub resource: Cow<'static, str>,
 }
 
-/// A kind: what an object's `apiVersion` and `kind` name.
+/// Group, version and kind, as they appear in an object's `apiVersion` and `kind`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Gvk {
     /// API group; empty for the core group.

@@ -1,12 +1,12 @@
-//! What nodes, the provisioner of `local-path` and the API server tell each other about volumes that are folders of a node.
+//! Names that nodes, the `local-path` provisioner and the API server share for volumes backed by a directory on a node.
 
-/// `provisioner` of the classes, and finalizer of the volumes.
+/// The `provisioner` of the StorageClasses, and the finalizer of the volumes.
 pub const PROVISIONER: &str = "orlop.dev/local-path";
-/// Annotation of a node: the folder in which each of its volumes has one of its own name.
+/// Node annotation: the directory that holds one subdirectory per volume, named after the volume.
 pub const FOLDER: &str = "orlop.dev/local-path-folder";
-/// Label of a volume: the node that is to remove its folder now.
+/// Volume label: the node that must now remove the volume's directory.
 pub const REMOVE_ON: &str = "orlop.dev/remove-on";
-/// `status.reason` of a volume whose node has done so.
+/// The volume's `status.reason` once the node has removed the directory.
 pub const REMOVED: &str = "Removed";
 /// Label of a volume: the node that may create its directory. The node empties the value once the directory exists, so
 /// that a lost directory is reported and not created again. Volumes provisioned by 0.1 do not have the label.

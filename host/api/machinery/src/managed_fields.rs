@@ -1,8 +1,7 @@
-//! `metadata.managedFields`: who set which field, kept up on every write.
+//! Maintains `metadata.managedFields`, the record of which manager set which field, on every write.
 //!
-//! Source: `k8s.io/apimachinery/pkg/util/managedfields` and `sigs.k8s.io/structured-merge-diff`.
-//! Objects of other versions than the entry's are not converted: the types served here have one
-//! version each, or versions with the same fields.
+//! Source: `k8s.io/apimachinery/pkg/util/managedfields` and `sigs.k8s.io/structured-merge-diff`. Objects are not
+//! converted to an entry's version, because each served type has one version, or versions with the same fields.
 
 use crate::schema::{SchemaSet, TypeId};
 use serde_json::{Map, Value, json};
@@ -16,45 +15,45 @@ pub mod typed;
 pub use compare::{Comparison, compare};
 pub use field_set::{FieldSet, PathElement};
 
-/// Most managers of plain updates; the oldest beyond are summed up as `ancient-changes`.
+/// Maximum number of update managers. Older ones are merged into `ancient-changes`.
 const MAX_UPDATE_MANAGERS: usize = 10;
 const ANCIENT: &str = "ancient-changes";
 
-/// Who writes, how and when.
+/// The manager, endpoint and time of a write.
 #[derive(Clone, Copy, Debug)]
 pub struct Writer<'a> {
     /// `fieldManager`, or the first part of the user agent.
     pub manager: &'a str,
     /// `status`, `scale` …; empty for the object itself.
     pub subresource: &'a str,
-    /// Of the object in the request, such as `apps/v1`.
+    /// The API version of the object in the request, such as `apps/v1`.
     pub api_version: &'a str,
     /// RFC 3339 with seconds.
     pub now: &'a str,
 }
 
-/// Why entries cannot be read.
+/// The reason `managedFields` cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManagedFieldsError {
-    /// `fieldsV1` or a path in it has another shape. Answered 400 for a client's entries.
+    /// `fieldsV1`, or a path in it, is malformed. Returned as 400 if the client sent the entries.
     #[error("error decoding managed fields: {0}")]
     Malformed(String),
 }
 
-/// One entry.
+/// One entry of `managedFields`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     /// Name of the manager.
     pub manager: String,
-    /// Whether it applies (and not updates).
+    /// Whether the operation is `Apply` rather than `Update`.
     pub applies: bool,
     /// `apps/v1`
     pub api_version: String,
     /// Empty for the object itself.
     pub subresource: String,
-    /// RFC 3339; empty for none.
+    /// RFC 3339; empty if unset.
     pub time: String,
-    /// What it owns.
+    /// The fields that the manager owns.
     pub fields: FieldSet,
 }
 
@@ -108,7 +107,7 @@ impl Managed {
         Ok(Self { entries })
     }
 
-    /// Writes the entries into an object, or takes the field away where there are none.
+    /// Writes the entries into an object, or removes the field if there are none.
     pub fn encode(mut self, object: &mut Value) {
         self.entries.retain(|e| !e.fields.is_empty());
         self.cap();
@@ -146,7 +145,7 @@ impl Managed {
         }
     }
 
-    /// Sums up the oldest update managers where there are too many.
+    /// Merges the oldest update managers if there are too many.
     fn cap(&mut self) {
         let count = self.entries.iter().filter(|e| !e.applies).count();
         if count <= MAX_UPDATE_MANAGERS {
@@ -179,7 +178,7 @@ impl Managed {
         }
     }
 
-    /// Takes what changed from everybody's sets, and drops managers that have nothing left.
+    /// Removes the changed fields from the managers' sets, and drops managers that own nothing.
     pub(crate) fn release(&mut self, comparison: &Comparison, keep: Option<usize>) {
         for (at, entry) in self.entries.iter_mut().enumerate() {
             if keep != Some(at) {
@@ -195,7 +194,7 @@ impl Managed {
     }
 }
 
-/// Paths that nobody manages.
+/// Paths that are never recorded for any manager.
 pub(crate) static STRIPPED: LazyLock<FieldSet> = LazyLock::new(|| {
     let mut set = FieldSet::default();
     for path in [&["apiVersion"][..], &["kind"], &["metadata"]] {
@@ -226,17 +225,17 @@ pub(crate) fn without_managed(object: &Value) -> Value {
     object
 }
 
-/// `managedFields: [{}]` asks to forget everything.
+/// Returns whether the client sent `managedFields: [{}]`, which clears all entries.
 fn is_reset(object: &Value) -> bool {
     let list = object.get("metadata").and_then(|m| m.get("managedFields")).and_then(Value::as_array);
     matches!(list.map(Vec::as_slice), Some([only]) if *only == json!({}))
 }
 
-/// Records a create, update or non-apply patch: sets `metadata.managedFields` of `new`.
+/// Records a create, update or non-apply patch by setting `metadata.managedFields` of `new`.
 ///
-/// `live` is the stored object, `None` for a create. `reset` are fields that this endpoint does
-/// not let its callers own. Entries that the client sent along count on the main endpoint, those
-/// of `live` otherwise; entries that cannot be read are forgotten, as upstream.
+/// `live` is the stored object, or `None` for a create. `reset` holds the fields that callers of this endpoint cannot
+/// own. The client's entries are used on the main endpoint, and those of `live` otherwise. Entries that cannot be
+/// decoded are dropped, as upstream does.
 pub fn track_update(
     set: &SchemaSet,
     id: TypeId,

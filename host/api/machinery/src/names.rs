@@ -1,7 +1,6 @@
-//! Names, labels, annotations, ports and addresses: what is allowed, and upstream's words where
-//! something is not.
+//! Validation of names, labels, annotations, ports and addresses, with upstream's messages.
 //!
-//! Each check returns the faults as texts; empty means valid. Source of the rules and the words:
+//! Each function returns a list of error messages, which is empty for a valid value. Source of the rules and messages:
 //! `k8s.io/apimachinery/pkg/util/validation` and `pkg/api/validation`.
 
 use crate::field::{self, Path};
@@ -13,7 +12,7 @@ use std::net::IpAddr;
 pub const LABEL_MAX: usize = 63;
 /// Longest DNS-1123 subdomain, in bytes.
 pub const SUBDOMAIN_MAX: usize = 253;
-/// Most bytes that all annotations of an object may have together.
+/// Maximum total size of an object's annotations, in bytes.
 pub const ANNOTATIONS_MAX: usize = 256 * 1024;
 
 const LABEL_MESSAGE: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')";
@@ -23,8 +22,8 @@ const QUALIFIED_PART: &str = "must consist of alphanumeric characters, '-', '_' 
 const LABEL_VALUE_MESSAGE: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')";
 const CONFIG_KEY_MESSAGE: &str = "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')";
 
-fn too_long(most: usize) -> String {
-    format!("must be no more than {most} bytes")
+fn too_long(max: usize) -> String {
+    format!("must be no more than {max} bytes")
 }
 
 fn is_dns_label(text: &str) -> bool {
@@ -42,59 +41,59 @@ fn is_qualified_part(text: &str) -> bool {
         && bytes.iter().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(b))
 }
 
-/// `my-name`: a namespace, a container name.
+/// Validates a DNS label such as `my-name`, used for namespaces and container names.
 #[must_use]
 pub fn dns1123_label(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > LABEL_MAX {
-        faults.push(too_long(LABEL_MAX));
+        errors.push(too_long(LABEL_MAX));
     }
     if !is_dns_label(value) {
         let plain = !value.is_empty() && value.split('.').all(is_dns_label);
-        faults.push(if plain { "must not contain dots".to_owned() } else { LABEL_MESSAGE.to_owned() });
+        errors.push(if plain { "must not contain dots".to_owned() } else { LABEL_MESSAGE.to_owned() });
     }
-    faults
+    errors
 }
 
-/// `example.com`: most object names.
+/// Validates a DNS subdomain such as `example.com`, used for most object names.
 #[must_use]
 pub fn dns1123_subdomain(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > SUBDOMAIN_MAX {
-        faults.push(too_long(SUBDOMAIN_MAX));
+        errors.push(too_long(SUBDOMAIN_MAX));
     }
     if value.is_empty() || !value.split('.').all(is_dns_label) {
-        faults.push(SUBDOMAIN_MESSAGE.to_owned());
+        errors.push(SUBDOMAIN_MESSAGE.to_owned());
     }
-    faults
+    errors
 }
 
-/// `my-name` that begins with a letter: a Service.
+/// Validates a DNS label that starts with a letter, used for Service names.
 #[must_use]
 pub fn dns1035_label(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > LABEL_MAX {
-        faults.push(too_long(LABEL_MAX));
+        errors.push(too_long(LABEL_MAX));
     }
     if !is_dns_label(value) || !value.as_bytes().first().is_some_and(u8::is_ascii_lowercase) {
-        faults.push(DNS1035_MESSAGE.to_owned());
+        errors.push(DNS1035_MESSAGE.to_owned());
     }
-    faults
+    errors
 }
 
-/// `example.com/MyName`: keys of labels and annotations.
+/// Validates a label or annotation key such as `example.com/MyName`.
 #[must_use]
 pub fn qualified_name(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let parts: Vec<&str> = value.split('/').collect();
     let name = match parts.as_slice() {
         [name] => *name,
         [prefix, name] => {
             if prefix.is_empty() {
-                faults.push("prefix part must be non-empty".to_owned());
+                errors.push("prefix part must be non-empty".to_owned());
             } else {
-                faults.extend(
-                    dns1123_subdomain(prefix).into_iter().map(|fault| format!("prefix part {fault}")),
+                errors.extend(
+                    dns1123_subdomain(prefix).into_iter().map(|error| format!("prefix part {error}")),
                 );
             }
             *name
@@ -106,50 +105,50 @@ pub fn qualified_name(value: &str) -> Vec<String> {
         }
     };
     if name.is_empty() {
-        faults.push("name part must be non-empty".to_owned());
+        errors.push("name part must be non-empty".to_owned());
     } else if name.len() > LABEL_MAX {
-        faults.push(format!("name part {}", too_long(LABEL_MAX)));
+        errors.push(format!("name part {}", too_long(LABEL_MAX)));
     }
     if !is_qualified_part(name) {
-        faults.push(format!("name part {QUALIFIED_PART}"));
+        errors.push(format!("name part {QUALIFIED_PART}"));
     }
-    faults
+    errors
 }
 
-/// A value of a label.
+/// Validates a label value.
 #[must_use]
 pub fn label_value(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > LABEL_MAX {
-        faults.push(too_long(LABEL_MAX));
+        errors.push(too_long(LABEL_MAX));
     }
     if !value.is_empty() && !is_qualified_part(value) {
-        faults.push(LABEL_VALUE_MESSAGE.to_owned());
+        errors.push(LABEL_VALUE_MESSAGE.to_owned());
     }
-    faults
+    errors
 }
 
-/// A key of a ConfigMap or Secret.
+/// Validates a key of a ConfigMap or Secret.
 #[must_use]
 pub fn config_map_key(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > SUBDOMAIN_MAX {
-        faults.push(too_long(SUBDOMAIN_MAX));
+        errors.push(too_long(SUBDOMAIN_MAX));
     }
     if value.is_empty() || !value.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b)) {
-        faults.push(CONFIG_KEY_MESSAGE.to_owned());
+        errors.push(CONFIG_KEY_MESSAGE.to_owned());
     }
     if value == "." {
-        faults.push("must not be '.'".to_owned());
+        errors.push("must not be '.'".to_owned());
     } else if value == ".." {
-        faults.push("must not be '..'".to_owned());
+        errors.push("must not be '..'".to_owned());
     } else if value.starts_with("..") {
-        faults.push("must not start with '..'".to_owned());
+        errors.push("must not start with '..'".to_owned());
     }
-    faults
+    errors
 }
 
-/// A name of an environment variable: printable ASCII without `=`.
+/// Validates an environment variable name: printable ASCII without `=`.
 #[must_use]
 pub fn env_var_name(value: &str) -> Vec<String> {
     if value.is_empty() {
@@ -164,29 +163,29 @@ pub fn env_var_name(value: &str) -> Vec<String> {
     ]
 }
 
-/// A name of a port, as IANA service names: `http`.
+/// Validates a port name, which must be an IANA service name such as `http`.
 #[must_use]
 pub fn port_name(value: &str) -> Vec<String> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     if value.len() > 15 {
-        faults.push(too_long(15));
+        errors.push(too_long(15));
     }
     if value.is_empty() || !value.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
-        faults.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned());
+        errors.push("must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned());
     }
     if !value.bytes().any(|b| b.is_ascii_lowercase()) {
-        faults.push("must contain at least one letter (a-z)".to_owned());
+        errors.push("must contain at least one letter (a-z)".to_owned());
     }
     if value.contains("--") {
-        faults.push("must not contain consecutive hyphens".to_owned());
+        errors.push("must not contain consecutive hyphens".to_owned());
     }
     if value.starts_with('-') || value.ends_with('-') {
-        faults.push("must not begin or end with a hyphen".to_owned());
+        errors.push("must not begin or end with a hyphen".to_owned());
     }
-    faults
+    errors
 }
 
-/// A number of a port.
+/// Validates a port number.
 #[must_use]
 pub fn port_number(value: i64) -> Vec<String> {
     if (1..=65535).contains(&value) {
@@ -196,7 +195,7 @@ pub fn port_number(value: i64) -> Vec<String> {
     }
 }
 
-/// An IPv4 or IPv6 address.
+/// Validates an IPv4 or IPv6 address.
 #[must_use]
 pub fn ip(value: &str) -> Vec<String> {
     if value.parse::<IpAddr>().is_ok() {
@@ -206,16 +205,16 @@ pub fn ip(value: &str) -> Vec<String> {
     }
 }
 
-/// A CIDR such as `10.244.0.0/24`.
+/// Validates a CIDR such as `10.244.0.0/24`.
 #[must_use]
 pub fn cidr(value: &str) -> Vec<String> {
     let valid = value.split_once('/').is_some_and(|(address, bits)| {
-        let most = match address.parse::<IpAddr>() {
+        let max = match address.parse::<IpAddr>() {
             Ok(IpAddr::V4(_)) => 32,
             Ok(IpAddr::V6(_)) => 128,
             Err(_) => return false,
         };
-        bits.parse::<u8>().is_ok_and(|bits| bits <= most)
+        bits.parse::<u8>().is_ok_and(|bits| bits <= max)
     });
     if valid {
         Vec::new()
@@ -224,7 +223,7 @@ pub fn cidr(value: &str) -> Vec<String> {
     }
 }
 
-/// An absolute path segment, as RBAC and most cluster objects name themselves.
+/// Validates a name that only has to be a URL path segment, such as the names of RBAC objects.
 #[must_use]
 pub fn path_segment(value: &str) -> Vec<String> {
     if value == "." || value == ".." {
@@ -233,10 +232,10 @@ pub fn path_segment(value: &str) -> Vec<String> {
     ["/", "%"].iter().filter(|s| value.contains(**s)).map(|s| format!("may not contain '{s}'")).collect()
 }
 
-/// The alphabet of generated suffixes: no vowels, nothing that looks alike.
+/// The alphabet of generated suffixes, without vowels and easily confused characters.
 const SUFFIX_ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 
-/// `generateName` with a suffix of five characters; `random` decides which.
+/// Appends a five-character suffix, derived from `random`, to a `generateName` prefix.
 #[must_use]
 pub fn generate_name(base: &str, random: u64) -> String {
     let mut cut = base.len().min(LABEL_MAX - 5);
@@ -253,39 +252,39 @@ pub fn generate_name(base: &str, random: u64) -> String {
     name
 }
 
-/// `metadata.labels`, or another map of labels at `path`.
-pub fn check_labels(labels: &Map<String, Value>, path: &Path, faults: &mut Vec<Cause>) {
+/// Validates `metadata.labels`, or another map of labels at `path`.
+pub fn check_labels(labels: &Map<String, Value>, path: &Path, errors: &mut Vec<Cause>) {
     for (key, value) in labels {
-        check_label_name(key, path, faults);
+        check_label_name(key, path, errors);
         let text = value.as_str().unwrap_or_default();
-        for fault in label_value(text) {
-            faults.push(field::invalid(path, text, &fault));
+        for error in label_value(text) {
+            errors.push(field::invalid(path, text, &error));
         }
     }
 }
 
-/// One key of a label.
-pub fn check_label_name(key: &str, path: &Path, faults: &mut Vec<Cause>) {
-    for fault in qualified_name(key) {
-        faults.push(field::invalid(path, key, &fault));
+/// Validates one label key.
+pub fn check_label_name(key: &str, path: &Path, errors: &mut Vec<Cause>) {
+    for error in qualified_name(key) {
+        errors.push(field::invalid(path, key, &error));
     }
 }
 
-/// `metadata.annotations` at `path`.
+/// Validates `metadata.annotations` at `path`.
 pub fn check_annotations<'a>(
     annotations: impl IntoIterator<Item = (&'a String, &'a Value)>,
     path: &Path,
-    faults: &mut Vec<Cause>,
+    errors: &mut Vec<Cause>,
 ) {
     let mut size = 0;
     for (key, value) in annotations {
-        for fault in qualified_name(&key.to_lowercase()) {
-            faults.push(field::invalid(path, key.as_str(), &fault));
+        for error in qualified_name(&key.to_lowercase()) {
+            errors.push(field::invalid(path, key.as_str(), &error));
         }
         size += key.len() + value.as_str().map_or(0, str::len);
     }
     if size > ANNOTATIONS_MAX {
-        faults.push(field::too_long(path, ANNOTATIONS_MAX));
+        errors.push(field::too_long(path, ANNOTATIONS_MAX));
     }
 }
 

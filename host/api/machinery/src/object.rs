@@ -1,8 +1,7 @@
-//! One API object as the process holds it: canonical JSON bytes, plus the metadata that every
-//! part of the system asks for, parsed once.
+//! The in-memory form of an API object: canonical JSON bytes, plus frequently used metadata that is parsed once.
 //!
-//! An object is immutable and shared as `Arc<Object>`; there is one copy of it per process. The
-//! body is parsed on demand and not kept. Its text may be [packed](Object::pack) while it is shared: nobody borrows it.
+//! An object is immutable and shared as `Arc<Object>`, with one copy per process. The body is parsed on demand and not
+//! cached. Callers never borrow the JSON, so it can be [compressed](Object::pack) while the object is shared.
 
 use crate::raw;
 use bytes::{Buf, Bytes};
@@ -26,12 +25,12 @@ enum Text {
     Packed(Box<dyn Packed>),
 }
 
-/// The text of an object in less room.
+/// An object's JSON in compressed form.
 pub trait Packed: std::fmt::Debug + Send + Sync {
-    /// The text, byte for byte.
+    /// Returns exactly the original JSON.
     fn unpack(&self) -> Bytes;
 
-    /// Its length.
+    /// Returns the length of the original JSON.
     fn size(&self) -> usize;
 }
 
@@ -41,10 +40,10 @@ impl Clone for Object {
     }
 }
 
-/// Top-level fields that are asked for all the time, and lie behind one another.
+/// Frequently read top-level fields, in the order in which they appear.
 const PARTS: [&str; 3] = ["metadata", "spec", "status"];
 
-/// Where the values of [`PARTS`] stand in the JSON; nowhere where a field is absent.
+/// The byte ranges of the values of [`PARTS`] in the JSON. The range of an absent field is empty.
 type Parts = [Range<u32>; PARTS.len()];
 
 fn find_parts(text: &[u8]) -> Parts {
@@ -62,7 +61,7 @@ fn find_parts(text: &[u8]) -> Parts {
     parts
 }
 
-/// The parsed part of `metadata`. What is not here is read from [`Object::to_value`].
+/// The parsed part of `metadata`. Read other fields through [`Object::to_value`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectMeta {
     /// Empty only in a body that uses `generateName` and is not stored yet.
@@ -71,7 +70,7 @@ pub struct ObjectMeta {
     pub namespace: Box<str>,
     /// Set by the API server at creation; never reused.
     pub uid: Box<str>,
-    /// Store revision of the last write; 0 where the object was never stored.
+    /// Store revision of the last write; 0 if the object was never stored.
     pub resource_version: u64,
     /// Incremented when the spec changes; 0 for types without one.
     pub generation: i64,
@@ -83,7 +82,7 @@ pub struct ObjectMeta {
     pub finalizers: Vec<Box<str>>,
     /// RFC 3339, as stored; `None` while the object is not being deleted.
     pub deletion_timestamp: Option<Box<str>>,
-    /// RFC 3339, as stored; empty where never stored.
+    /// RFC 3339, as stored; empty if the object was never stored.
     pub creation_timestamp: Box<str>,
 }
 
@@ -105,10 +104,10 @@ pub struct OwnerReference {
     pub block_owner_deletion: bool,
 }
 
-/// Why bytes are no API object.
+/// The reason bytes cannot be parsed as an API object.
 #[derive(Debug, thiserror::Error)]
 pub enum ObjectError {
-    /// Not JSON, or `metadata` is not of the shape that every object has. Not retryable.
+    /// The input is invalid JSON, or its `metadata` is malformed. Not retryable.
     #[error("the body is not a valid API object")]
     Malformed(#[source] serde_json::Error),
 }
@@ -152,10 +151,10 @@ impl From<MetaHead> for ObjectMeta {
 }
 
 impl ObjectMeta {
-    /// Reads the metadata of a parsed object, as [`Object::from_json`] does of its bytes.
+    /// Reads the metadata of a parsed object, like [`Object::from_json`] does for bytes.
     ///
     /// # Errors
-    /// [`ObjectError::Malformed`] where `metadata` has wrong types.
+    /// [`ObjectError::Malformed`] if a field of `metadata` has the wrong type.
     pub fn from_value(object: &Value) -> Result<Self, ObjectError> {
         let head = Head::deserialize(object).map_err(ObjectError::Malformed)?;
         Ok(head.metadata.into())
@@ -163,25 +162,25 @@ impl ObjectMeta {
 }
 
 impl Object {
-    /// Parses the metadata of `bytes` and keeps the bytes as they are.
+    /// Parses the metadata of `bytes` and keeps the bytes unchanged.
     ///
     /// # Errors
-    /// [`ObjectError::Malformed`] where the bytes are not JSON or `metadata` has wrong types.
+    /// [`ObjectError::Malformed`] if the JSON is invalid or a field of `metadata` has the wrong type.
     pub fn from_json(bytes: Bytes) -> Result<Self, ObjectError> {
         let head: Head = serde_json::from_slice(&bytes).map_err(ObjectError::Malformed)?;
         Ok(Self::from_parts(bytes, head.metadata.into()))
     }
 
-    /// Joins canonical JSON and its metadata, which is not checked.
+    /// Builds an object from canonical JSON and its metadata, without checking that they agree.
     #[must_use]
     pub const fn from_parts(bytes: Bytes, meta: ObjectMeta) -> Self {
         Self { text: Mutex::new(Text::Plain(bytes)), meta, parts: OnceLock::new() }
     }
 
-    /// Serialises `value` canonically (keys sorted) and parses its metadata.
+    /// Serializes `value` canonically (with sorted keys) and parses its metadata.
     ///
     /// # Errors
-    /// [`ObjectError::Malformed`] where `metadata` has wrong types.
+    /// [`ObjectError::Malformed`] if a field of `metadata` has the wrong type.
     pub fn from_value(value: &Value) -> Result<Self, ObjectError> {
         let bytes = serde_json::to_vec(value).map_err(ObjectError::Malformed)?;
         Self::from_json(Bytes::from(bytes))
@@ -209,24 +208,24 @@ impl Object {
         }
     }
 
-    /// Keeps the text in this form from now on, for all who share the object.
+    /// Replaces the JSON with its compressed form, for all holders of the object.
     pub fn pack(&self, packed: Box<dyn Packed>) {
         *self.text() = Text::Packed(packed);
     }
 
-    /// Whether [`Self::bytes`] takes room of its own.
+    /// Returns whether the object is compressed, in which case [`Self::bytes`] allocates.
     #[must_use]
     pub fn is_packed(&self) -> bool {
         matches!(*self.text(), Text::Packed(_))
     }
 
-    /// The JSON of a top-level field as it stands in [`Self::bytes`]; `None` where it is absent.
+    /// Returns the raw JSON of a top-level field, or `None` if it is absent.
     #[must_use]
     pub fn part(&self, name: &str) -> Option<Bytes> {
         self.find(name, std::iter::empty())
     }
 
-    /// The same for a field at a dotted path.
+    /// Like [`Self::part`], for a field at a dotted path.
     #[must_use]
     pub fn written(&self, path: &str) -> Option<Bytes> {
         let mut names = path.split('.');
@@ -242,7 +241,7 @@ impl Object {
         Some(text)
     }
 
-    /// As [`Self::part`], for who holds [`Self::bytes`] as `text` and reads several.
+    /// Like [`Self::part`], for callers that already hold [`Self::bytes`] as `text` and read several fields.
     #[must_use]
     pub fn part_in<'t>(&self, text: &'t [u8], name: &str) -> Option<&'t [u8]> {
         let Some(at) = PARTS.iter().position(|part| *part == name) else {
@@ -295,24 +294,24 @@ impl Object {
         self.meta.deletion_timestamp.is_some()
     }
 
-    /// Parses the whole object; the result is not kept.
+    /// Parses the whole object. The result is not cached.
     ///
-    /// Version 0.1.0 stored objects whose `managedFields` are nested deeper than the parser reads. They lose that field.
+    /// Version 0.1.0 could store `managedFields` nested deeper than the parser allows. Such objects lose that field.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let unmanaged = || serde_json::from_slice(&self.without_managed_fields()?).ok();
         serde_json::from_slice(&self.bytes()).ok().or_else(unmanaged).unwrap_or(Value::Null)
     }
 
-    /// Parses the object but for `metadata.managedFields`, often its larger half and of use to few; the result is not
-    /// kept.
+    /// Parses the object without `metadata.managedFields`, which is often more than half of it and rarely needed. The
+    /// result is not cached.
     #[must_use]
     pub fn to_unmanaged_value(&self) -> Value {
         let text = self.without_managed_fields();
         text.map_or_else(|| self.to_value(), |text| serde_json::from_slice(&text).unwrap_or(Value::Null))
     }
 
-    /// `None` where there are none, or no field stands before them.
+    /// Returns `None` if the object has no `managedFields`, or if no field precedes them.
     fn without_managed_fields(&self) -> Option<Vec<u8>> {
         let text = self.bytes();
         let metadata = self.part_in(&text, "metadata")?;
@@ -324,10 +323,10 @@ impl Object {
         (text.get(before.len()) == Some(&b',')).then(|| [before, behind].concat())
     }
 
-    /// Parses the object as `T`; the result is not kept.
+    /// Parses the object as `T`. The result is not cached.
     ///
     /// # Errors
-    /// What serde says where the object does not have the shape of `T`.
+    /// Returns serde's error if the object does not match `T`.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
         serde_json::from_slice(&self.bytes())
     }
@@ -339,7 +338,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn managed_fields_are_left_out_wherever_they_stand() {
+    fn managed_fields_are_omitted_at_any_position() {
         let metadata = [
             json!({ "labels": { "a": "b" }, "managedFields": [{ "fieldsV1": { "f:a": {} } }], "name": "p" }),
             json!({ "labels": { "a": "b" }, "managedFields": [], "name": "p" }),

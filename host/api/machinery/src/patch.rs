@@ -1,5 +1,4 @@
-//! The three patches that carry a difference: JSON patch, JSON merge patch, strategic merge patch.
-//! Server-side apply is `apply`.
+//! JSON patch, JSON merge patch and strategic merge patch. Server-side apply is in `apply`.
 
 use crate::extent::Extent;
 use crate::schema::{SchemaSet, TypeId};
@@ -7,28 +6,28 @@ use serde_json::{Map, Value};
 
 mod strategic;
 
-/// Why a patch cannot be applied. The words are upstream's where a client sees them.
+/// The reason a patch cannot be applied. Messages that reach clients are upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
-    /// The patch itself is malformed. Answered 400; the client must fix it.
+    /// The patch is malformed. Returned as 400; the client must fix it.
     #[error("{0}")]
     Malformed(String),
-    /// The patch is fine but does not fit the object. Answered 422; a retry on another state of
-    /// the object may succeed.
+    /// The patch is valid but does not apply to the object. Returned as 422; a retry may succeed after the object
+    /// changes.
     #[error("{0}")]
     DoesNotApply(String),
-    /// The patch asks for more work than one may. Answered 413; the client must ask for less.
+    /// The patch exceeds a size or work limit. Returned as 413; the client must send a smaller one.
     #[error("{0}")]
     TooLarge(String),
 }
 
-/// Most operations of a JSON patch; upstream's number.
+/// Maximum number of operations in a JSON patch, as upstream.
 const MAX_OPERATIONS: usize = 10_000;
-/// Most bytes, roughly, that the `copy` operations of one JSON patch may add; upstream's number.
+/// Approximate maximum number of bytes that the `copy` operations of one JSON patch may add, as upstream.
 const MAX_COPIED: usize = 3 << 20;
-/// How deep a JSON patch may make objects; what can be read from a body is not deeper either.
+/// Maximum nesting depth that a JSON patch may produce. Request bodies have the same limit.
 const MAX_DEPTH: usize = 128;
-/// Values and list items that the steps of one patch may move or merge. Many steps on one long list add up.
+/// Maximum number of values and list items that one patch may move or merge. Many operations on one long list add up.
 const MAX_WORK: usize = 5_000_000;
 /// Shifting this many list items by one position counts as one unit of work.
 const SHIFTS_PER_UNIT: usize = 16;
@@ -68,8 +67,8 @@ pub fn merge_patch(target: &mut Value, patch: &Value) {
     }
 }
 
-/// The merge patch that turns `from` into `to`; an empty object where they are equal. Nulls in
-/// `to` cannot be expressed.
+/// Returns the merge patch that turns `from` into `to`, which is an empty object if they are equal. Nulls in `to`
+/// cannot be expressed.
 #[must_use]
 pub fn merge_diff(from: &Value, to: &Value) -> Value {
     let (Some(old), Some(new)) = (from.as_object(), to.as_object()) else { return to.clone() };
@@ -91,23 +90,23 @@ pub fn merge_diff(from: &Value, to: &Value) -> Value {
     patch.into()
 }
 
-/// RFC 6902. Atomic: on an error `target` is unchanged.
+/// Applies an RFC 6902 patch atomically: after an error, `target` is unchanged.
 ///
 /// # Errors
-/// [`PatchError::Malformed`] where the patch is no list of operations, else as [`apply_operations`].
+/// [`PatchError::Malformed`] if the patch is not a list of operations; otherwise see [`apply_operations`].
 pub fn json_patch(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     let operations: json_patch::Patch = serde_json::from_value(patch.clone())
-        .map_err(|fault| PatchError::Malformed(format!("error decoding patch: {fault}")))?;
+        .map_err(|error| PatchError::Malformed(format!("error decoding patch: {error}")))?;
     let mut patched = target.clone();
     apply_operations(&mut patched, &operations)?;
     *target = patched;
     Ok(())
 }
 
-/// RFC 6902, in place: after an error `target` may have been changed in part, and must be dropped.
+/// Applies an RFC 6902 patch in place. After an error, `target` may be partly modified and must be discarded.
 ///
-/// Whoever wrote the patch, the work is bounded: a patch of a few lines that copies an object into itself again and
-/// again would otherwise fill the memory, or nest it so deep that no stack is enough to drop it.
+/// The work is bounded for any patch. Otherwise, a short patch that repeatedly copies an object into itself could
+/// exhaust memory, or nest the object so deeply that dropping it overflows the stack.
 ///
 /// # Errors
 /// [`PatchError::TooLarge`] or [`PatchError::DoesNotApply`].
@@ -149,7 +148,7 @@ pub fn apply_operations(target: &mut Value, operations: &json_patch::Patch) -> R
                 )));
             }
         }
-        // To Kubernetes a field that an object lacks is null, and clients rely on that.
+        // Kubernetes treats a missing field as null, and clients rely on that.
         if let Some((parent, key)) = operation.path().split_back()
             && let Some(Value::Object(fields)) = target.pointer_mut(parent.as_str())
             && !fields.contains_key(&*key.decoded())
@@ -160,9 +159,9 @@ pub fn apply_operations(target: &mut Value, operations: &json_patch::Patch) -> R
                 _ => {}
             }
         }
-        // The crate's own way back loses what a failed `move` took away, and may panic over it.
+        // The rollback in `json_patch::patch` loses the value that a failed `move` removed, and may panic.
         json_patch::patch_unsafe(target, std::slice::from_ref(operation))
-            .map_err(|fault| does_not_apply(operation, &fault))?;
+            .map_err(|error| does_not_apply(operation, &error))?;
     }
     Ok(())
 }
@@ -176,15 +175,15 @@ fn items_from(target: &Value, pointer: &str) -> usize {
     count().unwrap_or(0)
 }
 
-fn does_not_apply(operation: &json_patch::PatchOperation, fault: &json_patch::PatchError) -> PatchError {
-    PatchError::DoesNotApply(match fault.kind {
+fn does_not_apply(operation: &json_patch::PatchOperation, error: &json_patch::PatchError) -> PatchError {
+    PatchError::DoesNotApply(match error.kind {
         json_patch::PatchErrorKind::TestFailed => {
-            format!("testing value {} failed: test failed", fault.path)
+            format!("testing value {} failed: test failed", error.path)
         }
         _ => format!(
             "{} operation does not apply: doc is missing path: {}: missing value",
             operation_name(operation),
-            fault.path
+            error.path
         ),
     })
 }

@@ -1,7 +1,7 @@
 //! `resource.Quantity`: a fixed-point number with a decimal or binary suffix.
 //!
-//! Held as a count of 10⁻⁹; values beyond ±(2⁶³−1) are capped and more precise ones are rounded
-//! away from zero, both as upstream does. Source: `k8s.io/apimachinery/pkg/api/resource`.
+//! The value is stored in units of 10⁻⁹. As upstream, values beyond ±(2⁶³−1) are capped, and more precise values are
+//! rounded away from zero. Source: `k8s.io/apimachinery/pkg/api/resource`.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Ordering;
@@ -12,7 +12,7 @@ const NANO: i128 = 1_000_000_000;
 /// 2⁶³−1, the largest magnitude, in 10⁻⁹.
 const MAX: i128 = (i64::MAX as i128) * NANO;
 
-/// How a quantity was written, and so how it is written again.
+/// The notation in which a quantity was parsed, and in which it is formatted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// `12e6`
@@ -23,20 +23,20 @@ pub enum Format {
     DecimalSi,
 }
 
-/// A number with its suffix family. Equality and order look at the number only.
+/// A number and its format. Equality and ordering ignore the format.
 #[derive(Clone, Copy, Debug)]
 pub struct Quantity {
     nanos: i128,
     format: Format,
 }
 
-/// Why a text is no quantity. The words are upstream's.
+/// The reason a quantity cannot be parsed. The messages are upstream's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
-    /// The text has another shape altogether.
+    /// The input does not have the syntax of a quantity.
     #[error("quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'")]
     Format,
-    /// The digits are no number.
+    /// The numeric part is invalid.
     #[error("unable to parse numeric part of quantity")]
     Numeric,
     /// The suffix is unknown.
@@ -149,7 +149,7 @@ impl Quantity {
         }
     }
 
-    /// The suffix family.
+    /// Returns the notation.
     #[must_use]
     pub const fn format(self) -> Format {
         self.format
@@ -161,13 +161,13 @@ impl Quantity {
         self.nanos
     }
 
-    /// The number, rounded up to a whole one.
+    /// Returns the value rounded away from zero to an integer.
     #[must_use]
     pub fn value(self) -> i64 {
         saturate(div_up(self.nanos, NANO))
     }
 
-    /// The number in thousandths, rounded up.
+    /// Returns the value in thousandths, rounded away from zero.
     #[must_use]
     pub fn milli_value(self) -> i64 {
         saturate(div_up(self.nanos, NANO / 1000))
@@ -198,7 +198,7 @@ impl Quantity {
         self.nanos % NANO == 0
     }
 
-    /// The same number rounded up to thousandths: what the API server does to resource lists.
+    /// Rounds up to thousandths, as the API server does for resource lists.
     #[must_use]
     pub fn round_up_milli(self) -> Self {
         Self { nanos: div_up(self.nanos, NANO / 1000).saturating_mul(NANO / 1000), ..self }
@@ -206,7 +206,10 @@ impl Quantity {
 
     /// Sum. A zero on the left takes the format of the right side, as upstream.
     #[must_use]
-    #[expect(clippy::should_implement_trait, reason = "upstream's name; the format makes it no plain sum")]
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "upstream's name; the result also depends on the operands' formats"
+    )]
     pub fn add(self, other: Self) -> Self {
         let format = if self.is_zero() { other.format } else { self.format };
         Self { nanos: self.nanos.saturating_add(other.nanos), format }
@@ -216,7 +219,7 @@ impl Quantity {
     #[must_use]
     #[expect(
         clippy::should_implement_trait,
-        reason = "upstream's name; the format makes it no plain difference"
+        reason = "upstream's name; the result also depends on the operands' formats"
     )]
     pub fn sub(self, other: Self) -> Self {
         let format = if self.is_zero() { other.format } else { self.format };
@@ -226,7 +229,7 @@ impl Quantity {
 
 /// The value without sign, in 10⁻⁹: rounded up, capped.
 fn magnitude(whole: &str, fraction: &str, scale: &Scale) -> i128 {
-    // 38 significant digits are more than any quantity can keep; what is cut off rounds up.
+    // Keep 30 significant digits, more than any quantity can hold. Dropped digits round up.
     let digits: Vec<u8> = whole.bytes().chain(fraction.bytes()).map(|b| b - b'0').collect();
     let significant = digits.iter().skip_while(|d| **d == 0).count();
     if significant == 0 {
@@ -248,7 +251,8 @@ fn magnitude(whole: &str, fraction: &str, scale: &Scale) -> i128 {
     match *scale {
         Scale::Ten(by) => exponent = exponent.saturating_add(by),
         Scale::Two(by) => {
-            // Exact where it fits; otherwise the value is far beyond the cap or has its zeros cut.
+            // Exact if the product fits. Otherwise the value is far beyond the cap, or fractional digits are dropped
+            // first.
             while exponent < 0 && value % 10 == 0 {
                 value /= 10;
                 exponent += 1;
@@ -309,7 +313,7 @@ impl FromStr for Quantity {
     }
 }
 
-/// The canonical form: no fraction, the largest suffix that loses nothing.
+/// Writes the canonical form: no fraction, and the largest suffix that keeps the value exact.
 impl fmt::Display for Quantity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.nanos == 0 {

@@ -1,12 +1,12 @@
-//! Canonical JSON as text: its members read and exchanged without building a tree.
+//! Reads and replaces members of canonical JSON without building a tree.
 //!
-//! Canonical means compact, with sorted keys, as the API server writes objects. Text of another form is never
-//! misread as long as it is JSON without spaces; what is no such text ends early.
+//! Canonical JSON is compact and has sorted keys, as the API server writes objects. Any other JSON without whitespace
+//! is also read correctly. For all other input, iteration ends early.
 
 use std::cmp::Ordering;
 
-/// The members of an object, in their order: each key as it stands between its quotes, and the text of its value.
-/// None where the text is no object.
+/// Iterates over the members of an object in order, yielding each raw key without quotes and its raw value. Yields
+/// nothing if the text is not an object.
 #[derive(Clone, Debug)]
 pub struct Members<'t> {
     text: &'t [u8],
@@ -26,7 +26,7 @@ pub fn member<'t>(text: &'t [u8], name: &str) -> Option<&'t [u8]> {
     left.find(|(key, _)| *key == name.as_bytes()).map(|(_, value)| value)
 }
 
-/// The items of an array; none of anything else.
+/// Iterates over the items of an array. Yields nothing for other values.
 pub fn items(text: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut at = 0;
     std::iter::from_fn(move || {
@@ -41,7 +41,7 @@ pub fn items(text: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 impl Members<'_> {
-    /// Offset in the text just behind the member that came last.
+    /// Returns the offset just after the most recently yielded member.
     #[must_use]
     pub const fn end(&self) -> usize {
         self.at
@@ -67,13 +67,13 @@ impl<'t> Iterator for Members<'t> {
     }
 }
 
-/// Behind the string whose first character stands at `at`.
+/// Returns the offset after the string whose first character is at `at`.
 pub(crate) fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
     loop {
-        // Eight characters at a time, to the first that may end it.
+        // Scan eight bytes at a time for the first byte that may end the string.
         while let Some(word) = text.get(at..).and_then(|rest| rest.first_chunk()) {
             let word = u64::from_le_bytes(*word);
-            let found = places(word, b'"') | places(word, b'\\');
+            let found = byte_matches(word, b'"') | byte_matches(word, b'\\');
             if found != 0 {
                 at += found.trailing_zeros() as usize / 8;
                 break;
@@ -88,15 +88,15 @@ pub(crate) fn string_end(text: &[u8], mut at: usize) -> Option<usize> {
     }
 }
 
-/// The highest bit of each byte of `word` that is `byte`; where there is one, bits above the lowest may be wrong.
-/// See Warren, *Hacker's Delight*, "Find First 0-Byte".
-const fn places(word: u64, byte: u8) -> u64 {
+/// Sets the high bit of each byte of `word` that equals `byte`. Only the lowest set bit is reliable. See Warren,
+/// *Hacker's Delight*, "Find First 0-Byte".
+const fn byte_matches(word: u64, byte: u8) -> u64 {
     const EACH: u64 = u64::from_le_bytes([1; 8]);
     let zeros = word ^ (EACH * byte as u64);
     zeros.wrapping_sub(EACH) & !zeros & (EACH << 7)
 }
 
-/// Behind the value that begins at `at`.
+/// Returns the offset after the value that starts at `at`.
 pub(crate) fn value_end(text: &[u8], at: usize) -> Option<usize> {
     match text.get(at)? {
         b'"' => string_end(text, at + 1),
@@ -105,7 +105,7 @@ pub(crate) fn value_end(text: &[u8], at: usize) -> Option<usize> {
     }
 }
 
-/// Behind the object or array whose first item stands at `at`.
+/// Returns the offset after the object or array whose first item is at `at`.
 fn container_end(text: &[u8], mut at: usize) -> Option<usize> {
     let mut depth = 1_usize;
     loop {
@@ -125,8 +125,8 @@ fn container_end(text: &[u8], mut at: usize) -> Option<usize> {
     }
 }
 
-/// The object with some members set (`Some`, to a value's text) or left out (`None`). `changes` are sorted by their
-/// keys, which need no escapes; all other members stay as they stand.
+/// Returns the object with members set (`Some` raw value) or removed (`None`). `changes` must be sorted by key, and the
+/// keys must not need escaping. All other members are copied unchanged.
 #[must_use]
 pub fn with_members(text: &[u8], changes: &[(&str, Option<&[u8]>)]) -> Vec<u8> {
     let room: usize = changes.iter().map(|(key, value)| key.len() + value.map_or(0, <[u8]>::len) + 4).sum();
@@ -162,15 +162,15 @@ pub fn with_members(text: &[u8], changes: &[(&str, Option<&[u8]>)]) -> Vec<u8> {
     out
 }
 
-/// Whether two objects have the same members but for `except`.
+/// Returns whether two objects have the same members, ignoring `except`.
 #[must_use]
 pub fn same_but(a: &[u8], b: &[u8], except: &[&str]) -> bool {
     let counts = |(key, _): &(&[u8], &[u8])| !except.iter().any(|name| name.as_bytes() == *key);
     members(a).filter(counts).eq(members(b).filter(counts))
 }
 
-/// How a path's step compares with a key, in the order of canonical JSON. A key with escapes does not lie where its
-/// text would: no step comes before it.
+/// Compares a path step with a key in canonical order. An escaped key does not sort like its raw text, so no step is
+/// considered to precede it.
 #[must_use]
 pub fn compare_key(step: &str, key: &[u8]) -> Ordering {
     match step.as_bytes().cmp(key) {
@@ -204,7 +204,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn members_are_those_of_a_parser(value in value()) {
+        fn members_match_a_full_parser(value in value()) {
             let text = value.to_string();
             let read: Map<String, Value> = members(text.as_bytes())
                 .map(|(key, value)| {
@@ -222,12 +222,12 @@ mod tests {
         }
 
         #[test]
-        fn any_text_is_read_to_some_end(text in "[a\"\\\\{}\\[\\],:]{0,12}") {
+        fn reading_terminates_on_any_input(text in "[a\"\\\\{}\\[\\],:]{0,12}") {
             let _ = members(text.as_bytes()).count();
         }
 
         #[test]
-        fn members_are_exchanged_as_in_a_tree(
+        fn replacing_members_matches_editing_a_tree(
             object in proptest::collection::btree_map("[a-e]{1,2}", value(), 0..5),
             changes in proptest::collection::btree_map("[a-e]{1,2}", proptest::option::of(value()), 0..5),
         ) {
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn differences_are_seen() {
+    fn differences_are_detected() {
         let (a, b) = (json!({"a": 1, "b": {"c": 2}}).to_string(), json!({"a": 1, "b": {"c": 3}}).to_string());
         assert!(same_but(a.as_bytes(), b.as_bytes(), &["b"]));
         assert!(!same_but(a.as_bytes(), b.as_bytes(), &["a"]));

@@ -1,12 +1,12 @@
-//! Schemas of API types, held small, and what is computed from them: decoding with upstream's
-//! errors, defaults, merge rules, OpenAPI.
+//! Compact schemas of API types, and the features built on them: decoding with upstream's errors, defaults, merge rules
+//! and OpenAPI.
 //!
-//! A [`SchemaSet`] is a flat table of struct types that refer to each other by [`TypeId`]; names
-//! of built-in types are slices of the embedded text. All of Kubernetes' types take about 300 KB.
-//! A CustomResourceDefinition's structural schema becomes types of the same shape (nested objects
-//! are anonymous types) through [`SchemaSet::add`], in a set of its own.
+//! A [`SchemaSet`] is a flat table of struct types that refer to each other by [`TypeId`]. The names of built-in types
+//! are slices of the embedded text, and all Kubernetes types together take about 300 KB. A CRD's structural schema is
+//! converted to the same representation in a set of its own, through [`SchemaSet::add`]; its nested objects become
+//! anonymous types.
 //!
-//! What is not here: validation beyond types, which strategies do for built-in types.
+//! This module checks only types. Strategies validate everything else for built-in kinds.
 
 use crate::gvk::Gvk;
 use serde_json::Value;
@@ -24,7 +24,7 @@ mod zeros;
 pub use decode::{DecodeError, Decoded};
 pub use load::LoadError;
 
-/// A name: a slice of embedded text, or owned where it came at run time.
+/// A name: a slice of the embedded text, or an owned string for types created at run time.
 pub type Text = Cow<'static, str>;
 
 /// A struct type of one [`SchemaSet`].
@@ -37,35 +37,35 @@ pub struct SchemaSet {
     types: Vec<StructType>,
     names: HashMap<Text, TypeId>,
     kinds: HashMap<Gvk, TypeId>,
-    /// By type, the places of the fields that have a default or something with a default below them: few do.
+    /// For each type, the indexes of the few fields that have a default or contain a field with one.
     defaulting: OnceLock<Vec<Box<[u32]>>>,
 }
 
-/// An object with named fields, or a named alias of something else.
+/// An object with named fields, or a named alias of another shape.
 #[derive(Debug)]
 pub struct StructType {
     /// Without `io.k8s.`, such as `api.apps.v1.DeploymentSpec`; unique in the set.
     pub name: Text,
     /// Sorted by name.
     pub fields: Vec<Field>,
-    /// For server-side apply its values are one unit.
+    /// Whether server-side apply treats values of this type as atomic.
     pub atomic: bool,
     /// Unknown fields are kept (`x-kubernetes-preserve-unknown-fields`).
     pub open: bool,
-    /// The type is not an object but this.
+    /// The aliased shape, if the type is not an object.
     pub alias: Option<Shape>,
     /// Set for types that clients name by `apiVersion` and `kind`.
     pub kind: Option<Box<Kind>>,
 }
 
-/// How clients name a type.
+/// The names by which clients refer to a type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kind {
     /// Group, version and kind.
     pub gvk: Gvk,
-    /// Kind of its list; empty for none.
+    /// The kind of its list, or empty.
     pub list: Text,
-    /// Plural resource name; empty for none.
+    /// The plural resource name, or empty.
     pub plural: Text,
     /// Whether objects live in namespaces.
     pub namespaced: bool,
@@ -78,29 +78,30 @@ pub struct Field {
     pub name: Text,
     /// Listed under `required` in OpenAPI, and kept when empty.
     pub required: bool,
-    /// Where and how the field is in protobuf.
+    /// The field's protobuf number and Go representation.
     pub wire: Wire,
-    /// What the field holds.
+    /// The field's type.
     pub node: Node,
 }
 
 /// How the Go type of a built-in kind holds and encodes a field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Wire {
-    /// Its number; before it those of the structs that are embedded in one another around it. Zeros behind, and for none.
+    /// The protobuf numbers of any enclosing embedded structs, then the field's own, padded with zeros. All zeros if
+    /// the field has no number.
     pub path: [u8; 3],
-    /// Zero is not the same as absence: Go has a pointer here.
+    /// Whether zero differs from unset, because Go uses a pointer.
     pub optional: bool,
-    /// A struct that is never absent: Go has it in place.
+    /// Whether Go holds the struct by value, so that it is never absent.
     pub in_place: bool,
-    /// What JSON shows if the field is not set. A struct that is in place is always shown.
+    /// How JSON encodes the field when it is unset. A struct held by value is always encoded.
     pub unset: Unset,
 }
 
 /// How Go encodes a field that is not set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Unset {
-    /// It is left out (`omitempty`).
+    /// The field is omitted (`omitempty`).
     #[default]
     Omitted,
     /// As `null`: times, and pointers and lists without `omitempty`.
@@ -109,16 +110,16 @@ pub enum Unset {
     Zero,
 }
 
-/// A type in its place, with what the place says of merging and defaulting.
+/// A type together with the merge rules and default that apply where it is used.
 #[derive(Debug)]
 pub struct Node {
-    /// What values are.
+    /// The type of the values.
     pub shape: Shape,
-    /// `None` where nothing is said.
+    /// `None` if there are no merge rules and no default.
     pub merge: Option<Box<Merge>>,
 }
 
-/// What values look like.
+/// The type of a value.
 #[derive(Debug)]
 pub enum Shape {
     /// Any JSON.
@@ -131,7 +132,7 @@ pub enum Shape {
     Time,
     /// RFC 3339 with microseconds.
     MicroTime,
-    /// How long, as Go writes it: `1m30s`.
+    /// A duration in Go's notation: `1m30s`.
     Duration,
     /// Boolean.
     Bool,
@@ -147,7 +148,7 @@ pub enum Shape {
     Quantity,
     /// Array.
     List(Box<Node>),
-    /// Object with free keys.
+    /// Object with arbitrary keys.
     Map(Box<Node>),
     /// Object with named fields.
     Struct(TypeId),
@@ -156,11 +157,11 @@ pub enum Shape {
 /// `x-kubernetes-list-type`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListType {
-    /// One unit.
+    /// The list is replaced as a whole.
     Atomic,
     /// Scalars, each at most once.
     Set,
-    /// Objects told apart by keys.
+    /// Objects identified by keys.
     Map,
 }
 
@@ -171,7 +172,7 @@ pub struct Merge {
     pub list: Option<ListType>,
     /// Keys of a list of type map.
     pub keys: Vec<Text>,
-    /// Server-side apply of maps and structs; `None` leaves it to the type.
+    /// Whether server-side apply treats a map or struct as atomic. `None` defers to the type.
     pub atomic: Option<bool>,
     /// Strategic merge: lists are merged (and not replaced).
     pub patch_merge: bool,
@@ -206,7 +207,7 @@ impl Node {
         Self { shape, merge: None }
     }
 
-    /// The merge rules, or those of a place that says nothing.
+    /// Returns the merge rules, or the default rules if there are none.
     #[must_use]
     pub fn merge(&self) -> &Merge {
         self.merge.as_deref().unwrap_or(&NO_MERGE)
@@ -238,7 +239,7 @@ impl SchemaSet {
         load::load(files)
     }
 
-    /// Adds a type made at run time. Replaces none: names must be new.
+    /// Adds a type created at run time. Its name must be new: existing types are not replaced.
     pub fn add(&mut self, mut one: StructType) -> TypeId {
         one.fields.sort_by(|a, b| a.name.cmp(&b.name));
         self.defaulting.take();
@@ -274,7 +275,7 @@ impl SchemaSet {
         self.types.iter().enumerate().map(|(at, t)| (TypeId(u32::try_from(at).unwrap_or(u32::MAX)), t))
     }
 
-    /// What is behind aliases, where the shape is a struct.
+    /// Follows aliases if the shape refers to a struct type.
     #[must_use]
     pub fn resolve<'a>(&'a self, shape: &'a Shape) -> Resolved<'a> {
         match shape {
@@ -351,7 +352,7 @@ fn has_defaults(shape: &Shape, found: &[Box<[u32]>]) -> bool {
     }
 }
 
-/// A shape whose aliases are followed.
+/// A shape with its aliases resolved.
 #[derive(Clone, Copy, Debug)]
 pub enum Resolved<'a> {
     /// An object with named fields.

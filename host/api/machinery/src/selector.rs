@@ -1,6 +1,6 @@
 //! Label selectors, node selectors and field selectors.
 //!
-//! The grammar and the words of its faults are `k8s.io/apimachinery/pkg/labels` and `pkg/fields`.
+//! The grammar and the error messages are those of `k8s.io/apimachinery/pkg/labels` and `pkg/fields`.
 
 use crate::names;
 use serde_json::Value;
@@ -11,23 +11,23 @@ mod lexer;
 pub mod node_selector;
 
 pub use field_selector::FieldSelector;
-pub use node_selector::NodeSelector;
+pub use node_selector::{NodeRequirement, NodeSelector, NodeSelectorTerm};
 
-/// Why a text or a JSON value is no selector; the text is upstream's.
+/// A selector is invalid. The message is upstream's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SelectorError(pub String);
 
-/// What a requirement asks of a label.
+/// The operator of a requirement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     /// `a in (x,y)`
     In,
-    /// `a notin (x,y)`; also holds where the label is missing.
+    /// `a notin (x,y)`; also matches if the label is missing.
     NotIn,
     /// `a=x` or `a==x`
     Equals,
-    /// `a!=x`; also holds where the label is missing.
+    /// `a!=x`; also matches if the label is missing.
     NotEquals,
     /// `a`
     Exists,
@@ -44,7 +44,7 @@ pub enum Operator {
 pub struct Requirement {
     /// The label's key.
     pub key: Box<str>,
-    /// What is asked.
+    /// The comparison to make.
     pub operator: Operator,
     /// Sorted, without duplicates.
     pub values: Vec<Box<str>>,
@@ -58,14 +58,14 @@ pub struct Selector {
 }
 
 impl Requirement {
-    /// Checks key, operator and values against each other, as `labels.NewRequirement`.
+    /// Creates a requirement and validates it like `labels.NewRequirement`.
     ///
     /// # Errors
-    /// [`SelectorError`] with upstream's text.
+    /// [`SelectorError`] with upstream's message.
     pub fn new(key: &str, operator: Operator, values: Vec<String>) -> Result<Self, SelectorError> {
         let fail = |text: String| Err(SelectorError(text));
-        if let Some(fault) = join(&names::qualified_name(key)) {
-            return fail(format!("key: Invalid value: {key:?}: {fault}"));
+        if let Some(error) = join(&names::qualified_name(key)) {
+            return fail(format!("key: Invalid value: {key:?}: {error}"));
         }
         match operator {
             Operator::In | Operator::NotIn if values.is_empty() => {
@@ -102,8 +102,8 @@ impl Requirement {
             _ => {}
         }
         for (at, value) in values.iter().enumerate() {
-            if let Some(fault) = join(&names::label_value(value)) {
-                return fail(format!("values[{at}][{key}]: Invalid value: {value:?}: {fault}"));
+            if let Some(error) = join(&names::label_value(value)) {
+                return fail(format!("values[{at}][{key}]: Invalid value: {value:?}: {error}"));
             }
         }
         let mut values: Vec<Box<str>> = values.into_iter().map(String::into_boxed_str).collect();
@@ -159,8 +159,8 @@ impl Selector {
         Ok(Self { requirements, nothing: false })
     }
 
-    /// A plain map, as `spec.selector` of a Service or ReplicationController. `null` and `{}`
-    /// select everything here; callers decide whether such a map counts.
+    /// Builds a selector from a plain map, such as `spec.selector` of a Service or ReplicationController. `null` and
+    /// `{}` select everything; callers that need other semantics must check for them.
     #[must_use]
     pub fn from_map(map: &Value) -> Self {
         let mut requirements = Vec::new();
@@ -209,7 +209,7 @@ impl Selector {
         !self.nothing && self.requirements.is_empty()
     }
 
-    /// Whether it can select nothing at all.
+    /// Whether this is the selector that selects no object.
     #[must_use]
     pub fn is_nothing(&self) -> bool {
         self.nothing
@@ -277,7 +277,7 @@ impl fmt::Display for Selector {
     }
 }
 
-/// `kubectl`'s print of a `meta/v1.LabelSelector`: `<none>`, `a=b,c in (d)`, `<error>`.
+/// Formats a `meta/v1.LabelSelector` as `kubectl` does: `<none>`, `a=b,c in (d)` or `<error>`.
 #[must_use]
 pub fn format_label_selector(selector: &Value) -> String {
     match Selector::from_label_selector(selector) {

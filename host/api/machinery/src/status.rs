@@ -1,4 +1,4 @@
-//! `meta/v1.Status`: how every failure reaches a client.
+//! `meta/v1.Status`: the form in which every error reaches a client.
 //!
 //! Source of reasons and codes: `k8s.io/apimachinery/pkg/api/errors`.
 
@@ -6,8 +6,8 @@ use crate::gvk::Gvr;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// `Status.reason`, as far as this server produces it. A closed set on our side; what other
-/// servers say is kept in [`Status::reason`] as text.
+/// The values of `Status.reason` that this server produces. [`Status::reason`] is a string, so that it can also hold
+/// the reasons of other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// 400
@@ -24,9 +24,9 @@ pub enum Reason {
     NotAcceptable,
     /// 409, the name is taken
     AlreadyExists,
-    /// 409, the object changed meanwhile
+    /// 409, the object was modified concurrently
     Conflict,
-    /// 410, the address is gone
+    /// 410, the resource is no longer available
     Gone,
     /// 410, the resourceVersion or continue token is too old
     Expired,
@@ -47,7 +47,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The word in `Status.reason`.
+    /// Returns the value of `Status.reason`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -94,7 +94,7 @@ impl Reason {
     }
 }
 
-/// One field's fault in an `Invalid` status.
+/// One field error in an `Invalid` status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cause {
@@ -102,7 +102,7 @@ pub struct Cause {
     /// `FieldValueDuplicate`, `FieldValueTooLong`, `FieldValueTypeInvalid`, `FieldManagerConflict` …
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// For a reader.
+    /// A human-readable description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// Path such as `spec.containers[0].image`.
@@ -120,16 +120,16 @@ pub struct Details {
     /// API group.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub group: String,
-    /// The resource (Kubernetes puts the plural here) or, where the body was wrong, its kind.
+    /// The plural resource name or, for an invalid body, the object's kind.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub kind: String,
     /// Uid of the object.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// One entry per fault.
+    /// One entry per error.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Cause>,
-    /// Seconds after which a retry makes sense; 0 for none.
+    /// Seconds to wait before retrying; 0 if unset.
     #[serde(skip_serializing_if = "is_zero")]
     pub retry_after_seconds: i32,
 }
@@ -139,26 +139,26 @@ fn is_zero(n: &i32) -> bool {
     *n == 0
 }
 
-/// `meta/v1.Status`; the error type of everything that answers a client.
+/// `meta/v1.Status`: the error type of all request handlers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
     /// `Success` or `Failure`.
     pub status: String,
-    /// For a reader.
+    /// A human-readable description.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// See [`Reason`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// What and where.
+    /// The affected object and the individual causes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub details: Option<Box<Details>>,
     /// HTTP status code.
     pub code: u16,
 }
 
-/// Errors that one response lists.
+/// Maximum number of errors in one response.
 pub const MAX_CAUSES: usize = 100;
 
 impl Status {
@@ -260,7 +260,7 @@ impl Status {
         Self::failure(Reason::InternalError, format!("Internal error occurred: {message}"))
     }
 
-    /// 410 Expired: a resourceVersion or continue token that compaction has overtaken.
+    /// 410 Expired: the resourceVersion or continue token has been compacted.
     #[must_use]
     pub fn expired(message: impl Into<String>) -> Self {
         Self::failure(Reason::Expired, message)

@@ -1,4 +1,4 @@
-//! Who makes a request: the result of authentication, and what authorization and admission see.
+//! The identity of a request: the result of authentication, and the input to authorization and admission.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ pub const ANONYMOUS: &str = "system:anonymous";
 pub const GROUP_AUTHENTICATED: &str = "system:authenticated";
 /// Group of requests that presented no credential.
 pub const GROUP_UNAUTHENTICATED: &str = "system:unauthenticated";
-/// Members may do everything, whatever the policy says.
+/// Members are allowed every action, regardless of policy.
 pub const GROUP_MASTERS: &str = "system:masters";
 /// Group of all plugins.
 pub const GROUP_PLUGINS: &str = "system:plugins";
@@ -20,9 +20,9 @@ pub const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 /// `authentication.k8s.io/v1 UserInfo`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserInfo {
-    /// User name; never empty for a request that was let in.
+    /// User name; never empty for an authenticated request.
     pub name: String,
-    /// Empty where the authenticator knows none.
+    /// Empty if the authenticator does not provide one.
     pub uid: String,
     /// With `system:authenticated` or `system:unauthenticated` last.
     pub groups: Vec<String>,
@@ -56,8 +56,8 @@ impl UserInfo {
         }
     }
 
-    /// `system:plugin:<name>` with the groups that go with it. It may do what roles and policies say,
-    /// which is nothing where nobody said anything.
+    /// `system:plugin:<name>` with its groups. It has only the permissions that roles and policies grant, and none by
+    /// default.
     #[must_use]
     pub fn plugin(name: &str) -> Self {
         Self::new(format!("{PLUGIN_PREFIX}{name}"), [GROUP_PLUGINS])
@@ -74,7 +74,7 @@ impl UserInfo {
         }
     }
 
-    /// A `system:masters` member of the given name: the host's own parts.
+    /// A member of `system:masters` with the given name, used by the host's own components.
     #[must_use]
     pub fn master(name: impl Into<String>) -> Self {
         Self::new(name, [GROUP_MASTERS])

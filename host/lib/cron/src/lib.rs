@@ -1,17 +1,18 @@
-//! Cron schedules and time zones, as Kubernetes reads them.
+//! Cron schedules and time zones with Kubernetes' semantics.
 //!
-//! Upstream reads schedules with the standard parser of `github.com/robfig/cron` v3, whose language is its own: `N/step`
-//! runs to the end of the field, days of the week end at 6, `@every` counts from the last run. No crate speaks it, and its
-//! words reach users as faults of a CronJob.
+//! Upstream uses the standard parser of `github.com/robfig/cron` v3, which has its own dialect: `N/step` runs to the
+//! end of the field, days of the week end at 6, and `@every` counts from the last run. No Rust crate implements that
+//! dialect, and its error messages reach users as CronJob validation errors.
 //!
-//! Pure and without files: the time zone database is part of the crate, so that the API server and a sandboxed plugin know
-//! the same zones.
+//! This crate does no I/O. It embeds the time zone database, so that the API server and sandboxed plugins know the same
+//! zones.
 #![forbid(unsafe_code)]
 
-mod duration;
+mod error;
 mod field;
 mod schedule;
 mod zone;
 
-pub use schedule::{Schedule, ScheduleError};
+pub use error::ScheduleError;
+pub use schedule::Schedule;
 pub use zone::{UnknownTimeZone, time_zone};

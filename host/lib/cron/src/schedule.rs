@@ -1,23 +1,11 @@
-//! A schedule, and when it is due next.
+//! Parses a schedule and computes its next run.
 
 use crate::field::{self, Bits, STAR, has};
-use crate::{duration, time_zone};
+use crate::{ScheduleError, time_zone};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use std::fmt;
-
-/// Why a schedule cannot be read, in upstream's words. Final: its author must repair it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ScheduleError(String);
-
-impl fmt::Display for ScheduleError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for ScheduleError {}
+use orlop_apimachinery::duration;
 
 /// A schedule in its time zone.
 #[derive(Clone, Debug)]
@@ -28,14 +16,14 @@ pub struct Schedule {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// So many seconds after the last time.
+    /// Runs this many seconds after the previous run.
     Every(i64),
-    /// Whenever the clock shows one of these.
+    /// Runs whenever the local time matches the fields.
     Fields { minute: Bits, hour: Bits, day: Bits, month: Bits, weekday: Bits },
 }
 
-/// Schedules that have a name, as their fields.
-const NAMED: [(&str, &str); 7] = [
+/// Predefined schedules and their equivalent fields.
+const DESCRIPTORS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
     ("@annually", "0 0 1 1 *"),
     ("@monthly", "0 0 1 * *"),
@@ -45,41 +33,36 @@ const NAMED: [(&str, &str); 7] = [
     ("@hourly", "0 * * * *"),
 ];
 
-/// A schedule that is not due within so many years never is.
-const YEARS: i16 = 5;
+/// A schedule that does not run within this many years is treated as never running.
+const MAX_YEARS: i16 = 5;
 
 impl Schedule {
-    /// Reads a schedule: five fields or a name, after `TZ=zone ` or `CRON_TZ=zone ` where it has one of its own. Others are
-    /// in UTC.
+    /// Parses five fields or a descriptor such as `@daily`. A `TZ=zone ` or `CRON_TZ=zone ` prefix sets the time zone,
+    /// which defaults to UTC.
     ///
     /// # Errors
     /// [`ScheduleError`]
     pub fn parse(text: &str) -> Result<Self, ScheduleError> {
         if text.is_empty() {
-            return Err(ScheduleError("empty spec string".into()));
+            return Err(ScheduleError::Empty);
         }
         let Some(zoned) = text.strip_prefix("TZ=").or_else(|| text.strip_prefix("CRON_TZ=")) else {
-            return Ok(Self { rule: rule(text).map_err(ScheduleError)?, zone: TimeZone::UTC });
+            return Ok(Self { rule: rule(text)?, zone: TimeZone::UTC });
         };
-        let Some((name, rest)) = zoned.split_once(' ') else {
-            return Err(ScheduleError(
-                "invalid schedule format: nothing follows the name of the time zone".into(),
-            ));
-        };
-        let zone = time_zone(name)
-            .map_err(|error| ScheduleError(format!("provided bad location {name}: {error}")))?;
-        Ok(Self { rule: rule(rest.trim()).map_err(ScheduleError)?, zone })
+        let (name, rest) = zoned.split_once(' ').ok_or(ScheduleError::OnlyTimeZone)?;
+        let zone = time_zone(name).map_err(ScheduleError::TimeZone)?;
+        Ok(Self { rule: rule(rest.trim())?, zone })
     }
 
-    /// The same in another time zone.
+    /// Returns the same schedule in another time zone.
     #[must_use]
     pub fn in_zone(self, zone: TimeZone) -> Self {
         Self { zone, ..self }
     }
 
-    /// The first time after `after`; `None` where there is none within five years, as on the 31st of February.
+    /// Returns the first run after `after`, or `None` if there is none within five years, as for February 31.
     ///
-    /// A time that the clock skips is passed over, and one that it shows twice comes twice.
+    /// When daylight saving time changes, a skipped local time does not run, and a repeated one runs twice.
     #[must_use]
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let second = after.as_second();
@@ -90,53 +73,57 @@ impl Schedule {
         let in_minutes =
             |at: Timestamp, minutes: i64| Timestamp::from_second(at.as_second() + minutes * 60).ok();
         let mut at = Timestamp::from_second(second - second.rem_euclid(60) + 60).ok()?;
-        let mut shown = self.zone.to_datetime(at);
-        let last = shown.year().saturating_add(YEARS);
-        while shown.year() <= last {
-            at = if !has(month, shown.month()) {
-                self.start_of_day(shown.last_of_month())?
-            } else if !is_due_on(&shown, day, weekday) {
-                self.start_of_day(shown)?
-            } else if !has(hour, shown.hour()) {
-                in_minutes(at, 60 - i64::from(shown.minute()))?
-            } else if !has(minute, shown.minute()) {
-                let is_last = (minute & !STAR) >> shown.minute() == 0;
-                in_minutes(at, if is_last { 60 - i64::from(shown.minute()) } else { 1 })?
+        let mut local = self.zone.to_datetime(at);
+        let last = local.year().saturating_add(MAX_YEARS);
+        while local.year() <= last {
+            at = if !has(month, local.month()) {
+                self.start_of_day(local.last_of_month())?
+            } else if !is_due_on(&local, day, weekday) {
+                self.start_of_day(local)?
+            } else if !has(hour, local.hour()) {
+                in_minutes(at, 60 - i64::from(local.minute()))?
+            } else if !has(minute, local.minute()) {
+                let is_last = (minute & !STAR) >> local.minute() == 0;
+                in_minutes(at, if is_last { 60 - i64::from(local.minute()) } else { 1 })?
             } else {
                 return Some(at);
             };
-            shown = self.zone.to_datetime(at);
+            local = self.zone.to_datetime(at);
         }
         None
     }
 
-    /// When the day after `day` begins, which is not midnight where the clock skips it.
+    /// Returns the start of the day after `day`. That is not midnight if daylight saving time skips midnight.
     fn start_of_day(&self, day: DateTime) -> Option<Timestamp> {
         self.zone.to_timestamp(day.date().tomorrow().ok()?.to_datetime(jiff::civil::Time::midnight())).ok()
     }
 }
 
-/// With both fields of days restricted, one is enough; a star leaves the decision to the other.
-fn is_due_on(shown: &DateTime, day: Bits, weekday: Bits) -> bool {
-    let by_day = has(day, shown.day());
-    let by_weekday = has(weekday, shown.weekday().to_sunday_zero_offset());
+/// If both day fields are restricted, either may match. If one is a star, the other decides.
+fn is_due_on(local: &DateTime, day: Bits, weekday: Bits) -> bool {
+    let by_day = has(day, local.day());
+    let by_weekday = has(weekday, local.weekday().to_sunday_zero_offset());
     if (day | weekday) & STAR == 0 { by_day || by_weekday } else { by_day && by_weekday }
 }
 
-fn rule(text: &str) -> Result<Rule, String> {
+fn rule(text: &str) -> Result<Rule, ScheduleError> {
     if text.starts_with('@') {
         if let Some(every) = text.strip_prefix("@every ") {
             let nanoseconds = duration::parse(every)
-                .map_err(|error| format!("failed to parse duration {text}: {error}"))?;
+                .map_err(|cause| ScheduleError::Duration { schedule: text.to_owned(), cause })?;
             return Ok(Rule::Every((nanoseconds / 1_000_000_000).max(1)));
         }
-        let named = NAMED.iter().find(|(name, _)| *name == text);
-        return named
-            .map_or_else(|| Err(format!("unrecognized descriptor: {text}")), |(_, fields)| rule(fields));
+        let named = DESCRIPTORS.iter().find(|(name, _)| *name == text);
+        return named.map_or_else(
+            || Err(ScheduleError::Descriptor { descriptor: text.to_owned() }),
+            |(_, fields)| rule(fields),
+        );
     }
     let fields: Vec<&str> = text.split_whitespace().collect();
     let [minute, hour, day, month, weekday] = fields.as_slice() else {
-        return Err(format!("expected exactly 5 fields, found {}: [{}]", fields.len(), fields.join(" ")));
+        return Err(ScheduleError::FieldCount {
+            fields: fields.iter().map(|&field| field.to_owned()).collect(),
+        });
     };
     Ok(Rule::Fields {
         minute: field::parse(minute, &field::MINUTE)?,

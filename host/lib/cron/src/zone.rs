@@ -1,22 +1,14 @@
 //! Time zones by their names in the IANA database.
 
 use jiff::tz::TimeZone;
-use std::fmt;
 
-/// No zone has this name. Final.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// No time zone has this name. Not retryable.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown time zone {0}")]
 pub struct UnknownTimeZone(pub String);
 
-impl fmt::Display for UnknownTimeZone {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "unknown time zone {}", self.0)
-    }
-}
-
-impl std::error::Error for UnknownTimeZone {}
-
-/// The zone of a name, as Go's `time.LoadLocation`: an empty name is UTC, and capitals count. `Local` is UTC too, because
-/// nothing here knows where it runs.
+/// Looks up a time zone like Go's `time.LoadLocation`: names are case-sensitive, and an empty name is UTC. `Local` is
+/// also UTC, because this crate cannot read the host's zone.
 ///
 /// # Errors
 /// [`UnknownTimeZone`]

@@ -5,9 +5,9 @@ use crate::Error;
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor<'t> {
     rest: &'t str,
-    /// From 1.
+    /// One-based.
     pub(crate) line: u64,
-    /// In characters, from 0.
+    /// Zero-based, in characters.
     pub(crate) column: usize,
 }
 
@@ -41,7 +41,7 @@ impl<'t> Cursor<'t> {
         self.rest.chars().nth(1)
     }
 
-    /// Takes one character, which must not be a line break.
+    /// Consumes one character, which must not be a line break.
     pub(crate) fn next(&mut self) -> Option<char> {
         let mut chars = self.rest.chars();
         let c = chars.next()?;
@@ -54,7 +54,7 @@ impl<'t> Cursor<'t> {
         self.peek() == Some(c) && self.next().is_some()
     }
 
-    /// Takes characters of the current line while `keep` holds.
+    /// Consumes characters of the current line while `keep` returns true.
     pub(crate) fn take_while(&mut self, mut keep: impl FnMut(char) -> bool) -> &'t str {
         let start = *self;
         while self.peek().is_some_and(|c| !is_break(c) && keep(c)) {
@@ -68,7 +68,7 @@ impl<'t> Cursor<'t> {
         start.rest.get(..start.rest.len() - self.rest.len()).unwrap_or_default()
     }
 
-    /// Takes a line break, and returns what it stands for in a scalar.
+    /// Consumes a line break and returns the character that it represents in a scalar.
     pub(crate) fn line_break(&mut self) -> Option<char> {
         let c = self.peek().filter(|c| is_break(*c))?;
         self.next();
@@ -79,7 +79,7 @@ impl<'t> Cursor<'t> {
         Some(if matches!(c, '\u{2028}' | '\u{2029}') { c } else { '\n' })
     }
 
-    /// Takes blanks and a comment, and returns whether the line ends there.
+    /// Consumes blanks and a comment, and returns whether the line ends there.
     pub(crate) fn skip_to_line_end(&mut self) -> bool {
         self.take_while(is_blank);
         if self.peek() == Some('#') {

@@ -1,4 +1,4 @@
-//! Bytes → text, as libyaml tells encodings apart: by the byte-order mark, and UTF-8 without one.
+//! Decodes bytes to text. As in libyaml, the byte-order mark selects the encoding, and the default is UTF-8.
 
 use crate::Error;
 use std::borrow::Cow;
@@ -20,8 +20,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
 }
 
 fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
-    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|fault| {
-        let before = bytes.get(..fault.valid_up_to()).unwrap_or_default();
+    std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
+        let before = bytes.get(..error.valid_up_to()).unwrap_or_default();
         let line = before.iter().filter(|b| **b == b'\n').count() as u64 + 1;
         Error::new(line, "invalid UTF-8")
     })

@@ -1,17 +1,17 @@
-//! YAML as Kubernetes reads and writes it: whatever the version of its grammar, with the meaning of YAML 1.1.
+//! Reads and writes YAML as Kubernetes does: with the semantics of YAML 1.1, whichever grammar version the input uses.
 //!
-//! Everything that reads YAML from outside reads it here: bodies of requests, static pods, policy files, manifests on
-//! the command line. So `0400` is 256, `yes` is true and `<<` merges for all of them. Source of the meaning:
-//! `sigs.k8s.io/yaml` over go-yaml v2.
+//! All external YAML goes through this crate: request bodies, static pods, policy files and manifests on the command
+//! line. In all of them, `0400` is 256, `yes` is true and `<<` merges. Source of the semantics: `sigs.k8s.io/yaml` on
+//! go-yaml v2.
 //!
-//! The grammar is go-yaml's too, which accepts much that the specification forbids, such as a quoted string that continues
-//! without indentation. Rendered charts rely on that, so a conforming parser will not do. Where go-yaml refuses what
-//! YAML 1.2 allows (tabs as separators, `%YAML 1.2`, `\/`, `[::1]`), this one accepts it.
+//! The grammar also follows go-yaml, which accepts much that the specification forbids, such as a quoted string that
+//! continues without indentation. Rendered Helm charts rely on that, so a conforming parser is not an option. This
+//! parser also accepts what YAML 1.2 allows but go-yaml rejects: tabs as separators, `%YAML 1.2`, `\/` and `[::1]`.
 //!
 //! Invariants:
-//! - A document is bounded in depth and in what its aliases stand for before a value is built ([`MAX_DEPTH`],
-//!   [`MAX_COPIED`]). What remains is linear in the size of the text, which the caller bounds.
-//! - [`to_string`] of a value is read back as that value.
+//! - A document's depth and alias expansion are checked before a value is built ([`MAX_DEPTH`], [`MAX_COPIED`]).
+//!   All other work is linear in the size of the input, which the caller limits.
+//! - Parsing the output of [`to_string`] returns the original value.
 
 #![forbid(unsafe_code)]
 
@@ -34,16 +34,16 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fmt;
 
-/// How deep lists and maps may be nested; as deep as JSON may be.
+/// Maximum nesting depth of lists and maps, the same as for JSON.
 pub const MAX_DEPTH: usize = 127;
 
-/// Most bytes, roughly, that the aliases of one document may stand for.
+/// Approximate maximum number of bytes that the aliases of one document may expand to.
 pub const MAX_COPIED: usize = 3 << 20;
 
-/// Why a text cannot be used. Its author must correct it.
+/// The input is invalid, and its author must correct it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Error {
-    /// From 1; 0 where the fault has no place.
+    /// One-based; 0 if the error has no position.
     line: u64,
     problem: String,
 }
@@ -63,14 +63,14 @@ impl Error {
     }
 }
 
-/// The documents of a text, without empty ones. After the first error there are no more.
+/// Iterates over the non-empty documents of the input, and stops after the first error.
 ///
-/// The text may begin with a byte-order mark, be UTF-16, and have the line ends of Windows.
+/// The input may start with a byte-order mark, be UTF-16, and use Windows line endings.
 pub fn documents(text: &[u8]) -> impl Iterator<Item = Result<Document, Error>> {
     parser::all(text).into_iter()
 }
 
-/// The first of the [`documents`]; what is behind it is not even looked at. `None` for an empty text.
+/// Returns the first of the [`documents`] without reading further, or `None` for empty input.
 ///
 /// # Errors
 /// [`Error`]
@@ -78,10 +78,11 @@ pub fn first(text: &[u8]) -> Result<Option<Document>, Error> {
     parser::first(text)
 }
 
-/// The only document of a file, as a type. Numbers and booleans without quotes are taken for text where text is wanted.
+/// Deserializes a file that holds a single document. Unquoted numbers and booleans are accepted for string fields, and
+/// empty input is `null`.
 ///
 /// # Errors
-/// [`Error`]: no YAML, not of the type, more than one document, or a key that stands twice. An empty text is `null`.
+/// Returns [`Error`] for invalid YAML, a type mismatch, more than one document, or a duplicate key.
 pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {
     let mut documents = documents(text);
     let first = documents.next().transpose()?;
@@ -94,7 +95,7 @@ pub fn from_slice<T: DeserializeOwned>(text: &[u8]) -> Result<T, Error> {
     }
 }
 
-/// [`from_slice`] of a string.
+/// Like [`from_slice`], for a string.
 ///
 /// # Errors
 /// [`Error`]

@@ -1,14 +1,14 @@
-//! Numbers between YAML, Go and JSON.
+//! Converts numbers between YAML, Go and JSON.
 
 use serde_json::{Number, Value};
 
-/// Up to here Go writes a float without fraction as an integer into JSON.
-const MAX_PLAIN: f64 = 1e21;
+/// Below this value, Go encodes a float without a fraction as a JSON integer.
+const MAX_INTEGER_FLOAT: f64 = 1e21;
 
-/// A float as JSON has it after Go wrote it: `3.0` is 3. `None` for infinity and no number.
+/// Converts a float to the JSON value that Go would write, so `3.0` becomes 3. Returns `None` for infinity and NaN.
 pub(crate) fn json(float: f64) -> Option<Value> {
-    if float.fract() == 0.0 && float.abs() < MAX_PLAIN {
-        // The text of a float without fraction is that of an integer.
+    if float.fract() == 0.0 && float.abs() < MAX_INTEGER_FLOAT {
+        // A float without a fraction is written like an integer.
         let text = format!("{float:.0}");
         if let Ok(whole) = text.parse::<i64>() {
             return Some(whole.into());
@@ -20,7 +20,7 @@ pub(crate) fn json(float: f64) -> Option<Value> {
     Number::from_f64(float).map(Value::Number)
 }
 
-/// `%g` of Go for the shortest digits that mean the number; `scientific` is Rust's `{:e}` of it.
+/// Formats a number like Go's `%g` with the shortest exact digits. `scientific` is the number in Rust's `{:e}` format.
 pub(crate) fn general(scientific: &str) -> String {
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

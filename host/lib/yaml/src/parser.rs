@@ -1,4 +1,4 @@
-//! Tokens to documents. The recursion is as deep as the document, which [`Builder`] limits.
+//! Parses tokens into documents. The recursion depth equals the document's depth, which [`Builder`] limits.
 
 use crate::Error;
 use crate::encoding::decode;
@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 const STANDARD_TAGS: &str = "tag:yaml.org,2002:";
 
-/// Reads the documents that are not empty; ends after the first error.
+/// Reads all non-empty documents, and stops after the first error.
 pub(crate) fn all(text: &[u8]) -> Vec<Result<Document, Error>> {
     let mut documents = Vec::new();
     let read = decode(text).and_then(|text| {
@@ -41,7 +41,7 @@ pub(crate) fn first(text: &[u8]) -> Result<Option<Document>, Error> {
     }
 }
 
-/// Where a node stands, which decides how it may start.
+/// The position of a node, which determines how it may start.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Flow,
@@ -260,7 +260,7 @@ impl<'s, 't> Parser<'s, 't> {
     }
 }
 
-/// How a scalar with this tag is read.
+/// Returns how a scalar with this tag is resolved.
 fn form(tag: &str, text: &str) -> Form {
     match tag.strip_prefix(STANDARD_TAGS) {
         Some("null") => Form::Null,

@@ -1,8 +1,8 @@
-//! What a scalar without quotes means in YAML 1.1.
+//! Resolves unquoted scalars according to YAML 1.1.
 //!
-//! Source: `resolve.go` of go-yaml v2. Numbers to the base 60 are text there, too, and dates stay text.
+//! Source: `resolve.go` of go-yaml v2. As there, base-60 numbers and dates remain strings.
 
-/// A meaning.
+/// A resolved scalar.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Scalar {
     Null,
@@ -10,13 +10,13 @@ pub(crate) enum Scalar {
     Int(i64),
     /// Beyond `i64`.
     Uint(u64),
-    /// `None` of JSON's numbers where it is infinite.
+    /// May be infinite, which JSON cannot represent.
     Float(f64),
-    /// Just what is written.
+    /// A string, exactly as written.
     Text,
 }
 
-/// The key that merges.
+/// The merge key.
 pub(crate) const MERGE: &str = "<<";
 
 /// Resolves a scalar that has neither quotes nor a tag.
@@ -42,7 +42,7 @@ pub(crate) fn resolve(text: &str) -> Scalar {
     }
 }
 
-/// Whether a text has to be quoted, lest some reader of YAML 1.1 takes it for something else.
+/// Returns whether a string must be quoted so that no YAML 1.1 parser reads it as another type.
 pub(crate) fn needs_quotes(text: &str) -> bool {
     resolve(text) != Scalar::Text || matches!(text, MERGE | "=") || is_sexagesimal(text) || is_date(text)
 }
@@ -60,7 +60,7 @@ fn word(text: &str) -> Scalar {
     }
 }
 
-/// An integer as Go's literals have it, and with a leading zero alone for the base 8.
+/// Parses an integer in the syntax of Go's literals. A leading zero alone means octal.
 fn integer(text: &str) -> Option<Scalar> {
     let (negative, digits) = match text.as_bytes() {
         [b'-', ..] => (true, text.get(1..)?),
@@ -74,7 +74,7 @@ fn integer(text: &str) -> Option<Scalar> {
         [b'0', _, ..] => (8, digits.get(1..)?),
         _ => (10, digits),
     };
-    // Rust would take another sign.
+    // Rust's parser would accept a second sign.
     if !digits.bytes().all(|b| b.is_ascii_hexdigit()) {
         return None;
     }
@@ -103,7 +103,7 @@ fn float(text: &str) -> Scalar {
     }
 }
 
-/// Whether every underscore stands between two digits.
+/// Returns whether every underscore is between two digits.
 fn separates_digits(text: &str) -> bool {
     let is_digit =
         |at: Option<usize>| at.and_then(|at| text.as_bytes().get(at)).is_some_and(u8::is_ascii_digit);
@@ -133,7 +133,7 @@ fn is_sexagesimal(text: &str) -> bool {
     true
 }
 
-/// `2001-12-14`, whatever follows.
+/// Matches `2001-12-14` followed by anything.
 fn is_date(text: &str) -> bool {
     let mut parts = text.splitn(3, '-');
     let mut next = |lengths: std::ops::RangeInclusive<usize>| {

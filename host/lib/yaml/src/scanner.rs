@@ -1,4 +1,5 @@
-//! Text to tokens. Indentation becomes start and end tokens, and a key gets its token once its `:` is found.
+//! Splits text into tokens. Indentation becomes start and end tokens, and a key token is inserted once the key's `:` is
+//! found.
 
 mod scalars;
 
@@ -7,7 +8,7 @@ use crate::cursor::{Cursor, is_blank, is_separator};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 
-/// Characters from the start of a key without `?` to its `:`.
+/// Maximum number of characters from the start of an implicit key (one without `?`) to its `:`.
 const MAX_KEY_LENGTH: usize = 1024;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -44,19 +45,19 @@ struct Candidate {
     token: usize,
     line: u64,
     column: usize,
-    /// It stands where the mapping around it has its keys.
+    /// Whether the node is at the column of the enclosing mapping's keys, and so must be a key.
     is_required: bool,
 }
 
 pub(crate) struct Scanner<'t> {
     at: Cursor<'t>,
-    /// With their lines.
+    /// Pending tokens with their line numbers.
     queue: VecDeque<(Token<'t>, u64)>,
-    /// Tokens that have left the queue.
+    /// The number of tokens that have left the queue.
     taken: usize,
     /// The columns of the open block collections.
     indents: Vec<usize>,
-    /// Of the innermost open flow collection, or of the block context.
+    /// The key candidate of the innermost open flow collection, or of the block context.
     candidate: Option<Candidate>,
     /// One for each open flow collection: the candidate of the context around it.
     outer: Vec<Option<Candidate>>,
@@ -233,7 +234,7 @@ impl<'t> Scanner<'t> {
         Ok(token)
     }
 
-    /// A token of one character, which no key can contain.
+    /// Scans a single-character token, which cannot be part of a key.
     fn indicator(&mut self, token: Token<'t>, may_start_key: bool) -> Result<Token<'t>, Error> {
         discard(self.candidate.take())?;
         self.may_start_key = may_start_key;
@@ -291,7 +292,7 @@ impl<'t> Scanner<'t> {
         self.at.next();
         let start = self.at;
         let word = self.at.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'));
-        // go-yaml refuses any other character here; YAML 1.2 takes it as part of the name.
+        // go-yaml rejects any other character here; YAML 1.2 treats it as part of the name.
         if word.is_empty() || !self.at.peek().is_some_and(|c| "?:%@`".contains(c)) {
             self.at.take_while(|c| !is_blank(c) && !",[]{}".contains(c));
         }
@@ -304,7 +305,7 @@ impl<'t> Scanner<'t> {
     }
 }
 
-/// Gives up on a candidate.
+/// Discards a key candidate, which is an error if the key was required.
 fn discard(candidate: Option<Candidate>) -> Result<(), Error> {
     match candidate {
         Some(key) if key.is_required => Err(Error::new(key.line, "could not find expected ':'")),

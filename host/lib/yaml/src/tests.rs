@@ -14,7 +14,7 @@ fn means(scalar: &str, value: impl Into<Value>) {
 }
 
 #[test]
-fn scalars_mean_what_they_mean_in_yaml_1_1() {
+fn scalars_resolve_as_in_yaml_1_1() {
     for (scalar, number) in [
         ("0400", 256),
         ("0o400", 256),
@@ -79,13 +79,13 @@ fn scalars_mean_what_they_mean_in_yaml_1_1() {
 }
 
 #[test]
-fn what_json_does_not_have_is_refused() {
+fn values_without_a_json_form_are_rejected() {
     for (text, problem) in [
         ("a: .inf", "yaml: line 1: unsupported value: .inf"),
         ("a: 1\nb: -.Inf", "yaml: line 2: unsupported value: -.Inf"),
         ("a: .nan", "yaml: line 1: unsupported value: .nan"),
-        ("? [a]\n: b", "yaml: line 1: invalid map key: a list or map is no text"),
-        ("~: b", "yaml: line 1: invalid map key: null is no text"),
+        ("? [a]\n: b", "yaml: line 1: invalid map key: a list or map cannot be a key"),
+        ("~: b", "yaml: line 1: invalid map key: null cannot be a key"),
         ("a: !!int x", "yaml: line 1: cannot decode `x` as a !!int"),
         ("a: *b", "yaml: line 1: an alias names an unknown anchor"),
         ("a: &a [*a]", "yaml: line 1: the value of an anchor contains itself"),
@@ -96,13 +96,13 @@ fn what_json_does_not_have_is_refused() {
 }
 
 #[test]
-fn keys_are_text() {
+fn keys_become_strings() {
     let value = read("1: a\n1.5: b\nyes: c\n0400: d\n1e7: e\n.inf: f").unwrap();
     assert_eq!(value, json!({"1": "a", "1.5": "b", "true": "c", "256": "d", "1e+07": "e", ".inf": "f"}));
 }
 
 #[test]
-fn merges_fill_in_what_is_missing() {
+fn merges_fill_in_missing_keys() {
     let text = "base: &b {a: 1, b: 1}\nmore: &m {b: 2, c: 2}\n\
         one: {<<: *b, b: 3}\nseveral: {<<: [*b, *m]}\ninline: {<<: {x: z}}\nquoted: {'<<': 1}\nbefore: {b: 3, <<: *b}";
     let value = read(text).unwrap();
@@ -110,7 +110,7 @@ fn merges_fill_in_what_is_missing() {
     assert_eq!(value["several"], json!({"a": 1, "b": 1, "c": 2}));
     assert_eq!(value["inline"], json!({"x": "z"}));
     assert_eq!(value["quoted"], json!({"<<": 1}));
-    // As go-yaml has it.
+    // This matches go-yaml.
     assert_eq!(value["before"], json!({"a": 1, "b": 1}));
     assert!(
         read("a: {<<: 1}").unwrap_err().contains("map merge requires map or sequence of maps as the value")
@@ -118,7 +118,7 @@ fn merges_fill_in_what_is_missing() {
 }
 
 #[test]
-fn keys_that_stand_twice_are_reported() {
+fn duplicate_keys_are_reported() {
     let text = "a: 1\nb: {c: 1,\n  c: 2}\na: 2\nbase: &x {k: 1}\nd: {<<: *x, k: 2}\n";
     let document = documents(text.as_bytes()).next().unwrap().unwrap();
     let (value, duplicates) = document.to_value().unwrap();
@@ -128,7 +128,7 @@ fn keys_that_stand_twice_are_reported() {
 }
 
 #[test]
-fn documents_come_without_the_empty_ones() {
+fn empty_documents_are_skipped() {
     let text = "\u{feff}a: 1\r\n---\r\n# nothing\r\n---\r\nb: |\r\n  x\r\n  y\r\n---\r\n~\r\n---\r\n";
     let all: Vec<Value> = documents(text.as_bytes()).map(|d| d.unwrap().to_value().unwrap().0).collect();
     assert_eq!(all, [json!({"a": 1}), json!({"b": "x\ny\n"})]);
@@ -159,9 +159,9 @@ fn utf_16_is_read() {
     );
 }
 
-/// Refusals take milliseconds; tests run on busy machines.
+/// Rejecting takes milliseconds, but the time limit allows for busy test machines.
 #[track_caller]
-fn refused(text: &str, problem: &str) {
+fn rejected(text: &str, problem: &str) {
     let begun = Instant::now();
     let error = read(text).unwrap_err();
     assert!(error.contains(problem), "{error}");
@@ -174,25 +174,25 @@ fn depth_is_bounded() {
     assert!(read(&nested(MAX_DEPTH)).is_ok());
     assert!(serde_json::from_str::<Value>(&nested(MAX_DEPTH)).is_ok());
     assert!(serde_json::from_str::<Value>(&nested(MAX_DEPTH + 1)).is_err());
-    refused(&nested(MAX_DEPTH + 1), "exceeded max depth");
-    refused(&"[".repeat(1_000_000), "exceeded max depth");
-    refused(&"{a: ".repeat(500_000), "exceeded max depth");
-    refused(&"- ".repeat(1_000_000), "exceeded max depth");
-    refused(&"? ".repeat(1_000_000), "exceeded max depth");
+    rejected(&nested(MAX_DEPTH + 1), "exceeded max depth");
+    rejected(&"[".repeat(1_000_000), "exceeded max depth");
+    rejected(&"{a: ".repeat(500_000), "exceeded max depth");
+    rejected(&"- ".repeat(1_000_000), "exceeded max depth");
+    rejected(&"? ".repeat(1_000_000), "exceeded max depth");
     let chain: String = (1..500).map(|i| format!("a{i}: &a{i} [*a{}]\n", i - 1)).collect();
-    refused(&format!("a0: &a0 []\n{chain}"), "exceeded max depth");
+    rejected(&format!("a0: &a0 []\n{chain}"), "exceeded max depth");
 }
 
 #[test]
 fn aliases_are_bounded() {
     let bomb: String =
         (1..9).map(|i| format!("a{i}: &a{i} [{}]\n", vec![format!("*a{}", i - 1); 10].join(", "))).collect();
-    refused(&format!("a0: &a0 x\n{bomb}"), "excessive aliasing");
+    rejected(&format!("a0: &a0 x\n{bomb}"), "excessive aliasing");
     let merges = format!("a: &a {{{}}}\nb:\n{}", "k: v, ".repeat(1000), "- {<<: *a}\n".repeat(10_000));
-    refused(&merges, "excessive aliasing");
+    rejected(&merges, "excessive aliasing");
     let long = format!("a: &a {}\nb: [{}]", "x".repeat(100_000), "*a, ".repeat(1000));
-    refused(&long, "excessive aliasing");
-    // Without aliases there is no such bound, and a few are always fine.
+    rejected(&long, "excessive aliasing");
+    // The limit does not apply to text without aliases, and a few aliases are always allowed.
     let large = format!("a: &a 1\nb: {}\nc: *a", "x".repeat(MAX_COPIED + 1));
     assert_eq!(read(&large).unwrap()["c"], 1);
 }
@@ -218,7 +218,7 @@ enum Mode {
 }
 
 #[test]
-fn configuration_is_read_as_its_type() {
+fn configuration_is_deserialized() {
     let text = "user: 0100\ngroups: [on, yes, 1_0]\nlimit: 3.0\nmode: On\nrest: {a: yes}\n---\n";
     let config: Config = from_str(text).unwrap();
     let groups = ["on", "yes", "1_0"].map(str::to_owned).to_vec();
@@ -247,7 +247,7 @@ fn configuration_is_read_as_its_type() {
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn written_yaml_round_trips() {
     let texts = [
         "yes",
         "on",

@@ -3,36 +3,36 @@
 use crate::{Error, MAX_COPIED, MAX_DEPTH};
 use std::collections::HashMap;
 
-/// What a node costs beside its text.
-const NODE: usize = 8;
+/// The size that a node counts for, in addition to its text.
+const NODE_SIZE: usize = 8;
 
-/// A node; what is inside it follows it.
+/// A node. Its descendants follow it in the list.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) kind: Kind,
-    /// From 1.
+    /// One-based.
     pub(crate) line: u32,
 }
 
 #[derive(Debug)]
 pub(crate) enum Kind {
     Scalar(Box<str>, Form),
-    /// Up to that node, which is the first behind the list.
+    /// A list, with the index of the first node after it.
     List(u32),
-    /// Keys and values in turn.
+    /// A map, like a list of alternating keys and values.
     Map(u32),
-    /// Stands for that node.
+    /// An alias, with the index of its target.
     Alias(u32),
 }
 
-/// What says how a scalar is to be read.
+/// The quoting or tag that determines how a scalar is resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// Nothing does.
+    /// Neither quotes nor a tag.
     Plain,
-    /// Quotes, or a tag that nobody knows.
+    /// Quotes, or an unknown tag.
     Text,
-    /// Tags.
+    /// This and the following variants are the standard tags.
     Null,
     Bool,
     Int,
@@ -40,23 +40,23 @@ pub(crate) enum Form {
     Binary,
 }
 
-/// One document: not empty, and within all bounds.
+/// A non-empty document that is within all limits.
 #[derive(Debug)]
 pub struct Document {
     pub(crate) nodes: Vec<Node>,
 }
 
-/// A list or map that has not ended.
+/// A list or map whose end has not been reached yet.
 struct Open<'t> {
     at: usize,
     anchor: Option<&'t str>,
-    /// Of the document when it began.
+    /// The document's size when the collection began.
     size: usize,
-    /// How many lists and maps are inside one another here, itself included.
+    /// The nesting depth of the collection, including itself.
     height: usize,
 }
 
-/// What an alias can stand for.
+/// The target of an alias.
 struct Anchor {
     at: usize,
     size: usize,
@@ -69,9 +69,9 @@ pub(crate) struct Builder<'t> {
     nodes: Vec<Node>,
     open: Vec<Open<'t>>,
     anchors: HashMap<&'t str, Anchor>,
-    /// Bytes of the document, about, aliases written out.
+    /// Approximate size of the document in bytes, with aliases expanded.
     size: usize,
-    /// The part of it that aliases stand for.
+    /// The part of `size` that comes from aliases.
     copied: usize,
 }
 
@@ -87,7 +87,7 @@ impl<'t> Builder<'t> {
         anchor: Option<&'t str>,
         line: u64,
     ) -> Result<(), Error> {
-        let size = text.len() + NODE;
+        let size = text.len() + NODE_SIZE;
         let at = self.push(Kind::Scalar(text.into(), form), line)?;
         self.size += size;
         if let Some(anchor) = anchor {
@@ -114,17 +114,19 @@ impl<'t> Builder<'t> {
             self.anchors.insert(anchor, Anchor { at, size: 0, height: 0, complete: false });
         }
         self.open.push(Open { at, anchor, size: self.size, height: 1 });
-        self.size += NODE;
+        self.size += NODE_SIZE;
         Ok(())
     }
 
     pub(crate) fn end(&mut self, line: u64) -> Result<(), Error> {
-        let Some(open) = self.open.pop() else { return Err(Error::new(line, "nothing is open")) };
+        let Some(open) = self.open.pop() else {
+            return Err(Error::new(line, "unexpected end of a list or map"));
+        };
         let behind = u32::try_from(self.nodes.len()).unwrap_or(u32::MAX);
         if let Some(Node { kind: Kind::List(end) | Kind::Map(end), .. }) = self.nodes.get_mut(open.at) {
             *end = behind;
         }
-        // A node inside may have taken over the name.
+        // A nested node may have redefined the anchor.
         if let Some(anchor) = open.anchor.and_then(|name| self.anchors.get_mut(name))
             && anchor.at == open.at
         {
@@ -134,7 +136,7 @@ impl<'t> Builder<'t> {
         Ok(())
     }
 
-    /// Notes that the list or map in hand contains something of that height.
+    /// Records that the current list or map contains a node of that height.
     fn contains(&mut self, height: usize) {
         if let Some(outer) = self.open.last_mut() {
             outer.height = outer.height.max(height + 1);

@@ -1,7 +1,6 @@
-//! Documents as types of this program: configuration, which knows what it wants.
+//! Deserializes documents into Rust types, for configuration files.
 //!
-//! Text is taken as it is written, so that `user: 1000` and `group: on` need no quotes where text is wanted. A key that
-//! stands twice is an error.
+//! String fields take the text as written, so `user: 1000` and `group: on` need no quotes. A duplicate key is an error.
 
 use crate::Error;
 use crate::scalar::Scalar;
@@ -14,10 +13,10 @@ use serde_json::Value;
 use std::fmt::Display;
 
 impl Document {
-    /// The document as a type.
+    /// Deserializes the document.
     ///
     /// # Errors
-    /// [`Error`] with the line where it does not fit.
+    /// Returns [`Error`] with the line that does not match the type.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
         T::deserialize(Place { document: self, at: 0 })
     }
@@ -36,7 +35,7 @@ struct Place<'d> {
 }
 
 impl<'d> Place<'d> {
-    /// Names the line in an error that has none.
+    /// Adds this line to an error that has none.
     fn locate(self, error: Error) -> Error {
         if error.line == 0 { Error { line: self.document.line_of(self.at), ..error } } else { error }
     }

@@ -1,4 +1,4 @@
-//! Documents as JSON: merges, keys, and the meaning of scalars.
+//! Converts documents to JSON: merges, keys and scalar resolution.
 
 use crate::Error;
 use crate::number;
@@ -12,19 +12,19 @@ use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::fmt;
 
-/// Most of them that are reported of one document.
+/// Maximum number of duplicate keys reported for one document.
 const MAX_DUPLICATES: usize = 100;
 
-/// A key that stands twice in one map; the last one counts.
+/// A key that occurs twice in one map. The last occurrence wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Duplicate {
-    /// From 1.
+    /// One-based.
     pub line: u64,
     /// The key.
     pub key: String,
 }
 
-/// In go-yaml's words.
+/// Uses go-yaml's message.
 impl fmt::Display for Duplicate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: key {:?} already set in map", self.line, self.key)
@@ -35,17 +35,18 @@ impl fmt::Display for Duplicate {
 #[derive(Clone, Copy)]
 pub(crate) struct Member {
     pub(crate) at: usize,
-    /// It came by `<<`.
+    /// Whether the key came from a `<<` merge.
     is_merged: bool,
 }
 
 pub(crate) type Members<'a> = IndexMap<Cow<'a, str>, Member>;
 
 impl Document {
-    /// The document as JSON, with the keys that stand twice.
+    /// Returns the document as JSON, together with its duplicate keys.
     ///
     /// # Errors
-    /// [`Error`] for what JSON does not have: infinite numbers, and keys that are lists, maps or null.
+    /// Returns [`Error`] for values that JSON cannot represent: infinite numbers, and keys that are lists, maps or
+    /// null.
     pub fn to_value(&self) -> Result<(Value, Vec<Duplicate>), Error> {
         let mut duplicates = Vec::new();
         let value = self.value(0, &mut duplicates)?;
@@ -53,7 +54,7 @@ impl Document {
         Ok((value, duplicates))
     }
 
-    /// The line where it begins, from 1.
+    /// Returns the one-based line on which the document starts.
     #[must_use]
     pub fn line(&self) -> u64 {
         self.line_of(0)
@@ -67,7 +68,7 @@ impl Document {
         matches!(&*self.nodes, [Node { kind: Kind::Scalar(text, Form::Plain), .. }] if resolve(text) == Scalar::Null)
     }
 
-    /// The kind of a node, or of what it stands for, with the place of that.
+    /// Returns the index and kind of a node, following aliases.
     pub(crate) fn kind(&self, mut at: usize) -> Option<(usize, &Kind)> {
         loop {
             match self.nodes.get(at).map(|node| &node.kind) {
@@ -116,7 +117,7 @@ impl Document {
         }
     }
 
-    /// Collects the keys of a map. A merged map writes over what stands before it, as in go-yaml.
+    /// Collects the keys of a map. As in go-yaml, a merged map overrides the keys that precede it.
     pub(crate) fn members<'a>(
         &'a self,
         map: usize,
@@ -138,7 +139,7 @@ impl Document {
                 }
                 Entry::Occupied(mut entry) => {
                     let before = entry.insert(member);
-                    // Writing over what was merged is what one merges for.
+                    // Overriding a merged key is the purpose of merging, so it is not a duplicate.
                     if !is_merged && !before.is_merged && duplicates.len() < MAX_DUPLICATES {
                         duplicates
                             .push(Duplicate { line: self.line_of(value), key: entry.key().to_string() });
@@ -159,36 +160,36 @@ impl Document {
         members: &mut Members<'a>,
         duplicates: &mut Vec<Duplicate>,
     ) -> Result<(), Error> {
-        let fault =
+        let error =
             || Error::new(self.line_of(value), "map merge requires map or sequence of maps as the value");
         match self.kind(value) {
             Some((map, Kind::Map(_))) => self.members(map, true, members, duplicates),
             // An alias of a list merges nothing.
             Some((list, Kind::List(_))) if list == value => {
                 let maps: Vec<usize> = self.inside(list).collect();
-                // The first ones count most.
+                // Earlier maps take precedence.
                 for map in maps.into_iter().rev() {
                     match self.kind(map) {
                         Some((map, Kind::Map(_))) => self.members(map, true, members, duplicates)?,
-                        _ => return Err(fault()),
+                        _ => return Err(error()),
                     }
                 }
                 Ok(())
             }
-            _ => Err(fault()),
+            _ => Err(error()),
         }
     }
 
     /// A key as text.
     fn key(&self, at: usize) -> Result<Cow<'_, str>, Error> {
-        let fault = |what: &str| Error::new(self.line_of(at), format!("invalid map key: {what}"));
+        let error = |what: &str| Error::new(self.line_of(at), format!("invalid map key: {what}"));
         let Some((place, Kind::Scalar(text, form))) = self.kind(at) else {
-            return Err(fault("a list or map is no text"));
+            return Err(error("a list or map cannot be a key"));
         };
         Ok(match self.scalar(place, text, *form)? {
             Scalar::Text if *form == Form::Binary => Cow::Owned(self.binary(place, text)?),
             Scalar::Text => Cow::Borrowed(text),
-            Scalar::Null => return Err(fault("null is no text")),
+            Scalar::Null => return Err(error("null cannot be a key")),
             Scalar::Bool(value) => Cow::Borrowed(if value { "true" } else { "false" }),
             Scalar::Int(value) => Cow::Owned(value.to_string()),
             Scalar::Uint(value) => Cow::Owned(value.to_string()),
@@ -203,7 +204,7 @@ impl Document {
         })
     }
 
-    /// What a scalar means, its tag considered.
+    /// Resolves a scalar, taking its tag into account.
     pub(crate) fn scalar(&self, at: usize, text: &str, form: Form) -> Result<Scalar, Error> {
         let resolved = match form {
             Form::Text | Form::Binary => return Ok(Scalar::Text),
@@ -240,7 +241,7 @@ impl Document {
         let bytes = STANDARD
             .decode(text)
             .map_err(|_| Error::new(self.line_of(at), "!!binary value contains invalid base64 data"))?;
-        // JSON has no other text.
+        // JSON strings must be valid UTF-8.
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 }

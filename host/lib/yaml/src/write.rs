@@ -1,14 +1,14 @@
-//! JSON as YAML, laid out as kubectl shows it, with quotes around whatever YAML 1.1 would read as something else.
+//! Writes JSON as YAML in kubectl's layout, quoting every string that YAML 1.1 would read as another type.
 
 use crate::number;
 use crate::scalar::needs_quotes;
 use serde_json::{Map, Value};
 use std::fmt::Write;
 
-/// Longest key that may stand before its colon; the parsers' number is 1024.
+/// Maximum length of an implicit key. Parsers allow 1024 characters.
 const MAX_KEY: usize = 1000;
 
-/// A value as a document.
+/// Formats a value as a YAML document.
 #[must_use]
 pub fn to_string(value: &Value) -> String {
     let mut out = String::new();
@@ -24,7 +24,7 @@ fn indent(out: &mut String, by: usize) {
     out.extend(std::iter::repeat_n(' ', by));
 }
 
-/// `begun`: the first line has its indentation already.
+/// Writes a map. `begun` means that the first line is already indented.
 fn map(out: &mut String, members: &Map<String, Value>, by: usize, mut begun: bool) {
     for (key, value) in members {
         if !std::mem::take(&mut begun) {
@@ -69,7 +69,7 @@ fn list(out: &mut String, items: &[Value], by: usize, mut begun: bool) {
     }
 }
 
-/// What has nothing inside it, to the end of its line. `by` is for texts of several lines.
+/// Writes a scalar or an empty collection, and ends the line. `by` is the indentation of multi-line strings.
 fn scalar(out: &mut String, value: &Value, by: usize) {
     match value {
         Value::Null => out.push_str("null"),
@@ -89,7 +89,7 @@ fn scalar(out: &mut String, value: &Value, by: usize) {
     out.push('\n');
 }
 
-/// A text on one line.
+/// Writes a string on one line.
 fn line(out: &mut String, text: &str) {
     if !text.chars().all(is_printable) || needs_quotes(text) {
         out.push('"');
@@ -122,7 +122,7 @@ fn line(out: &mut String, text: &str) {
     }
 }
 
-/// Whether a text, whose characters are printable, needs no quotes.
+/// Returns whether a string of printable characters can be written without quotes.
 fn is_plain(text: &str) -> bool {
     let mut characters = text.chars();
     let first = characters.next().unwrap_or(' ');
@@ -139,7 +139,8 @@ fn is_plain(text: &str) -> bool {
         && !text.starts_with("...")
 }
 
-/// Whether a text is shown line by line. Spaces at the end of a line would be overlooked there.
+/// Returns whether a string is written as a block scalar. Strings with trailing spaces on a line are not, because the
+/// spaces would be invisible.
 fn is_block(text: &str) -> bool {
     text.contains('\n')
         && !text.starts_with(['\n', ' '])
@@ -164,7 +165,7 @@ fn block(out: &mut String, text: &str, by: usize) {
     }
 }
 
-/// As libyaml has it, which shows tabs as `\t`.
+/// Follows libyaml, which writes tabs as `\t`.
 fn is_printable(character: char) -> bool {
     matches!(character, ' '..='~' | '\u{a0}'..='\u{d7ff}' | '\u{e000}'..='\u{fffd}' | '\u{10000}'..)
         && !matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}')

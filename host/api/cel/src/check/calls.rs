@@ -1,4 +1,4 @@
-//! Which signatures of a function fit a call.
+//! Overload resolution for function calls.
 
 use super::Checker;
 use crate::ast::{Expr, NodeId};
@@ -6,17 +6,17 @@ use crate::functions::{Entry, find};
 use crate::types::{Type, signature};
 
 impl Checker<'_> {
-    /// Tells that no signature fits.
+    /// Reports that no overload matches.
     pub(super) fn no_overload(&mut self, at: u32, name: &str, given: &[Type], is_member: bool) -> Type {
         let given: Vec<Type> = given.iter().map(|of| self.solver.resolve(of, true)).collect();
         let shown = signature(&given, is_member);
-        self.tell(at, format!("found no matching overload for '{name}' applied to '{shown}'"));
+        self.report(at, format!("found no matching overload for '{name}' applied to '{shown}'"));
         Type::Error
     }
 
     pub(super) fn call(&mut self, at: u32, expr: Expr) -> (Expr, Type) {
         let Expr::Call(mut call) = expr else { return (expr, Type::Error) };
-        // `sets.contains(a, b)` has no target: the name has a dot.
+        // `sets.contains(a, b)` has no receiver: the function's name contains a dot.
         if call.is_member
             && let Some(name) = call.args.first().and_then(|target| self.ast.qualified(*target))
             && let Some(entry) = find(&format!("{name}.{}", call.name))
@@ -40,7 +40,7 @@ impl Checker<'_> {
         (Expr::Call(call), of)
     }
 
-    /// The signatures that fit, and the type of the result: `Dyn` where they differ in it.
+    /// Returns the matching overloads and the result type, which is `Dyn` if they disagree.
     fn overloads(&mut self, entry: &Entry, given: &[Type], is_member: bool) -> (Vec<usize>, Option<Type>) {
         let (mut fitting, mut result) = (Vec::new(), None);
         for (at, overload) in entry.overloads.iter().enumerate() {
@@ -63,13 +63,13 @@ impl Checker<'_> {
         (fitting, result)
     }
 
-    /// The type of a part, when all is known.
+    /// Returns the type of a subexpression once checking is complete.
     pub(super) fn type_of(&self, id: NodeId) -> &Type {
         self.types.get(id).unwrap_or(&Type::Error)
     }
 }
 
-/// The parameters of a signature, renamed for one call.
+/// Renumbers the type parameters of an overload for one call.
 fn shifted(of: &Type, by: usize) -> Type {
     match of {
         Type::Param(param) => Type::Param(param + by),

@@ -1,4 +1,5 @@
-//! What literals tell before anything runs: broken durations, moments and patterns; and lists that never change.
+//! Compile-time handling of literals: validates durations, timestamps and regular expressions, and precomputes constant
+//! lists.
 
 use super::Checker;
 use crate::ast::{Expr, NodeId, children};
@@ -23,7 +24,7 @@ impl Checker<'_> {
         for id in 0..self.ast.len() {
             let Expr::Call(call) = self.ast.expr(id) else { continue };
             let first = self.literal_text(call.args.first());
-            let fault = match &*call.name {
+            let invalid = match &*call.name {
                 "duration" => first.filter(|(_, text)| parse_duration(text).is_none()),
                 "timestamp" => first.filter(|(_, text)| parse_timestamp(text).is_none()),
                 "format" => {
@@ -32,24 +33,24 @@ impl Checker<'_> {
                 }
                 name if MATCHERS.contains(&name) => {
                     let Some((place, text)) = self.literal_text(call.args.get(1)) else { continue };
-                    let (pattern, is_told) = (Pattern::new(&text), name == "matches");
+                    let (pattern, is_reported) = (Pattern::new(&text), name == "matches");
                     let Expr::Call(mut call) = self.ast.take(id) else { continue };
                     let is_broken = pattern.is_err();
                     call.pattern = pattern.ok();
                     self.ast.put(id, Expr::Call(call));
-                    (is_broken && is_told).then_some((place, text))
+                    (is_broken && is_reported).then_some((place, text))
                 }
                 _ => continue,
             };
-            if let Some((place, _)) = fault {
+            if let Some((place, _)) = invalid {
                 let Expr::Call(call) = self.ast.expr(id) else { continue };
                 let message = format!("invalid {} argument", call.name);
-                self.tell(self.ast.at(place), message);
+                self.report(self.ast.at(place), message);
             }
         }
     }
 
-    /// Items of a list are of one type, and so are the keys and the values of a map; but not what is written into a template.
+    /// Checks that list items, map keys and map values are each homogeneous. The arguments of `format` are exempt.
     pub(super) fn check_uniform(&mut self, root: NodeId) {
         let mut open = vec![root];
         while let Some(id) = open.pop() {
@@ -79,36 +80,36 @@ impl Checker<'_> {
         let Some(first) = items.first().map(of) else { return };
         if let Some((other, found)) = items.iter().map(|item| (item.0, of(item))).find(|(_, of)| *of != first)
         {
-            self.tell(self.ast.at(other), format!("expected type '{first}' but found '{found}'"));
+            self.report(self.ast.at(other), format!("expected type '{first}' but found '{found}'"));
         }
     }
 
-    /// `"%d of %s".format([1, x])`, where the list stands in the text.
+    /// Checks `"%d of %s".format([1, x])` if the argument list is a literal.
     fn check_template(&mut self, id: NodeId, text: Option<(NodeId, String)>, args: Option<NodeId>) {
         let (Some((_, text)), Some(args)) = (text, args) else { return };
         let Expr::List(items) = self.ast.expr(args) else { return };
         let types: Vec<Type> = items.iter().map(|(item, _)| self.type_of(*item).clone()).collect();
-        if let Err(why) = template::check(&text, &types) {
-            self.tell(self.ast.at(id), why);
+        if let Err(reason) = template::check(&text, &types) {
+            self.report(self.ast.at(id), reason.to_string());
         }
     }
 
-    /// The values of lists of literals, by node, so that each is made once.
-    pub(super) fn fix(&self) -> Vec<Option<Value<'static>>> {
-        let mut fixed: Vec<Option<Value<'static>>> = vec![None; self.ast.len()];
-        // Parts stand before the whole.
+    /// Precomputes the lists that contain only literals, indexed by node, so that each is built once.
+    pub(super) fn fold_constants(&self) -> Vec<Option<Value<'static>>> {
+        let mut constants: Vec<Option<Value<'static>>> = vec![None; self.ast.len()];
+        // Children precede their parents in the table.
         for id in 0..self.ast.len() {
             let Expr::List(items) = self.ast.expr(id) else { continue };
             let value = |(item, is_optional): &(NodeId, bool)| match self.ast.expr(*item) {
                 _ if *is_optional => None,
                 Expr::Literal(value) => Some(value.clone()),
-                _ => fixed.get(*item).cloned().flatten(),
+                _ => constants.get(*item).cloned().flatten(),
             };
             let values: Option<Vec<_>> = items.iter().map(value).collect();
-            if let (Some(values), Some(place)) = (values, fixed.get_mut(id)) {
+            if let (Some(values), Some(place)) = (values, constants.get_mut(id)) {
                 *place = Some(Value::list(values));
             }
         }
-        fixed
+        constants
     }
 }

@@ -1,11 +1,11 @@
-//! What calls cost at worst.
+//! Worst-case costs of function calls.
 //!
 //! Source: `apiserver/pkg/cel/library/cost.go`, `cel-go/ext/lists.go`.
 
 use super::path::{Path, Step};
 use super::{Entries, Estimator, Known, Range};
 use crate::ast::{Call, Expr, NodeId};
-use crate::cost::{NEW_LIST, NEW_OBJECT, Price};
+use crate::cost::{CostModel, NEW_LIST, NEW_OBJECT};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -23,10 +23,10 @@ impl<'p> Estimator<'p> {
             sum = sum.plus(self.cost(*arg));
         }
         let Some(function) = call.function else { return sum };
-        // Where types leave several signatures open, any of them may be meant.
+        // If the types match several overloads, any of them may be called.
         let mut own: Option<(Range, Option<Range>)> = None;
         for overload in call.overloads.iter().filter_map(|at| function.overloads.get(*at)) {
-            let (cost, size) = self.own(call, function.function.price, &overload.args);
+            let (cost, size) = self.own(call, function.function.cost_model, &overload.args);
             own = Some(match own {
                 None => (cost, size),
                 Some((before, known)) => {
@@ -74,7 +74,7 @@ impl<'p> Estimator<'p> {
     fn item_size(&self, list: NodeId) -> Range {
         let known = self.known(list);
         let declared = known.decl.and_then(|decl| decl.items.as_deref());
-        let declared = declared.map(|items| Range { min: 0, max: items.most });
+        let declared = declared.map(|items| Range { min: 0, max: items.max_size });
         let tracked = declared.or(known.entries.map(|entries| entries.values));
         match self.path(list) {
             Path::None => tracked,
@@ -84,31 +84,31 @@ impl<'p> Estimator<'p> {
     }
 
     /// The cost of the function alone, and the size of its result.
-    fn own(&self, call: &Call, price: Price, types: &[Type]) -> (Range, Option<Range>) {
+    fn own(&self, call: &Call, cost_model: CostModel, types: &[Type]) -> (Range, Option<Range>) {
         let size = |at: usize| call.args.get(at).map_or(Range::UNKNOWN, |arg| self.size_or_all(*arg));
         let is_text = |at: usize| matches!(types.get(at), Some(Type::String | Type::Bytes));
         let one = Range::exactly(1);
         let made =
             |size: Range, factor: f64| (size.scaled(factor).plus(Range::exactly(1 + NEW_LIST)), Some(size));
-        let cost = match price {
-            Price::One => one,
-            Price::Check => Range::exactly(350_000),
-            Price::Selector => {
+        let cost = match cost_model {
+            CostModel::One => one,
+            CostModel::Check => Range::exactly(350_000),
+            CostModel::Selector => {
                 let (text, each) = (size(1), (NEW_LIST + NEW_OBJECT) as f64);
                 Range::exactly(NEW_LIST).plus(text.scaled(READ)).plus(text.scaled(0.5).scaled(each))
             }
-            Price::Compare => {
+            CostModel::Compare => {
                 let is_compared = matches!(types.first(), Some(Type::String | Type::Bytes | Type::Param(_)));
                 let is_simple =
                     call.args.first().is_some_and(|arg| matches!(self.type_of(*arg), Type::Opaque(_)));
                 if !is_compared || is_simple {
                     one
                 } else {
-                    let most = size(0).max.min(size(1).max);
-                    Range { min: u64::from(most > 0), max: most }.scaled(READ)
+                    let max_size = size(0).max.min(size(1).max);
+                    Range { min: u64::from(max_size > 0), max: max_size }.scaled(READ)
                 }
             }
-            Price::Join => {
+            CostModel::Join => {
                 let sum = size(0).plus(size(1));
                 return match types.first() {
                     Some(Type::String | Type::Bytes) => (sum.scaled(READ), Some(sum)),
@@ -116,27 +116,29 @@ impl<'p> Estimator<'p> {
                     _ => (one, None),
                 };
             }
-            Price::Contains if matches!(types.get(1), Some(Type::List(_))) => size(1),
-            Price::Contains => one,
-            Price::Read(times) => {
+            CostModel::Contains if matches!(types.get(1), Some(Type::List(_))) => size(1),
+            CostModel::Contains => one,
+            CostModel::Read(times) => {
                 let keeps_size = !matches!(&*call.name, "strings.quote" | "format");
                 return (size(0).scaled(READ * f64::from(times)), keeps_size.then(|| size(0)));
             }
-            Price::Recode if !is_text(0) || types.first().is_some_and(|of| of.name() == &*call.name) => one,
-            Price::Recode => {
+            CostModel::Recode if !is_text(0) || types.first().is_some_and(|of| of.name() == &*call.name) => {
+                one
+            }
+            CostModel::Recode => {
                 let own = size(0);
                 let is_text = matches!(types.first(), Some(Type::String));
-                let most = if is_text { own.max.saturating_mul(4) } else { own.max };
-                let least = if is_text { own.min } else { own.min / 4 };
-                return (own.scaled(READ), Some(Range { min: least, max: most }));
+                let max_size = if is_text { own.max.saturating_mul(4) } else { own.max };
+                let min_size = if is_text { own.min } else { own.min / 4 };
+                return (own.scaled(READ), Some(Range { min: min_size, max: max_size }));
             }
-            Price::Prefix => size(1).scaled(READ),
-            Price::Search => size(0).scaled(READ).times(size(1).scaled(READ)),
-            Price::Match => {
+            CostModel::Prefix => size(1).scaled(READ),
+            CostModel::Search => size(0).scaled(READ).times(size(1).scaled(READ)),
+            CostModel::Match => {
                 let cost = size(0).plus(one).scaled(READ).times(size(1).scaled(PATTERN));
                 return (cost, (&*call.name != "matches").then(|| Range { min: 0, max: size(0).max }));
             }
-            Price::Walk => match types.first() {
+            CostModel::Walk => match types.first() {
                 Some(Type::List(item)) => {
                     let reads = matches!(**item, Type::String | Type::Bytes);
                     let item = call.args.first().map_or(Range::UNKNOWN, |list| self.item_size(*list));
@@ -144,12 +146,14 @@ impl<'p> Estimator<'p> {
                 }
                 _ => size(0).scaled(READ),
             },
-            Price::Replace => return (size(0).scaled(READ * 2.0), Some(replaced(size(0), size(1), size(2)))),
-            Price::Split => {
-                let most = self.literal_int(call.args.get(2), size(0).max);
-                return (size(0).scaled(READ * 2.0), Some(Range { min: 0, max: most }));
+            CostModel::Replace => {
+                return (size(0).scaled(READ * 2.0), Some(replaced(size(0), size(1), size(2))));
             }
-            Price::JoinAll => {
+            CostModel::Split => {
+                let max_size = self.literal_int(call.args.get(2), size(0).max);
+                return (size(0).scaled(READ * 2.0), Some(Range { min: 0, max: max_size }));
+            }
+            CostModel::JoinAll => {
                 let (list, item) =
                     (size(0), call.args.first().map_or(Range::UNKNOWN, |list| self.item_size(*list)));
                 let mut text = list.times(item);
@@ -159,8 +163,8 @@ impl<'p> Estimator<'p> {
                 }
                 return (text.scaled(READ), Some(text));
             }
-            Price::Sets(times) => size(0).times(size(1)).scaled(f64::from(times)).plus(one),
-            Price::Make => {
+            CostModel::Sets(times) => size(0).times(size(1)).scaled(f64::from(times)).plus(one),
+            CostModel::Make => {
                 let count = match &*call.name {
                     "slice" => {
                         let (from, to) = (
@@ -175,26 +179,26 @@ impl<'p> Estimator<'p> {
                 return made(count, 1.0);
             }
             #[expect(clippy::cast_precision_loss, reason = "upstream's arithmetic")]
-            Price::Flatten => {
+            CostModel::Flatten => {
                 let depth =
                     if call.args.len() > 1 { self.literal_int(call.args.get(1), u64::MAX) } else { 1 };
                 return made(size(0), depth as f64);
             }
-            Price::Order => {
+            CostModel::Order => {
                 let reads = matches!(types.first(), Some(Type::List(item)) if matches!(**item, Type::String | Type::Bytes));
                 return made(
                     size(0).times(size(0)),
                     if reads && &*call.name == "sort" { 2.0 + READ } else { 2.0 },
                 );
             }
-            Price::ContainsIp | Price::ContainsCidr => {
+            CostModel::ContainsIp | CostModel::ContainsCidr => {
                 let mut cost = ADDRESS.plus(ADDRESS).scaled(READ);
-                if price == Price::ContainsCidr {
+                if cost_model == CostModel::ContainsCidr {
                     cost = cost.plus(ADDRESS.scaled(READ)).plus(one);
                 }
                 if is_text(1) { cost.plus(size(1).scaled(READ)) } else { cost }
             }
-            Price::Validate => size(1).scaled(READ).scaled(128.0 * PATTERN),
+            CostModel::Validate => size(1).scaled(READ).scaled(128.0 * PATTERN),
         };
         (cost, None)
     }
@@ -202,19 +206,19 @@ impl<'p> Estimator<'p> {
 
 /// The size of a text in which parts were replaced.
 fn replaced(text: Range, old: Range, new: Range) -> Range {
-    let most = if old.min == 0 {
+    let max_size = if old.min == 0 {
         text.max.saturating_add(1).saturating_mul(new.max).saturating_add(text.max)
     } else if new.max <= old.min {
         text.max
     } else {
         text.max.div_ceil(old.min).saturating_mul(new.max)
     };
-    let least = if old.max == 0 {
+    let min_size = if old.max == 0 {
         text.min.saturating_add(1).saturating_mul(new.min).saturating_add(text.min)
     } else if old.max <= new.min {
         text.min
     } else {
         text.min.div_ceil(old.max).saturating_mul(new.min)
     };
-    Range { min: least, max: most }
+    Range { min: min_size, max: max_size }
 }

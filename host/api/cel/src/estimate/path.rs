@@ -1,9 +1,9 @@
-//! Sizes by schema path, as kube-apiserver finds them.
+//! Looks up sizes by schema path, as kube-apiserver does.
 //!
-//! cel-go gives a path only to variables and to what is selected from them. Any step from a value without a path, such as the
-//! result of `? :`, `+` or `split`, starts a new path, and kube-apiserver takes the first element of every path for `self`.
-//! So the items of such a list count as being as large as `self`, which for an object is 0. Published definitions depend on
-//! this. The cost limit of an evaluation still applies to them.
+//! cel-go gives a path only to variables and to selections from them. Any step from a value without a path, such as the
+//! result of `? :`, `+` or `split`, starts a new path, and kube-apiserver treats the first element of every path as
+//! `self`. The items of such a list are therefore estimated to be as large as `self`, which is 0 for an object.
+//! Published CRDs depend on this. The runtime cost limit still applies to them.
 
 use super::{Estimator, KEY, Range, of_decl};
 use crate::ast::NodeId;
@@ -34,7 +34,7 @@ impl Path<'_> {
     /// The smaller of `size` and the size at this path.
     pub(super) fn limit(self, size: Option<Range>) -> Option<Range> {
         match self {
-            Self::To(decl) if size.is_none_or(|size| decl.most < size.max) => Some(of_decl(decl)),
+            Self::To(decl) if size.is_none_or(|size| decl.max_size < size.max) => Some(of_decl(decl)),
             _ => size,
         }
     }

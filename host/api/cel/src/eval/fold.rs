@@ -1,16 +1,16 @@
-//! Macros that go over lists and maps.
+//! Evaluates comprehension macros over lists and maps.
 //!
-//! Source of the costs: upstream makes loops of them, of which each step is paid for.
+//! Upstream expands them to loops and charges for each step, so the costs here do the same.
 
 use super::{Activation, Failure, Outcome};
-use crate::ast::{Bind, Binding, Fold, Goal};
+use crate::ast::{Bind, Binding, Fold, FoldKind};
 use crate::cost::{NEW_LIST, NEW_MAP};
 use crate::functions::lists::sorted;
 use crate::program::Program;
 use crate::value::{Key, Value};
 use std::collections::BTreeMap;
 
-/// What a macro has found until now.
+/// The partial result of a macro.
 struct Found<'a> {
     items: Vec<Value<'a>>,
     entries: BTreeMap<Key, Value<'a>>,
@@ -21,11 +21,11 @@ struct Found<'a> {
 impl<'a> Activation<'a> {
     pub(super) fn fold(&mut self, program: &'a Program, fold: &'a Fold) -> Outcome<'a> {
         let range = self.eval(program, fold.range)?;
-        self.pay(match fold.goal {
-            Goal::List | Goal::Filter => NEW_LIST + 1,
-            Goal::Map | Goal::Entries => NEW_MAP + 1,
-            Goal::ExistsOne => 2,
-            Goal::All | Goal::Exists => 1,
+        self.charge(match fold.goal {
+            FoldKind::List | FoldKind::Filter => NEW_LIST + 1,
+            FoldKind::Map | FoldKind::Entries => NEW_MAP + 1,
+            FoldKind::ExistsOne => 2,
+            FoldKind::All | FoldKind::Exists => 1,
         })?;
         let (items, entries, count, failure) = (Vec::new(), BTreeMap::new(), 0, None);
         let mut found = Found { items, entries, count, failure };
@@ -64,15 +64,15 @@ impl<'a> Activation<'a> {
             return Err(failure);
         }
         Ok(match fold.goal {
-            Goal::All => Value::Bool(true),
-            Goal::Exists => Value::Bool(false),
-            Goal::ExistsOne => Value::Bool(found.count == 1),
-            Goal::List | Goal::Filter => Value::list(found.items),
-            Goal::Map | Goal::Entries => Value::map(found.entries),
+            FoldKind::All => Value::Bool(true),
+            FoldKind::Exists => Value::Bool(false),
+            FoldKind::ExistsOne => Value::Bool(found.count == 1),
+            FoldKind::List | FoldKind::Filter => Value::list(found.items),
+            FoldKind::Map | FoldKind::Entries => Value::map(found.entries),
         })
     }
 
-    /// One item, whose locals begin at `mark`. Returns the result where it is decided.
+    /// Processes one item, whose local variables start at `mark`. Returns the result once it is determined.
     fn step(
         &mut self,
         program: &'a Program,
@@ -84,7 +84,7 @@ impl<'a> Activation<'a> {
             match self.eval(program, filter)? {
                 Value::Bool(true) => {}
                 Value::Bool(false) => {
-                    self.pay(1)?;
+                    self.charge(1)?;
                     return Ok(None);
                 }
                 _ => return Err(Failure::no_overload()),
@@ -92,9 +92,9 @@ impl<'a> Activation<'a> {
         }
         let body = self.eval(program, fold.body);
         match fold.goal {
-            Goal::All | Goal::Exists => {
-                let is_any = fold.goal == Goal::Exists;
-                self.pay(if is_any { 4 } else { 3 })?;
+            FoldKind::All | FoldKind::Exists => {
+                let is_any = fold.goal == FoldKind::Exists;
+                self.charge(if is_any { 4 } else { 3 })?;
                 match body {
                     Ok(Value::Bool(is)) if is == is_any => return Ok(Some(Value::Bool(is_any))),
                     Ok(Value::Bool(_)) => {}
@@ -103,29 +103,29 @@ impl<'a> Activation<'a> {
                     Err(failure) => found.failure = found.failure.take().or(Some(failure)),
                 }
             }
-            Goal::ExistsOne | Goal::Filter => match body? {
-                Value::Bool(false) => self.pay(1)?,
-                Value::Bool(true) if fold.goal == Goal::ExistsOne => {
-                    self.pay(2)?;
+            FoldKind::ExistsOne | FoldKind::Filter => match body? {
+                Value::Bool(false) => self.charge(1)?,
+                Value::Bool(true) if fold.goal == FoldKind::ExistsOne => {
+                    self.charge(2)?;
                     found.count += 1;
                 }
                 Value::Bool(true) => {
-                    self.pay(3 + NEW_LIST)?;
+                    self.charge(3 + NEW_LIST)?;
                     found.items.extend(self.locals.get(mark).cloned());
                 }
                 _ => return Err(Failure::no_overload()),
             },
-            Goal::List => {
-                self.pay(2 + NEW_LIST)?;
+            FoldKind::List => {
+                self.charge(2 + NEW_LIST)?;
                 found.items.push(body?);
             }
-            Goal::Map => {
-                self.pay(3)?;
+            FoldKind::Map => {
+                self.charge(3)?;
                 let key = self.locals.get(mark).and_then(Key::of).ok_or_else(Failure::no_overload)?;
                 insert(&mut found.entries, key, body?)?;
             }
-            Goal::Entries => {
-                self.pay(2)?;
+            FoldKind::Entries => {
+                self.charge(2)?;
                 let Value::Map(map) = body? else { return Err(Failure::no_overload()) };
                 for key in map.keys() {
                     let Some(value) = map.get(&key.value()).transpose()? else { continue };
@@ -138,7 +138,7 @@ impl<'a> Activation<'a> {
 
     pub(super) fn bind(&mut self, program: &'a Program, bind: &'a Bind) -> Outcome<'a> {
         let value = self.eval(program, bind.value)?;
-        self.pay(NEW_LIST + 3)?;
+        self.charge(NEW_LIST + 3)?;
         let with = |this: &mut Self, value: Value<'a>| {
             this.locals.push(value);
             let body = this.eval(program, bind.body);
@@ -152,7 +152,7 @@ impl<'a> Activation<'a> {
             (Binding::SortBy, Value::List(list)) => {
                 let items = list.to_vec()?;
                 let n = items.len() as u64;
-                self.pay(n.saturating_mul(n).saturating_mul(2).saturating_add(1 + NEW_LIST))?;
+                self.charge(n.saturating_mul(n).saturating_mul(2).saturating_add(1 + NEW_LIST))?;
                 let mut keyed = Vec::with_capacity(items.len());
                 for item in items {
                     keyed.push((with(self, item.clone())?, item));

@@ -2,7 +2,7 @@
 
 use super::{Args, Function, Outcome};
 use crate::authorizer::{Check, Checks, Stage, Subject};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::value::{Opaque, Value};
 use orlop_apimachinery::names;
@@ -10,17 +10,17 @@ use orlop_apimachinery::names;
 const NARROWED: &[&str] = &["resource-check.(string) -> resource-check"];
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("path", Price::One, &["authorizer.(string) -> path-check"], |args| {
+    Function::new("path", CostModel::One, &["authorizer.(string) -> path-check"], |args| {
         let path = args.text(1)?;
         if path.trim().is_empty() {
             return Err(Failure::new("path must not be empty"));
         }
         next(args, &Stage::Authorizer, Stage::Path, |check, text| check.path = Some(text))
     }),
-    Function::new("group", Price::One, &["authorizer.(string) -> group-check"], |args| {
+    Function::new("group", CostModel::One, &["authorizer.(string) -> group-check"], |args| {
         next(args, &Stage::Authorizer, Stage::Group, |check, text| check.group = text)
     }),
-    Function::new("serviceAccount", Price::One, &["authorizer.(string, string) -> authorizer"], |args| {
+    Function::new("serviceAccount", CostModel::One, &["authorizer.(string, string) -> authorizer"], |args| {
         let (namespace, name) = (args.text(1)?, args.text(2)?);
         if !names::dns1123_subdomain(name).is_empty() {
             return Err(Failure::new("Invalid service account name"));
@@ -31,28 +31,28 @@ pub(super) const ALL: &[Function] = &[
         let subject = Subject::ServiceAccount { namespace: namespace.to_owned(), name: name.to_owned() };
         next(args, &Stage::Authorizer, Stage::Authorizer, |check, _| check.subject = subject)
     }),
-    Function::new("resource", Price::One, &["group-check.(string) -> resource-check"], |args| {
+    Function::new("resource", CostModel::One, &["group-check.(string) -> resource-check"], |args| {
         if args.text(1)?.trim().is_empty() {
             return Err(Failure::new("resource must not be empty"));
         }
         next(args, &Stage::Group, Stage::Resource, |check, text| check.resource = text)
     }),
-    Function::new("subresource", Price::One, NARROWED, |args| {
+    Function::new("subresource", CostModel::One, NARROWED, |args| {
         narrow(args, |check, text| check.subresource = text)
     }),
-    Function::new("namespace", Price::One, NARROWED, |args| {
+    Function::new("namespace", CostModel::One, NARROWED, |args| {
         narrow(args, |check, text| check.namespace = text)
     }),
-    Function::new("name", Price::One, NARROWED, |args| narrow(args, |check, text| check.name = text)),
-    Function::new("fieldSelector", Price::Selector, NARROWED, |args| {
+    Function::new("name", CostModel::One, NARROWED, |args| narrow(args, |check, text| check.name = text)),
+    Function::new("fieldSelector", CostModel::Selector, NARROWED, |args| {
         narrow(args, |check, text| check.field_selector = text)
     }),
-    Function::new("labelSelector", Price::Selector, NARROWED, |args| {
+    Function::new("labelSelector", CostModel::Selector, NARROWED, |args| {
         narrow(args, |check, text| check.label_selector = text)
     }),
     Function::new(
         "check",
-        Price::Check,
+        CostModel::Check,
         &["path-check.(string) -> decision", "resource-check.(string) -> decision"],
         |args| {
             let checks = checks(args)?;
@@ -64,16 +64,16 @@ pub(super) const ALL: &[Function] = &[
             Ok(Value::opaque(Opaque::Checks(Checks { by: checks.by, stage, check })))
         },
     ),
-    Function::new("allowed", Price::One, &["decision.() -> bool"], |args| {
+    Function::new("allowed", CostModel::One, &["decision.() -> bool"], |args| {
         decided(args, |decision| Value::Bool(decision.allowed))
     }),
-    Function::new("reason", Price::One, &["decision.() -> string"], |args| {
+    Function::new("reason", CostModel::One, &["decision.() -> string"], |args| {
         decided(args, |decision| Value::text(decision.reason.as_str()))
     }),
-    Function::new("errored", Price::One, &["decision.() -> bool"], |args| {
+    Function::new("errored", CostModel::One, &["decision.() -> bool"], |args| {
         decided(args, |decision| Value::Bool(decision.error.is_some()))
     }),
-    Function::new("error", Price::One, &["decision.() -> string"], |args| {
+    Function::new("error", CostModel::One, &["decision.() -> string"], |args| {
         decided(args, |decision| Value::text(decision.error.as_deref().unwrap_or_default()))
     }),
 ];
@@ -85,7 +85,7 @@ fn checks<'c, 'a>(args: &'c Args<'_, 'a>) -> Result<&'c Checks<'a>, Failure> {
     }
 }
 
-/// The check with one more thing said.
+/// Returns the check with one more attribute set.
 fn next<'a>(
     args: &Args<'_, 'a>,
     from: &Stage,

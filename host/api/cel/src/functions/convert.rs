@@ -1,20 +1,20 @@
 //! Conversions from one type to another, and sizes.
 
-use super::operators::{int, moment};
-use super::time::{parse_duration, parse_timestamp, show_duration, show_timestamp};
+use super::operators::{int, timestamp};
+use super::time::{format_duration, format_timestamp, parse_duration, parse_timestamp};
 use super::{Args, Function, Outcome};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::types::Type;
 use crate::value::{Opaque, Value, whole};
 use jiff::Timestamp;
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("type", Price::One, &["(A) -> type(A)"], |args| {
+    Function::new("type", CostModel::One, &["(A) -> type(A)"], |args| {
         one(args).map(|value| Value::Type(value.type_name().into()))
     }),
-    Function::new("dyn", Price::One, &["(A) -> dyn"], |args| one(args).cloned()),
-    Function::new("bool", Price::One, &["(bool) -> bool", "(string) -> bool"], |args| {
+    Function::new("dyn", CostModel::One, &["(A) -> dyn"], |args| one(args).cloned()),
+    Function::new("bool", CostModel::One, &["(bool) -> bool", "(string) -> bool"], |args| {
         let value = one(args)?;
         match value {
             Value::Bool(_) => Ok(value.clone()),
@@ -26,22 +26,22 @@ pub(super) const ALL: &[Function] = &[
             _ => Err(impossible(value, &Type::Bool)),
         }
     }),
-    Function::new("bytes", Price::Recode, &["(bytes) -> bytes", "(string) -> bytes"], |args| {
-        match one(args)? {
-            value @ Value::Bytes(_) => Ok(value.clone()),
-            Value::String(text) => Ok(Value::Bytes(text.as_bytes().into())),
-            other => Err(impossible(other, &Type::Bytes)),
-        }
+    Function::new("bytes", CostModel::Recode, &["(bytes) -> bytes", "(string) -> bytes"], |args| match one(
+        args,
+    )? {
+        value @ Value::Bytes(_) => Ok(value.clone()),
+        Value::String(text) => Ok(Value::Bytes(text.as_bytes().into())),
+        other => Err(impossible(other, &Type::Bytes)),
     }),
     Function::new(
         "double",
-        Price::One,
+        CostModel::One,
         &["(double) -> double", "(int) -> double", "(string) -> double", "(uint) -> double"],
         |args| one(args).and_then(double),
     ),
     Function::new(
         "int",
-        Price::One,
+        CostModel::One,
         &[
             "(int) -> int",
             "(double) -> int",
@@ -54,13 +54,13 @@ pub(super) const ALL: &[Function] = &[
     ),
     Function::new(
         "uint",
-        Price::One,
+        CostModel::One,
         &["(uint) -> uint", "(double) -> uint", "(int) -> uint", "(string) -> uint"],
         |args| one(args).and_then(unsigned),
     ),
     Function::new(
         "string",
-        Price::Recode,
+        CostModel::Recode,
         &[
             "(string) -> string",
             "(bool) -> string",
@@ -78,7 +78,7 @@ pub(super) const ALL: &[Function] = &[
             other => text(other).map(Value::text),
         },
     ),
-    Function::new("duration", Price::One, &["(duration) -> duration", "(string) -> duration"], |args| {
+    Function::new("duration", CostModel::One, &["(duration) -> duration", "(string) -> duration"], |args| {
         match one(args)? {
             value @ Value::Duration(_) => Ok(value.clone()),
             value @ Value::String(text) => {
@@ -89,21 +89,21 @@ pub(super) const ALL: &[Function] = &[
     }),
     Function::new(
         "timestamp",
-        Price::One,
+        CostModel::One,
         &["(timestamp) -> timestamp", "(int) -> timestamp", "(string) -> timestamp"],
         |args| match one(args)? {
             value @ Value::Timestamp(_) => Ok(value.clone()),
-            Value::Int(seconds) => moment(Timestamp::from_second(*seconds).ok()),
+            Value::Int(seconds) => timestamp(Timestamp::from_second(*seconds).ok()),
             value @ Value::String(text) => {
                 let parsed = parse_timestamp(text).ok_or_else(|| impossible(value, &Type::Timestamp))?;
-                moment(Some(parsed))
+                timestamp(Some(parsed))
             }
             other => Err(impossible(other, &Type::Timestamp)),
         },
     ),
     Function::new(
         "size",
-        Price::One,
+        CostModel::One,
         &[
             "(bytes) -> int",
             "bytes.() -> int",
@@ -137,7 +137,7 @@ fn integer<'a>(value: &Value<'a>) -> Outcome<'a> {
         Value::Uint(number) => int(i64::try_from(*number).ok()),
         Value::Double(number) => int(whole(number.trunc()).and_then(|number| i64::try_from(number).ok())),
         Value::Duration(nanos) => Ok(Value::Int(*nanos)),
-        Value::Timestamp(moment) => Ok(Value::Int(moment.as_second())),
+        Value::Timestamp(timestamp) => Ok(Value::Int(timestamp.as_second())),
         Value::String(text) => text.parse().map(Value::Int).map_err(|_| impossible(value, &Type::Int)),
         _ => Err(impossible(value, &Type::Int)),
     }
@@ -156,7 +156,7 @@ fn unsigned<'a>(value: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "that is what is asked for")]
+#[expect(clippy::cast_precision_loss, reason = "the expression asks for this conversion")]
 fn double<'a>(value: &Value<'a>) -> Outcome<'a> {
     match value {
         Value::Double(_) => Ok(value.clone()),
@@ -167,21 +167,21 @@ fn double<'a>(value: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-/// The value as `string()` writes it.
+/// Converts a value like `string()`.
 ///
 /// # Errors
-/// Where it has no text.
+/// Fails if the value cannot be converted to a string.
 pub(crate) fn text(value: &Value<'_>) -> Result<String, Failure> {
     Ok(match value {
         Value::String(text) => text.to_string(),
         Value::Bool(is) => is.to_string(),
         Value::Int(number) => number.to_string(),
         Value::Uint(number) => number.to_string(),
-        Value::Double(number) => show_double(*number),
+        Value::Double(number) => format_double(*number),
         Value::Bytes(bytes) => String::from_utf8(bytes.to_vec())
             .map_err(|_| Failure::new("invalid UTF-8 in bytes, cannot convert to string"))?,
-        Value::Timestamp(moment) => show_timestamp(*moment),
-        Value::Duration(nanos) => show_duration(*nanos),
+        Value::Timestamp(timestamp) => format_timestamp(*timestamp),
+        Value::Duration(nanos) => format_duration(*nanos),
         Value::Type(name) => name.to_string(),
         Value::Opaque(opaque) => match &**opaque {
             Opaque::Ip(ip) => ip.to_string(),
@@ -193,7 +193,7 @@ pub(crate) fn text(value: &Value<'_>) -> Result<String, Failure> {
 }
 
 /// A float as Go prints it: with an exponent below −4 and above 5.
-pub(crate) fn show_double(number: f64) -> String {
+pub(crate) fn format_double(number: f64) -> String {
     if number.is_nan() {
         return "NaN".to_owned();
     }

@@ -1,18 +1,18 @@
-//! Formats of text: `format.dns1123Label().validate(name)`.
+//! String formats: `format.dns1123Label().validate(name)`.
 
 use super::{Args, Function, Outcome, url};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::value::{Opaque, Value};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::names;
 
-/// A format that text may have.
+/// A named string format.
 #[derive(Debug)]
 pub struct Format {
     pub(crate) name: &'static str,
-    /// Characters of its pattern, for the price.
+    /// The length of upstream's regular expression, which determines the cost.
     pub(crate) pattern: u64,
     check: fn(&str) -> Vec<String>,
 }
@@ -34,7 +34,7 @@ static FORMATS: [Format; 13] = [
         name: "uri",
         pattern: 1103,
         check: |text| {
-            url::parse(text).err().map(|why| format!("parse {text:?}: {why}")).into_iter().collect()
+            url::parse(text).err().map(|reason| format!("parse {text:?}: {reason}")).into_iter().collect()
         },
     },
     Format {
@@ -59,13 +59,13 @@ static FORMATS: [Format; 13] = [
     },
 ];
 
-/// The beginning of a name may end with a hyphen.
+/// Makes a name prefix valid as a whole name: a prefix may end with a hyphen.
 fn whole(text: &str) -> String {
     text.strip_suffix('-').map_or_else(|| text.to_owned(), |rest| format!("{rest}a"))
 }
 
-fn unless(is_good: bool, why: &str) -> Vec<String> {
-    if is_good { Vec::new() } else { vec![why.to_owned()] }
+fn unless(is_good: bool, reason: &str) -> Vec<String> {
+    if is_good { Vec::new() } else { vec![reason.to_owned()] }
 }
 
 fn is_uuid(text: &str) -> bool {
@@ -77,7 +77,7 @@ fn is_uuid(text: &str) -> bool {
 
 macro_rules! constant {
     ($name:literal, $at:literal) => {
-        Function::new(concat!("format.", $name), Price::One, &["() -> format"], |_| {
+        Function::new(concat!("format.", $name), CostModel::One, &["() -> format"], |_| {
             let format = FORMATS.get($at).ok_or_else(Failure::no_overload)?;
             Ok(Value::opaque(Opaque::Format(format)))
         })
@@ -98,12 +98,12 @@ pub(super) const ALL: &[Function] = &[
     constant!("byte", 10),
     constant!("date", 11),
     constant!("datetime", 12),
-    Function::new("format.named", Price::One, &["(string) -> optional(format)"], |args| {
+    Function::new("format.named", CostModel::One, &["(string) -> optional(format)"], |args| {
         let name = args.text(0)?;
         let found = FORMATS.iter().find(|format| format.name == name);
         Ok(Value::Optional(found.map(|format| Value::opaque(Opaque::Format(format)).into())))
     }),
-    Function::new("validate", Price::Validate, &["format.(string) -> optional(list(string))"], validate),
+    Function::new("validate", CostModel::Validate, &["format.(string) -> optional(list(string))"], validate),
 ];
 
 fn validate<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_has_its_order() {
+    fn formats_are_in_the_expected_order() {
         let named = ALL.iter().filter_map(|function| function.name.strip_prefix("format."));
         assert!(named.filter(|name| *name != "named").eq(FORMATS.iter().map(|format| format.name)));
     }

@@ -2,7 +2,7 @@
 
 use super::operators::{add, compare, equal};
 use super::{Args, Function, Outcome};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::value::{List, Value};
 use std::cmp::Ordering;
@@ -41,7 +41,7 @@ const FOUND: &[&str] = &["list(A).(A) -> int", "string.(string) -> int", "string
 const BOTH: &[&str] = &["(list(A), list(A)) -> bool"];
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("isSorted", Price::Walk, COMPARED, |args| {
+    Function::new("isSorted", CostModel::Walk, COMPARED, |args| {
         let items = args.list(0)?.to_vec()?;
         for (a, b) in items.iter().zip(items.iter().skip(1)) {
             if compare(a, b)?.is_gt() {
@@ -52,7 +52,7 @@ pub(super) const ALL: &[Function] = &[
     }),
     Function::new(
         "sum",
-        Price::Walk,
+        CostModel::Walk,
         &[
             "list(int).() -> int",
             "list(uint).() -> uint",
@@ -65,14 +65,14 @@ pub(super) const ALL: &[Function] = &[
             items.try_fold(first, |sum, item| add(args, &sum, &item?))
         },
     ),
-    Function::new("max", Price::Walk, CHOSEN, |args| choose(args, "max", Ordering::Greater)),
-    Function::new("min", Price::Walk, CHOSEN, |args| choose(args, "min", Ordering::Less)),
-    Function::new("indexOf", Price::Walk, FOUND, |args| index_of(args, false)),
-    Function::new("lastIndexOf", Price::Walk, FOUND, |args| index_of(args, true)),
-    Function::new("slice", Price::Make, &["list(A).(int, int) -> list(A)"], slice),
+    Function::new("max", CostModel::Walk, CHOSEN, |args| choose(args, "max", Ordering::Greater)),
+    Function::new("min", CostModel::Walk, CHOSEN, |args| choose(args, "min", Ordering::Less)),
+    Function::new("indexOf", CostModel::Walk, FOUND, |args| index_of(args, false)),
+    Function::new("lastIndexOf", CostModel::Walk, FOUND, |args| index_of(args, true)),
+    Function::new("slice", CostModel::Make, &["list(A).(int, int) -> list(A)"], slice),
     Function::new(
         "flatten",
-        Price::Flatten,
+        CostModel::Flatten,
         &["list(list(A)).() -> list(A)", "list(dyn).(int) -> list(dyn)"],
         |args| {
             let depth = if args.get(1).is_some() { args.int(1)? } else { 1 };
@@ -84,22 +84,22 @@ pub(super) const ALL: &[Function] = &[
             Ok(Value::list(out))
         },
     ),
-    Function::new("sort", Price::Order, SORTED, |args| {
+    Function::new("sort", CostModel::Order, SORTED, |args| {
         let items = args.list(0)?.to_vec()?;
         sorted(items.into_iter().map(|item| (item.clone(), item)).collect()).map(Value::list)
     }),
-    Function::new("lists.range", Price::Make, &["(int) -> list(int)"], |args| {
+    Function::new("lists.range", CostModel::Make, &["(int) -> list(int)"], |args| {
         let count = args.int(0)?.max(0);
-        args.pay(count.unsigned_abs())?;
+        args.charge(count.unsigned_abs())?;
         Ok(Value::list((0..count).map(Value::Int).collect()))
     }),
-    Function::new("reverse", Price::Make, &["list(A).() -> list(A)"], |args| {
+    Function::new("reverse", CostModel::Make, &["list(A).() -> list(A)"], |args| {
         let mut items = args.list(0)?.to_vec()?;
-        args.pay(items.len() as u64)?;
+        args.charge(items.len() as u64)?;
         items.reverse();
         Ok(Value::list(items))
     }),
-    Function::new("distinct", Price::Order, &["list(A).() -> list(A)"], |args| {
+    Function::new("distinct", CostModel::Order, &["list(A).() -> list(A)"], |args| {
         let mut out: Vec<Value<'_>> = Vec::new();
         for item in args.list(0)?.iter() {
             let item = item?;
@@ -109,14 +109,14 @@ pub(super) const ALL: &[Function] = &[
         }
         Ok(Value::list(out))
     }),
-    Function::new("sets.contains", Price::Sets(1), BOTH, |args| {
+    Function::new("sets.contains", CostModel::Sets(1), BOTH, |args| {
         includes(args.list(0)?, args.list(1)?).map(Value::Bool)
     }),
-    Function::new("sets.equivalent", Price::Sets(2), BOTH, |args| {
+    Function::new("sets.equivalent", CostModel::Sets(2), BOTH, |args| {
         let (a, b) = (args.list(0)?, args.list(1)?);
         Ok(Value::Bool(includes(a, b)? && includes(b, a)?))
     }),
-    Function::new("sets.intersects", Price::Sets(1), BOTH, |args| {
+    Function::new("sets.intersects", CostModel::Sets(1), BOTH, |args| {
         let others = args.list(1)?.to_vec()?;
         for item in args.list(0)?.iter() {
             if has(&others, &item?)? {
@@ -136,7 +136,7 @@ fn has(items: &[Value<'_>], item: &Value<'_>) -> Result<bool, Failure> {
     Ok(false)
 }
 
-/// Whether the first list has all that the second has.
+/// Returns whether the first list contains every item of the second.
 fn includes(all: &List<'_>, some: &List<'_>) -> Result<bool, Failure> {
     let all = all.to_vec()?;
     for item in some.iter() {
@@ -173,7 +173,7 @@ fn index_of<'a>(args: &Args<'_, 'a>, is_last: bool) -> Outcome<'a> {
         return shown(found);
     }
     let (text, wanted) = (args.text(0)?, args.text(1)?);
-    args.pay(crate::cost::tenths(text.len() as u64, 1))?;
+    args.charge(crate::cost::tenths(text.len() as u64, 1))?;
     let length = text.chars().count();
     let from = if args.get(2).is_some() { Some(args.int(2)?) } else { None };
     let from = match from.map(usize::try_from) {
@@ -189,7 +189,7 @@ fn index_of<'a>(args: &Args<'_, 'a>, is_last: bool) -> Outcome<'a> {
     }
     let start = from.and_then(|from| text.char_indices().nth(from)).map(|(at, _)| at);
     let found = if is_last {
-        // The match may begin at that place and end behind it.
+        // A match may start at `start` and extend beyond it.
         let end = start.map_or(text.len(), |start| (start + wanted.len()).min(text.len()));
         let end = (end..=text.len()).find(|end| text.is_char_boundary(*end)).unwrap_or(text.len());
         let within = text.get(..end).unwrap_or_default();
@@ -203,7 +203,7 @@ fn index_of<'a>(args: &Args<'_, 'a>, is_last: bool) -> Outcome<'a> {
 
 fn slice<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
     let (list, start, end) = (args.list(0)?, args.int(1)?, args.int(2)?);
-    let refuse = |why: String| Err(Failure::new(format!("cannot slice({start}, {end}), {why}")));
+    let refuse = |reason: String| Err(Failure::new(format!("cannot slice({start}, {end}), {reason}")));
     let (Ok(from), Ok(to)) = (usize::try_from(start), usize::try_from(end)) else {
         return refuse("negative indexes not supported".to_owned());
     };
@@ -213,7 +213,7 @@ fn slice<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
     if list.len() < to {
         return refuse(format!("list is length {}", list.len()));
     }
-    args.pay((to - from) as u64)?;
+    args.charge((to - from) as u64)?;
     let items = (from..to).filter_map(|at| list.get(at)).collect::<Result<_, _>>()?;
     Ok(Value::list(items))
 }
@@ -224,7 +224,7 @@ fn flatten<'a>(
     depth: i64,
     out: &mut Vec<Value<'a>>,
 ) -> Result<(), Failure> {
-    args.pay(list.len() as u64 / 10)?;
+    args.charge(list.len() as u64 / 10)?;
     for item in list.iter() {
         match item? {
             Value::List(inner) if depth > 0 => flatten(args, &inner, depth - 1, out)?,
@@ -234,10 +234,10 @@ fn flatten<'a>(
     Ok(())
 }
 
-/// Values in the order of their keys.
+/// Sorts values by their keys.
 ///
 /// # Errors
-/// Where the keys have none.
+/// Fails if the keys are not comparable.
 pub(crate) fn sorted<'a>(mut keyed: Vec<(Value<'a>, Value<'a>)>) -> Result<Vec<Value<'a>>, Failure> {
     let kind = keyed.first().map(|(key, _)| key.type_name().to_owned());
     if keyed.iter().any(|(key, _)| Some(key.type_name()) != kind.as_deref()) {
@@ -245,8 +245,8 @@ pub(crate) fn sorted<'a>(mut keyed: Vec<(Value<'a>, Value<'a>)>) -> Result<Vec<V
     }
     let mut failure = None;
     keyed.sort_by(|(a, _), (b, _)| {
-        compare(a, b).unwrap_or_else(|why| {
-            failure = Some(why);
+        compare(a, b).unwrap_or_else(|reason| {
+            failure = Some(reason);
             Ordering::Equal
         })
     });

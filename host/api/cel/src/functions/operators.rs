@@ -1,7 +1,7 @@
-//! Arithmetic, comparisons, membership and indexes; and how values compare.
+//! Arithmetic, comparison, membership and index operators.
 
 use super::{Args, Function, Outcome};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::declared::ListKind;
 use crate::eval::Failure;
 use crate::value::{List, Map, Opaque, Value, whole};
@@ -29,28 +29,28 @@ const ORDERED: &[&str] = &[
 const NUMBERS: &[&str] = &["(int, int) -> int", "(uint, uint) -> uint", "(double, double) -> double"];
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("_==_", Price::Compare, &["(A, A) -> bool"], |a| {
+    Function::new("_==_", CostModel::Compare, &["(A, A) -> bool"], |a| {
         pair(a, |a, b| equal(a, b).map(Value::Bool))
     }),
-    Function::new("_!=_", Price::Compare, &["(A, A) -> bool"], |a| {
+    Function::new("_!=_", CostModel::Compare, &["(A, A) -> bool"], |a| {
         pair(a, |a, b| equal(a, b).map(|is| Value::Bool(!is)))
     }),
-    Function::new("_<_", Price::Compare, ORDERED, |a| ordered(a, Ordering::is_lt)),
-    Function::new("_<=_", Price::Compare, ORDERED, |a| ordered(a, Ordering::is_le)),
-    Function::new("_>_", Price::Compare, ORDERED, |a| ordered(a, Ordering::is_gt)),
-    Function::new("_>=_", Price::Compare, ORDERED, |a| ordered(a, Ordering::is_ge)),
-    Function::new("!_", Price::One, &["(bool) -> bool"], |args| match args.values {
+    Function::new("_<_", CostModel::Compare, ORDERED, |a| ordered(a, Ordering::is_lt)),
+    Function::new("_<=_", CostModel::Compare, ORDERED, |a| ordered(a, Ordering::is_le)),
+    Function::new("_>_", CostModel::Compare, ORDERED, |a| ordered(a, Ordering::is_gt)),
+    Function::new("_>=_", CostModel::Compare, ORDERED, |a| ordered(a, Ordering::is_ge)),
+    Function::new("!_", CostModel::One, &["(bool) -> bool"], |args| match args.values {
         [Value::Bool(is)] => Ok(Value::Bool(!is)),
         _ => Err(Failure::no_overload()),
     }),
-    Function::new("-_", Price::One, &["(int) -> int", "(double) -> double"], |args| match args.values {
+    Function::new("-_", CostModel::One, &["(int) -> int", "(double) -> double"], |args| match args.values {
         [Value::Int(number)] => int(number.checked_neg()),
         [Value::Double(number)] => Ok(Value::Double(-number)),
         _ => Err(Failure::no_overload()),
     }),
     Function::new(
         "_+_",
-        Price::Join,
+        CostModel::Join,
         &[
             "(int, int) -> int",
             "(uint, uint) -> uint",
@@ -66,7 +66,7 @@ pub(super) const ALL: &[Function] = &[
     ),
     Function::new(
         "_-_",
-        Price::One,
+        CostModel::One,
         &[
             "(int, int) -> int",
             "(uint, uint) -> uint",
@@ -77,13 +77,13 @@ pub(super) const ALL: &[Function] = &[
         ],
         |args| pair(args, subtract),
     ),
-    Function::new("_*_", Price::One, NUMBERS, |args| match args.values {
+    Function::new("_*_", CostModel::One, NUMBERS, |args| match args.values {
         [Value::Int(a), Value::Int(b)] => int(a.checked_mul(*b)),
         [Value::Uint(a), Value::Uint(b)] => uint(a.checked_mul(*b)),
         [Value::Double(a), Value::Double(b)] => Ok(Value::Double(a * b)),
         _ => Err(Failure::no_overload()),
     }),
-    Function::new("_/_", Price::One, NUMBERS, |args| match args.values {
+    Function::new("_/_", CostModel::One, NUMBERS, |args| match args.values {
         [Value::Int(_), Value::Int(0)] | [Value::Uint(_), Value::Uint(0)] => {
             Err(Failure::new("division by zero"))
         }
@@ -92,7 +92,7 @@ pub(super) const ALL: &[Function] = &[
         [Value::Double(a), Value::Double(b)] => Ok(Value::Double(a / b)),
         _ => Err(Failure::no_overload()),
     }),
-    Function::new("_%_", Price::One, &["(int, int) -> int", "(uint, uint) -> uint"], |args| {
+    Function::new("_%_", CostModel::One, &["(int, int) -> int", "(uint, uint) -> uint"], |args| {
         match args.values {
             [Value::Int(_), Value::Int(0)] | [Value::Uint(_), Value::Uint(0)] => {
                 Err(Failure::new("modulus by zero"))
@@ -102,7 +102,7 @@ pub(super) const ALL: &[Function] = &[
             _ => Err(Failure::no_overload()),
         }
     }),
-    Function::new("@in", Price::Contains, &["(A, list(A)) -> bool", "(A, map(A, B)) -> bool"], |args| {
+    Function::new("@in", CostModel::Contains, &["(A, list(A)) -> bool", "(A, map(A, B)) -> bool"], |args| {
         pair(args, |item, range| match range {
             Value::List(list) => contains(list, item).map(Value::Bool),
             Value::Map(map) => Ok(Value::Bool(map.get(item).is_some())),
@@ -111,7 +111,7 @@ pub(super) const ALL: &[Function] = &[
     }),
     Function::new(
         "_[_]",
-        Price::One,
+        CostModel::One,
         &[
             "(list(A), int) -> A",
             "(map(A, B), A) -> B",
@@ -127,7 +127,7 @@ pub(super) const ALL: &[Function] = &[
     ),
     Function::new(
         "_[?_]",
-        Price::One,
+        CostModel::One,
         &[
             "(list(A), int) -> optional(A)",
             "(optional(list(A)), int) -> optional(A)",
@@ -157,9 +157,9 @@ fn duration<'a>(nanos: Option<i64>) -> Outcome<'a> {
     nanos.map(Value::Duration).ok_or_else(|| Failure::new("duration overflow"))
 }
 
-/// A moment that the language knows: of the years 1 to 9999.
-pub(super) fn moment<'a>(moment: Option<Timestamp>) -> Outcome<'a> {
-    let known = moment.filter(|moment| moment.as_second() >= -62_135_596_800);
+/// Checks that a timestamp is within CEL's range, the years 1 to 9999.
+pub(super) fn timestamp<'a>(timestamp: Option<Timestamp>) -> Outcome<'a> {
+    let known = timestamp.filter(|timestamp| timestamp.as_second() >= -62_135_596_800);
     known.map(Value::Timestamp).ok_or_else(|| Failure::new("timestamp overflow"))
 }
 
@@ -171,12 +171,12 @@ pub(super) fn add<'a>(args: &Args<'_, 'a>, a: &Value<'a>, b: &Value<'a>) -> Outc
         (Value::String(a), Value::String(b)) => Ok(Value::text([&**a, &**b].concat())),
         (Value::Bytes(a), Value::Bytes(b)) => Ok(Value::Bytes([&**a, &**b].concat().into())),
         (Value::List(a), Value::List(b)) => {
-            args.pay((a.len() + b.len()) as u64 / 10)?;
+            args.charge((a.len() + b.len()) as u64 / 10)?;
             joined(a, b)
         }
         (Value::Duration(a), Value::Duration(b)) => duration(a.checked_add(*b)),
         (Value::Duration(by), Value::Timestamp(at)) | (Value::Timestamp(at), Value::Duration(by)) => {
-            moment(at.checked_add(SignedDuration::from_nanos(*by)).ok())
+            timestamp(at.checked_add(SignedDuration::from_nanos(*by)).ok())
         }
         _ => Err(Failure::no_overload()),
     }
@@ -189,7 +189,7 @@ fn subtract<'a>(a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
         (Value::Double(a), Value::Double(b)) => Ok(Value::Double(a - b)),
         (Value::Duration(a), Value::Duration(b)) => duration(a.checked_sub(*b)),
         (Value::Timestamp(at), Value::Duration(by)) => {
-            moment(at.checked_sub(SignedDuration::from_nanos(*by)).ok())
+            timestamp(at.checked_sub(SignedDuration::from_nanos(*by)).ok())
         }
         (Value::Timestamp(a), Value::Timestamp(b)) => {
             duration(i64::try_from(a.duration_since(*b).as_nanos()).ok())
@@ -198,7 +198,8 @@ fn subtract<'a>(a: &Value<'a>, b: &Value<'a>) -> Outcome<'a> {
     }
 }
 
-/// Two lists as one, in the way of the first: sets take what is new, maps replace what has the same keys.
+/// Concatenates two lists according to the first one's list type: a set gains only new items, and a map list replaces
+/// items with the same keys.
 fn joined<'a>(a: &List<'a>, b: &List<'a>) -> Outcome<'a> {
     let mut items = a.to_vec()?;
     for item in b.iter() {
@@ -220,7 +221,7 @@ fn joined<'a>(a: &List<'a>, b: &List<'a>) -> Outcome<'a> {
     Ok(Value::list(items))
 }
 
-/// Whether two items of a set or a map are the same one.
+/// Returns whether two items of a set or map list have the same identity.
 fn is_same(kind: &ListKind, a: &Value<'_>, b: &Value<'_>) -> Result<bool, Failure> {
     let (ListKind::Map(keys), Value::Map(a), Value::Map(b)) = (kind, a, b) else { return equal(a, b) };
     for key in keys {
@@ -271,7 +272,7 @@ fn ordered<'a>(args: &Args<'_, 'a>, is: fn(Ordering) -> bool) -> Outcome<'a> {
     pair(args, |a, b| compare(a, b).map(|order| Value::Bool(is(order))))
 }
 
-/// A number that can be compared with those of other types.
+/// Converts a number to a form that can be compared across numeric types.
 fn number(value: &Value<'_>) -> Option<Result<i128, f64>> {
     match value {
         Value::Int(number) => Some(Ok(i128::from(*number))),
@@ -281,7 +282,7 @@ fn number(value: &Value<'_>) -> Option<Result<i128, f64>> {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "the other side has no more digits")]
+#[expect(clippy::cast_precision_loss, reason = "the other operand is a float with the same precision")]
 fn numbers(a: Result<i128, f64>, b: Result<i128, f64>) -> Option<Ordering> {
     match (a, b) {
         (Ok(a), Ok(b)) => Some(a.cmp(&b)),
@@ -289,10 +290,10 @@ fn numbers(a: Result<i128, f64>, b: Result<i128, f64>) -> Option<Ordering> {
     }
 }
 
-/// The order of two values.
+/// Orders two values.
 ///
 /// # Errors
-/// Where they have none.
+/// Fails if the values are not comparable.
 pub(crate) fn compare(a: &Value<'_>, b: &Value<'_>) -> Result<Ordering, Failure> {
     if let (Some(a), Some(b)) = (number(a), number(b)) {
         return numbers(a, b).ok_or_else(|| Failure::new("NaN values cannot be ordered"));
@@ -307,10 +308,10 @@ pub(crate) fn compare(a: &Value<'_>, b: &Value<'_>) -> Result<Ordering, Failure>
     }
 }
 
-/// Whether two values are equal. Those of different types are not, numbers aside.
+/// Returns whether two values are equal. Except for numbers, values of different types are unequal.
 ///
 /// # Errors
-/// Where a part is not what its schema says.
+/// Fails if a nested value does not match its schema.
 pub(crate) fn equal(a: &Value<'_>, b: &Value<'_>) -> Result<bool, Failure> {
     if let (Some(a), Some(b)) = (number(a), number(b)) {
         return Ok(numbers(a, b) == Some(Ordering::Equal));
@@ -355,7 +356,7 @@ fn lists(a: &List<'_>, b: &List<'_>) -> Result<bool, Failure> {
         }
         return Ok(true);
     }
-    // What is nearly always so costs no search.
+    // The items are nearly always in the same order, and that case needs no search.
     let others = b.to_vec()?;
     for (at, item) in a.iter().enumerate() {
         let item = item?;

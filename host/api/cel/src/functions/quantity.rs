@@ -1,7 +1,7 @@
-//! Quantities: `quantity("1Gi")`. Versions share the names of some of their functions.
+//! Quantities: `quantity("1Gi")`. Some of these function names are shared with semantic versions.
 
 use super::{Args, Function, Outcome};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::value::{Opaque, Value};
 use orlop_apimachinery::Quantity;
@@ -12,39 +12,39 @@ const COMPARED: &[&str] = &["quantity.(quantity) -> bool", "semver.(semver) -> b
 const CHANGED: &[&str] = &["quantity.(quantity) -> quantity", "quantity.(int) -> quantity"];
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("quantity", Price::Read(1), &["(string) -> quantity"], |args| {
+    Function::new("quantity", CostModel::Read(1), &["(string) -> quantity"], |args| {
         let quantity = Quantity::parse(args.text(0)?).map_err(|e| Failure::new(e.to_string()))?;
         Ok(Value::opaque(Opaque::Quantity(quantity)))
     }),
-    Function::new("isQuantity", Price::Read(1), &["(string) -> bool"], |args| {
+    Function::new("isQuantity", CostModel::Read(1), &["(string) -> bool"], |args| {
         Ok(Value::Bool(Quantity::parse(args.text(0)?).is_ok()))
     }),
-    Function::new("sign", Price::One, &["quantity.() -> int", "(quantity) -> int"], |args| {
+    Function::new("sign", CostModel::One, &["quantity.() -> int", "(quantity) -> int"], |args| {
         Ok(Value::Int(one(args)?.signum().into()))
     }),
-    Function::new("isInteger", Price::One, &["quantity.() -> bool"], |args| {
+    Function::new("isInteger", CostModel::One, &["quantity.() -> bool"], |args| {
         Ok(Value::Bool(one(args)?.is_integer()))
     }),
-    Function::new("asInteger", Price::One, &["quantity.() -> int"], |args| {
+    Function::new("asInteger", CostModel::One, &["quantity.() -> int"], |args| {
         let quantity = one(args)?;
         match quantity.is_integer() {
             true => Ok(Value::Int(quantity.value())),
             false => Err(Failure::new("cannot convert value to integer")),
         }
     }),
-    Function::new("asApproximateFloat", Price::One, &["quantity.() -> double"], |args| {
+    Function::new("asApproximateFloat", CostModel::One, &["quantity.() -> double"], |args| {
         Ok(Value::Double(one(args)?.approximate()))
     }),
-    Function::new("isGreaterThan", Price::One, COMPARED, |args| Ok(Value::Bool(order(args)?.is_gt()))),
-    Function::new("isLessThan", Price::One, COMPARED, |args| Ok(Value::Bool(order(args)?.is_lt()))),
+    Function::new("isGreaterThan", CostModel::One, COMPARED, |args| Ok(Value::Bool(order(args)?.is_gt()))),
+    Function::new("isLessThan", CostModel::One, COMPARED, |args| Ok(Value::Bool(order(args)?.is_lt()))),
     Function::new(
         "compareTo",
-        Price::One,
+        CostModel::One,
         &["quantity.(quantity) -> int", "semver.(semver) -> int"],
         |args| Ok(Value::Int(order(args)? as i64)),
     ),
-    Function::new("add", Price::One, CHANGED, |args| changed(args, Quantity::add)),
-    Function::new("sub", Price::One, CHANGED, |args| changed(args, Quantity::sub)),
+    Function::new("add", CostModel::One, CHANGED, |args| changed(args, Quantity::add)),
+    Function::new("sub", CostModel::One, CHANGED, |args| changed(args, Quantity::sub)),
 ];
 
 fn one(args: &Args<'_, '_>) -> Result<Quantity, Failure> {

@@ -1,68 +1,68 @@
-//! Text. Places are counted in characters.
+//! String functions. Indexes count characters.
 
 use super::{Args, Function, Outcome, template};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::value::{Text, Value};
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("contains", Price::Search, &["string.(string) -> bool"], |args| {
+    Function::new("contains", CostModel::Search, &["string.(string) -> bool"], |args| {
         Ok(Value::Bool(args.text(0)?.contains(args.text(1)?)))
     }),
-    Function::new("startsWith", Price::Prefix, &["string.(string) -> bool"], |args| {
+    Function::new("startsWith", CostModel::Prefix, &["string.(string) -> bool"], |args| {
         Ok(Value::Bool(args.text(0)?.starts_with(args.text(1)?)))
     }),
-    Function::new("endsWith", Price::Prefix, &["string.(string) -> bool"], |args| {
+    Function::new("endsWith", CostModel::Prefix, &["string.(string) -> bool"], |args| {
         Ok(Value::Bool(args.text(0)?.ends_with(args.text(1)?)))
     }),
-    Function::new("charAt", Price::One, &["string.(int) -> string"], |args| {
+    Function::new("charAt", CostModel::One, &["string.(int) -> string"], |args| {
         let (text, at) = (args.text(0)?, args.int(1)?);
         let place = place(text, at)?;
         let found = text.get(place..).and_then(|rest| rest.chars().next());
         Ok(Value::text(found.map(String::from).unwrap_or_default()))
     }),
-    Function::new("lowerAscii", Price::Read(1), &["string.() -> string"], |args| {
+    Function::new("lowerAscii", CostModel::Read(1), &["string.() -> string"], |args| {
         Ok(Value::text(args.text(0)?.to_ascii_lowercase()))
     }),
-    Function::new("upperAscii", Price::Read(1), &["string.() -> string"], |args| {
+    Function::new("upperAscii", CostModel::Read(1), &["string.() -> string"], |args| {
         Ok(Value::text(args.text(0)?.to_ascii_uppercase()))
     }),
-    Function::new("trim", Price::Read(1), &["string.() -> string"], |args| {
+    Function::new("trim", CostModel::Read(1), &["string.() -> string"], |args| {
         Ok(Value::text(args.text(0)?.trim()))
     }),
     Function::new(
         "substring",
-        Price::Read(1),
+        CostModel::Read(1),
         &["string.(int) -> string", "string.(int, int) -> string"],
         substring,
     ),
     Function::new(
         "replace",
-        Price::Replace,
+        CostModel::Replace,
         &["string.(string, string) -> string", "string.(string, string, int) -> string"],
         replace,
     ),
     Function::new(
         "split",
-        Price::Split,
+        CostModel::Split,
         &["string.(string) -> list(string)", "string.(string, int) -> list(string)"],
         split,
     ),
     Function::new(
         "join",
-        Price::JoinAll,
+        CostModel::JoinAll,
         &["list(string).() -> string", "list(string).(string) -> string"],
         join,
     ),
-    Function::new("format", Price::Read(1), &["string.(list(dyn)) -> string"], |args| {
+    Function::new("format", CostModel::Read(1), &["string.(list(dyn)) -> string"], |args| {
         template::fill(args, args.text(0)?, args.list(1)?).map(Value::text)
     }),
-    Function::new("strings.quote", Price::Read(1), &["(string) -> string"], |args| {
-        args.pay_text(args.text(0)?.len())?;
+    Function::new("strings.quote", CostModel::Read(1), &["(string) -> string"], |args| {
+        args.charge_text(args.text(0)?.len())?;
         Ok(Value::text(quote(args.text(0)?)))
     }),
-    // Keys of a JSON pointer.
-    Function::new("jsonpatch.escapeKey", Price::Read(1), &["(string) -> string"], |args| {
+    // Escapes a key for use in a JSON pointer.
+    Function::new("jsonpatch.escapeKey", CostModel::Read(1), &["(string) -> string"], |args| {
         Ok(Value::text(args.text(0)?.replace('~', "~0").replace('/', "~1")))
     }),
 ];
@@ -71,7 +71,7 @@ fn out_of_range(at: i64) -> Failure {
     Failure::new(format!("index out of range: {at}"))
 }
 
-/// The byte at which a character begins; the end for the one behind the last.
+/// Returns the byte offset of a character index. The index after the last character maps to the string's length.
 fn place(text: &str, at: i64) -> Result<usize, Failure> {
     let at = usize::try_from(at).map_err(|_| out_of_range(at))?;
     let places = text.char_indices().map(|(place, _)| place).chain(std::iter::once(text.len()));
@@ -91,29 +91,29 @@ fn substring<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
 
 fn replace<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
     let (text, old, new) = (args.text(0)?, args.text(1)?, args.text(2)?);
-    let most = if args.get(3).is_some() { args.int(3)? } else { -1 };
-    let most = usize::try_from(most).unwrap_or(usize::MAX);
-    let count = text.matches(old).count().min(most);
-    args.pay_text(text.len().saturating_add(count.saturating_mul(new.len())))?;
-    Ok(Value::text(text.replacen(old, new, most)))
+    let max_size = if args.get(3).is_some() { args.int(3)? } else { -1 };
+    let max_size = usize::try_from(max_size).unwrap_or(usize::MAX);
+    let count = text.matches(old).count().min(max_size);
+    args.charge_text(text.len().saturating_add(count.saturating_mul(new.len())))?;
+    Ok(Value::text(text.replacen(old, new, max_size)))
 }
 
 fn split<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
     let (text, separator) = (args.text(0)?, args.text(1)?);
-    let most = if args.get(2).is_some() { args.int(2)? } else { -1 };
-    let Ok(most) = usize::try_from(most) else { return Ok(parts(text, separator, usize::MAX)) };
-    Ok(if most == 0 { Value::list(Vec::new()) } else { parts(text, separator, most) })
+    let max_size = if args.get(2).is_some() { args.int(2)? } else { -1 };
+    let Ok(max_size) = usize::try_from(max_size) else { return Ok(parts(text, separator, usize::MAX)) };
+    Ok(if max_size == 0 { Value::list(Vec::new()) } else { parts(text, separator, max_size) })
 }
 
-fn parts<'a>(text: &str, separator: &str, most: usize) -> Value<'a> {
+fn parts<'a>(text: &str, separator: &str, max_size: usize) -> Value<'a> {
     if !separator.is_empty() {
-        return Value::list(text.splitn(most, separator).map(Value::text).collect());
+        return Value::list(text.splitn(max_size, separator).map(Value::text).collect());
     }
-    // Between all characters; the last part is the rest.
+    // An empty separator splits between all characters. The last part is the remainder.
     let mut out = Vec::new();
     let mut rest = text;
     while let Some(c) = rest.chars().next() {
-        if out.len() + 1 == most {
+        if out.len() + 1 == max_size {
             out.push(Value::text(rest));
             break;
         }
@@ -134,7 +134,7 @@ fn join<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
                 return Err(Failure::new(format!("join: invalid input: {shown}")));
             }
         };
-        args.pay(crate::cost::tenths((item.len() + separator.len()) as u64, 2))?;
+        args.charge(crate::cost::tenths((item.len() + separator.len()) as u64, 2))?;
         if at > 0 {
             out.push_str(separator);
         }
@@ -143,7 +143,7 @@ fn join<'a>(args: &Args<'_, 'a>) -> Outcome<'a> {
     Ok(Value::text(out))
 }
 
-/// Text as a literal.
+/// Quotes a string as a CEL literal.
 pub(crate) fn quote(text: &str) -> String {
     let mut out = String::from("\"");
     for c in text.chars() {

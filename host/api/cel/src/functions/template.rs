@@ -1,17 +1,38 @@
-//! `"%d of %s".format([1, x])`, and values as people read them.
+//! `"%d of %s".format([1, x])`, and human-readable formatting of values.
 
 use super::Args;
-use super::convert::{show_double, text};
+use super::convert::{format_double, text};
 use super::strings::quote;
 use crate::eval::Failure;
 use crate::types::Type;
 use crate::value::{List, Map, Value};
 use std::fmt::Write;
 
-/// Digits behind the point where a clause says nothing.
+/// The default number of digits after the decimal point.
 const PRECISION: usize = 6;
-/// Most that it may ask for.
+/// The maximum precision that a clause may request.
 const MAX_PRECISION: usize = 1000;
+
+/// The reason a format string cannot be applied. The messages are cel-go's.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FormatError {
+    #[error(
+        "could not parse formatting clause: error while parsing precision: could not find end of precision specifier"
+    )]
+    UnterminatedPrecision,
+    #[error("could not parse formatting clause: error while parsing precision: invalid precision")]
+    InvalidPrecision,
+    #[error("unexpected end of string")]
+    UnexpectedEnd,
+    #[error("could not parse formatting clause: unrecognized formatting clause \"{0}\"")]
+    UnknownClause(char),
+    #[error("error during formatting: {rule}, was given {given}")]
+    WrongType { rule: &'static str, given: String },
+    #[error("index {index} out of range")]
+    MissingArgument { index: usize },
+    #[error("too many arguments supplied to string.format (expected {expected}, got {given})")]
+    TooManyArguments { expected: usize, given: usize },
+}
 
 /// A part of a template.
 enum Part<'t> {
@@ -20,7 +41,7 @@ enum Part<'t> {
     Clause(char, usize),
 }
 
-fn parts(template: &str) -> Result<Vec<Part<'_>>, String> {
+fn parts(template: &str) -> Result<Vec<Part<'_>>, FormatError> {
     let (mut out, mut rest) = (Vec::new(), template);
     while let Some(at) = rest.find('%') {
         let (plain, clause) = rest.split_at(at);
@@ -34,22 +55,18 @@ fn parts(template: &str) -> Result<Vec<Part<'_>>, String> {
         let mut precision = PRECISION;
         let mut tail = clause;
         if let Some(digits) = clause.strip_prefix('.') {
-            let end = digits.find(|c: char| !c.is_ascii_digit()).ok_or_else(|| {
-                "could not parse formatting clause: error while parsing precision: could not find end of precision specifier"
-                    .to_owned()
-            })?;
+            let end = digits.find(|c: char| !c.is_ascii_digit()).ok_or(FormatError::UnterminatedPrecision)?;
             let (digits, after) = digits.split_at(end);
-            precision = digits.parse().ok().filter(|digits| *digits <= MAX_PRECISION).ok_or_else(|| {
-                "could not parse formatting clause: error while parsing precision: invalid precision"
-                    .to_owned()
-            })?;
+            precision = digits
+                .parse()
+                .ok()
+                .filter(|digits| *digits <= MAX_PRECISION)
+                .ok_or(FormatError::InvalidPrecision)?;
             tail = after;
         }
-        let kind = tail.chars().next().ok_or("unexpected end of string")?;
+        let kind = tail.chars().next().ok_or(FormatError::UnexpectedEnd)?;
         if !"sdfebxXo".contains(kind) {
-            return Err(format!(
-                "could not parse formatting clause: unrecognized formatting clause \"{kind}\""
-            ));
+            return Err(FormatError::UnknownClause(kind));
         }
         out.push(Part::Clause(kind, precision));
         rest = tail.get(1..).unwrap_or_default();
@@ -58,9 +75,9 @@ fn parts(template: &str) -> Result<Vec<Part<'_>>, String> {
     Ok(out)
 }
 
-/// What is wrong with a value of this type in a clause.
-fn refusal(kind: char, of: &str) -> String {
-    let why = match kind {
+/// Returns the error for a value whose type does not suit the clause.
+fn wrong_type(kind: char, of: &str) -> FormatError {
+    let rule = match kind {
         'd' => "decimal clause can only be used on integers",
         'f' => "fixed-point clause can only be used on doubles",
         'e' => "scientific clause can only be used on doubles",
@@ -71,18 +88,18 @@ fn refusal(kind: char, of: &str) -> String {
             "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
         }
     };
-    format!("error during formatting: {why}, was given {of}")
+    FormatError::WrongType { rule, given: of.to_owned() }
 }
 
-/// Checks a template against the types of what will be written into it.
+/// Checks a format string against the types of its arguments.
 ///
 /// # Errors
-/// What is wrong.
-pub(crate) fn check(template: &str, types: &[Type]) -> Result<(), String> {
+/// Returns the first mismatch or syntax error.
+pub(crate) fn check(template: &str, types: &[Type]) -> Result<(), FormatError> {
     let mut count = 0;
     for part in parts(template)? {
         let Part::Clause(kind, _) = part else { continue };
-        let of = types.get(count).ok_or_else(|| format!("index {count} out of range"))?;
+        let of = types.get(count).ok_or(FormatError::MissingArgument { index: count })?;
         let fits = match kind {
             'd' | 'o' => matches!(of, Type::Int | Type::Uint),
             'f' | 'e' => matches!(of, Type::Double | Type::String),
@@ -91,27 +108,27 @@ pub(crate) fn check(template: &str, types: &[Type]) -> Result<(), String> {
             _ => !matches!(of, Type::Object(_) | Type::Opaque(_) | Type::Optional(_)),
         };
         if !fits && !of.is_dyn() {
-            return Err(refusal(kind, of.name()));
+            return Err(wrong_type(kind, of.name()));
         }
         count += 1;
     }
     if count < types.len() {
         let given = types.len();
-        return Err(format!("too many arguments supplied to string.format (expected {count}, got {given})"));
+        return Err(FormatError::TooManyArguments { expected: count, given });
     }
     Ok(())
 }
 
-/// The template with the values in it.
+/// Substitutes the values into the format string.
 pub(super) fn fill(args: &Args<'_, '_>, template: &str, values: &List<'_>) -> Result<String, Failure> {
     let (mut out, mut next) = (String::new(), 0);
-    for part in parts(template).map_err(Failure::new)? {
+    for part in parts(template).map_err(Failure::of)? {
         match part {
             Part::Text(text) => out.push_str(text),
             Part::Clause(kind, precision) => {
                 let value = values.get(next).transpose()?;
-                let value = value.ok_or_else(|| Failure::new(format!("index {next} out of range")))?;
-                args.pay(match &value {
+                let value = value.ok_or_else(|| Failure::of(FormatError::MissingArgument { index: next }))?;
+                args.charge(match &value {
                     Value::List(_) | Value::Map(_) => crate::cost::size(&value),
                     other => crate::cost::tenths(crate::cost::size(other), 1),
                 })?;
@@ -119,22 +136,22 @@ pub(super) fn fill(args: &Args<'_, '_>, template: &str, values: &List<'_>) -> Re
                 next += 1;
             }
         }
-        args.pay(0)?;
+        args.charge(0)?;
     }
     Ok(out)
 }
 
 fn clause(kind: char, precision: usize, value: &Value<'_>) -> Result<String, Failure> {
-    let refused = || Failure::new(refusal(kind, value.type_name()));
+    let rejected = || Failure::of(wrong_type(kind, value.type_name()));
     let float = || match value {
         Value::Double(number) => Ok(*number),
         Value::String(text) => match &**text {
             "NaN" => Ok(f64::NAN),
             "Infinity" => Ok(f64::INFINITY),
             "-Infinity" => Ok(f64::NEG_INFINITY),
-            _ => Err(refused()),
+            _ => Err(rejected()),
         },
-        _ => Err(refused()),
+        _ => Err(rejected()),
     };
     Ok(match (kind, value) {
         ('s', value) => string(value)?,
@@ -165,7 +182,7 @@ fn clause(kind: char, precision: usize, value: &Value<'_>) -> Result<String, Fai
         }
         ('x' | 'X', Value::String(text)) => hex(text.as_bytes(), kind == 'X'),
         ('x' | 'X', Value::Bytes(bytes)) => hex(bytes, kind == 'X'),
-        _ => return Err(refused()),
+        _ => return Err(rejected()),
     })
 }
 
@@ -188,7 +205,7 @@ fn hex(bytes: &[u8], is_upper: bool) -> String {
     })
 }
 
-/// A value in `%s`.
+/// Formats a value for `%s`.
 fn string(value: &Value<'_>) -> Result<String, Failure> {
     match value {
         Value::Null => Ok("null".to_owned()),
@@ -198,7 +215,7 @@ fn string(value: &Value<'_>) -> Result<String, Failure> {
         }
         Value::Map(map) => map_text(map),
         Value::Opaque(_) | Value::Optional(_) | Value::Built(_) => {
-            Err(Failure::new(refusal('s', value.type_name())))
+            Err(Failure::of(wrong_type('s', value.type_name())))
         }
         other => text(other),
     }
@@ -216,7 +233,7 @@ fn map_text(map: &Map<'_>) -> Result<String, Failure> {
     Ok(format!("{{{}}}", entries.join(", ")))
 }
 
-/// A value inside of another one, where text has quotes.
+/// Formats a nested value, in which strings are quoted.
 fn inner(value: &Value<'_>) -> Result<String, Failure> {
     Ok(match value {
         Value::String(text) => quote(text),
@@ -229,10 +246,10 @@ fn inner(value: &Value<'_>) -> Result<String, Failure> {
     })
 }
 
-/// A value in a fault.
+/// Formats a value for an error message.
 pub(crate) fn plain(value: &Value<'_>) -> String {
     match value {
-        Value::Double(number) => show_double(*number),
+        Value::Double(number) => format_double(*number),
         other => string(other).unwrap_or_else(|_| other.type_name().to_owned()),
     }
 }

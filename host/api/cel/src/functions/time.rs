@@ -1,7 +1,7 @@
-//! Moments and spans of time: how they are read and written, and their parts.
+//! Timestamps and durations: parsing, formatting and accessors.
 
 use super::{Args, Function, Outcome};
-use crate::cost::Price;
+use crate::cost::CostModel;
 use crate::eval::Failure;
 use crate::value::Value;
 use jiff::tz::{Offset, TimeZone};
@@ -11,41 +11,46 @@ const PART: &[&str] = &["timestamp.() -> int", "timestamp.(string) -> int"];
 const PART_OF_BOTH: &[&str] = &["timestamp.() -> int", "timestamp.(string) -> int", "duration.() -> int"];
 
 pub(super) const ALL: &[Function] = &[
-    Function::new("getFullYear", Price::One, PART, |a| part(a, |at| at.year().into(), None)),
-    Function::new("getMonth", Price::One, PART, |a| part(a, |at| i64::from(at.month()) - 1, None)),
-    Function::new("getDayOfYear", Price::One, PART, |a| part(a, |at| i64::from(at.day_of_year()) - 1, None)),
-    Function::new("getDayOfMonth", Price::One, PART, |a| part(a, |at| i64::from(at.day()) - 1, None)),
-    Function::new("getDate", Price::One, PART, |a| part(a, |at| at.day().into(), None)),
-    Function::new("getDayOfWeek", Price::One, PART, |a| {
+    Function::new("getFullYear", CostModel::One, PART, |a| part(a, |at| at.year().into(), None)),
+    Function::new("getMonth", CostModel::One, PART, |a| part(a, |at| i64::from(at.month()) - 1, None)),
+    Function::new("getDayOfYear", CostModel::One, PART, |a| {
+        part(a, |at| i64::from(at.day_of_year()) - 1, None)
+    }),
+    Function::new("getDayOfMonth", CostModel::One, PART, |a| part(a, |at| i64::from(at.day()) - 1, None)),
+    Function::new("getDate", CostModel::One, PART, |a| part(a, |at| at.day().into(), None)),
+    Function::new("getDayOfWeek", CostModel::One, PART, |a| {
         part(a, |at| at.weekday().to_sunday_zero_offset().into(), None)
     }),
-    Function::new("getHours", Price::One, PART_OF_BOTH, |a| {
+    Function::new("getHours", CostModel::One, PART_OF_BOTH, |a| {
         part(a, |at| at.hour().into(), Some(3600 * SECOND))
     }),
-    Function::new("getMinutes", Price::One, PART_OF_BOTH, |a| {
+    Function::new("getMinutes", CostModel::One, PART_OF_BOTH, |a| {
         part(a, |at| at.minute().into(), Some(60 * SECOND))
     }),
-    Function::new("getSeconds", Price::One, PART_OF_BOTH, |a| part(a, |at| at.second().into(), Some(SECOND))),
-    Function::new("getMilliseconds", Price::One, PART_OF_BOTH, |a| {
+    Function::new("getSeconds", CostModel::One, PART_OF_BOTH, |a| {
+        part(a, |at| at.second().into(), Some(SECOND))
+    }),
+    Function::new("getMilliseconds", CostModel::One, PART_OF_BOTH, |a| {
         part(a, |at| at.millisecond().into(), Some(SECOND / 1000))
     }),
 ];
 
 const SECOND: i64 = 1_000_000_000;
 
-/// A part of a moment, in UTC or where the second argument says; or how many `unit`s a duration has.
+/// Returns a field of a timestamp, in UTC or in the time zone of the second argument. For a duration, returns its
+/// length in `unit`s.
 fn part<'a>(args: &Args<'_, 'a>, of: fn(&Zoned) -> i64, unit: Option<i64>) -> Outcome<'a> {
     match (args.values, unit) {
-        ([Value::Timestamp(moment)], _) => Ok(Value::Int(of(&moment.to_zoned(TimeZone::UTC)))),
-        ([Value::Timestamp(moment), Value::String(zone)], _) => {
-            Ok(Value::Int(of(&moment.to_zoned(time_zone(zone)?))))
+        ([Value::Timestamp(timestamp)], _) => Ok(Value::Int(of(&timestamp.to_zoned(TimeZone::UTC)))),
+        ([Value::Timestamp(timestamp), Value::String(zone)], _) => {
+            Ok(Value::Int(of(&timestamp.to_zoned(time_zone(zone)?))))
         }
         ([Value::Duration(nanos)], Some(unit)) => Ok(Value::Int(nanos / unit)),
         _ => Err(Failure::no_overload()),
     }
 }
 
-/// `Europe/Vienna`, or a distance from UTC such as `-02:30`.
+/// Parses a zone name such as `Europe/Vienna`, or a UTC offset such as `-02:30`.
 fn time_zone(text: &str) -> Result<TimeZone, Failure> {
     let Some((hours, minutes)) = text.split_once(':') else {
         return match text {
@@ -68,61 +73,24 @@ fn time_zone(text: &str) -> Result<TimeZone, Failure> {
 /// RFC 3339.
 pub(crate) fn parse_timestamp(text: &str) -> Option<Timestamp> {
     let has_form = text.is_ascii() && text.len() >= 20 && text.as_bytes().get(10) == Some(&b'T');
-    // People write the last day that there is for `never`; what keeps time here ends a day before it.
+    // Users write 9999-12-31 to mean "never", but jiff's range ends a day earlier.
     let last = || text.starts_with("9999-12-3").then_some(Timestamp::MAX);
     text.parse().ok().or_else(last).filter(|_| has_form && !text.contains('['))
 }
 
-/// A moment in UTC, with as many digits as it needs.
-pub(crate) fn show_timestamp(moment: Timestamp) -> String {
-    moment.to_string()
+/// Formats a timestamp in UTC, with as many fractional digits as needed.
+pub(crate) fn format_timestamp(timestamp: Timestamp) -> String {
+    timestamp.to_string()
 }
 
-/// Nanoseconds of `1h30m`, as Go reads it.
+/// Parses a duration such as `1h30m` to nanoseconds, or returns `None` if it is invalid.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<i64> {
-    let (is_negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(0);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    let mut sum = 0_i128;
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, tail) = rest.split_at(end);
-        let letters = tail.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(letters);
-        let unit: i128 = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
-            return None;
-        }
-        let whole: i128 = if whole.is_empty() { 0 } else { whole.parse::<i64>().ok()?.into() };
-        // More digits than these make no nanosecond.
-        let fraction = fraction.get(..15).unwrap_or(fraction);
-        let places = u32::try_from(fraction.len()).ok()?;
-        let part: i128 = if fraction.is_empty() { 0 } else { fraction.parse().ok()? };
-        sum = sum.checked_add(whole.checked_mul(unit)? + part * unit / 10_i128.pow(places))?;
-        rest = tail;
-    }
-    i64::try_from(if is_negative { -sum } else { sum }).ok()
+    orlop_apimachinery::duration::parse(text).ok()
 }
 
-/// `90.5s`
-pub(crate) fn show_duration(nanos: i64) -> String {
+/// Formats a duration as CEL's `string()` does: always in seconds, such as `90.5s`.
+pub(crate) fn format_duration(nanos: i64) -> String {
     let (sign, size) = (if nanos < 0 { "-" } else { "" }, nanos.unsigned_abs());
     let (seconds, rest) = (size / 1_000_000_000, size % 1_000_000_000);
     if rest == 0 {
@@ -137,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_go_reads_them() {
+    fn durations_are_parsed_like_go() {
         for (text, nanos) in [
             ("1h30m", Some(5_400_000_000_000)),
             ("-1.5s", Some(-1_500_000_000)),
@@ -152,7 +120,7 @@ mod tests {
         ] {
             assert_eq!(parse_duration(text), nanos, "{text}");
         }
-        assert_eq!(show_duration(-1_500_000_000), "-1.5s");
-        assert_eq!(show_duration(3_600_000_000_000), "3600s");
+        assert_eq!(format_duration(-1_500_000_000), "-1.5s");
+        assert_eq!(format_duration(3_600_000_000_000), "3600s");
     }
 }

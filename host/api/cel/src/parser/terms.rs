@@ -1,15 +1,15 @@
-//! What operators stand between: literals, names, calls, lists, maps and objects.
+//! Parses primary expressions: literals, names, calls, lists, maps and objects.
 
 use super::{Parsed, Parser};
 use crate::ast::{Assignment, Expr, NodeId, Pair};
 use crate::lexer::{Kind, Token};
-use crate::literal::unquote;
+use crate::literal::{EscapeError, unquote};
 use crate::macros;
 use crate::names::is_reserved;
 use crate::value::{Text, Value};
 
-/// What may begin an expression, as it is told.
-const BEGINNINGS: &str = "'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER";
+/// The tokens that can start an expression, as error messages list them.
+const FIRST_TOKENS: &str = "'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER";
 
 impl<'s> Parser<'s> {
     pub(super) fn primary(&mut self) -> Parsed<NodeId> {
@@ -25,7 +25,7 @@ impl<'s> Parser<'s> {
                 Ok(self.text(token))
             }
             Kind::Symbol => self.symbol(token),
-            Kind::Escaped | Kind::End => self.unexpected(&format!("{{{BEGINNINGS}}}")),
+            Kind::Escaped | Kind::End => self.unexpected(&format!("{{{FIRST_TOKENS}}}")),
         }
     }
 
@@ -42,12 +42,12 @@ impl<'s> Parser<'s> {
             }
             "[" => return self.list(),
             "{" => return self.map(),
-            // A name from the root, where all names are.
+            // A leading dot selects the root scope, which holds all names anyway.
             "." if self.tokens.get(self.next + 1).is_some_and(|next| next.kind == Kind::Identifier) => {
                 self.next += 1;
                 return self.name();
             }
-            _ => return self.unexpected(&format!("{{{BEGINNINGS}}}")),
+            _ => return self.unexpected(&format!("{{{FIRST_TOKENS}}}")),
         };
         self.next += 1;
         Ok(self.ast.add(token.at, Expr::Literal(literal)))
@@ -61,7 +61,7 @@ impl<'s> Parser<'s> {
             return self.object(token);
         }
         if is_reserved(name) {
-            self.tell(token.at, format!("reserved identifier: {name}"));
+            self.report(token.at, format!("reserved identifier: {name}"));
             return Ok(self.ast.add(token.at, Expr::Broken));
         }
         let open = self.peek();
@@ -153,7 +153,7 @@ impl<'s> Parser<'s> {
         match value {
             Some(value) => self.ast.add(token.at, Expr::Literal(value)),
             None => {
-                self.tell(token.at, format!("invalid {kind} literal"));
+                self.report(token.at, format!("invalid {kind} literal"));
                 self.ast.add(token.at, Expr::Broken)
             }
         }
@@ -165,13 +165,13 @@ impl<'s> Parser<'s> {
             if is_bytes {
                 return Ok(Value::Bytes(bytes.into()));
             }
-            let text = String::from_utf8(bytes).map_err(|_| "unable to unescape string")?;
+            let text = String::from_utf8(bytes).map_err(|_| EscapeError::Invalid)?;
             Ok(Value::String(Text::from(text)))
         });
         match read {
             Ok(value) => self.ast.add(token.at, Expr::Literal(value)),
-            Err(why) => {
-                self.tell(token.at, why);
+            Err(reason) => {
+                self.report(token.at, reason.to_string());
                 self.ast.add(token.at, Expr::Broken)
             }
         }

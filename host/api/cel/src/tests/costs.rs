@@ -1,4 +1,4 @@
-//! Estimates, which decide what rules a definition may have, and what evaluations cost.
+//! Tests of cost estimates, which decide what rules a CRD may have, and of runtime costs.
 
 use super::{compile, env};
 use crate::{Activation, Value};
@@ -29,7 +29,7 @@ fn bounds_of_a_schema_bound_its_rules() {
     costs(&schema, "self.list.all(x, x == 'abc')", 2 + 1 + 10 * (3 + 2));
     costs(&schema, "self.list.exists(x, true)", 2 + 1 + 10 * 4);
     costs(&schema, "self.map.all(k, self.map[k] > 1)", 2 + 1 + 5 * (3 + 5));
-    // What has no bound fits into a request at least.
+    // A list without a bound is still limited by the request size.
     costs(&schema, "self.open.all(x, x > 1)", 2 + 1 + 1_572_863 * (3 + 2));
     costs(&schema, "self.long == 'abc'", 2 + 1);
     assert!(compile(&schema, "self.open.all(x, self.open.all(y, x == y))").estimate() > 1_000_000_000_000);

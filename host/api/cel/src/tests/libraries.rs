@@ -1,4 +1,4 @@
-//! What Kubernetes adds to the language.
+//! Tests of Kubernetes' CEL libraries.
 
 use super::{fails, is_true};
 

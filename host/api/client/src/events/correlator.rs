@@ -1,22 +1,21 @@
-//! Decides what becomes of something that happened: a new Event, a higher count of one that is there, or
-//! nothing.
+//! Decides whether an occurrence creates an Event, increments the count of an existing one, or is dropped.
 //!
-//! Source of the numbers and of the order of the rules: `k8s.io/client-go/tools/record/events_cache.go`.
+//! Source of the constants and of the order of the rules: `k8s.io/client-go/tools/record/events_cache.go`.
 
 use super::Occurrence;
 use jiff::{SignedDuration, Timestamp};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 
-/// Different messages of one reason before they are combined.
-const SIMILAR: usize = 10;
-/// Time after which what happens is no longer similar to what happened.
+/// The number of distinct messages with one reason at which events are combined.
+const MAX_SIMILAR: usize = 10;
+/// Events that are further apart than this are not combined.
 const SIMILAR_WITHIN: SignedDuration = SignedDuration::from_mins(10);
-/// Events about one object at once, and seconds until the next one afterwards.
+/// The burst of events allowed per object, and the seconds between events after that.
 const BURST: f64 = 25.0;
 const REFILL_SECONDS: f64 = 300.0;
-/// Remembered objects, and remembered Events of one object; those longest unused go first.
-const OBJECTS: usize = 4096;
+/// Maximum number of cached objects, and of cached Events per object. The least recently used are evicted.
+const MAX_OBJECTS: usize = 4096;
 const SERIES: usize = 64;
 
 /// An Event as it is to be written.
@@ -30,7 +29,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Of something that happened for the first time.
+    /// Returns the entry for a first occurrence.
     pub(super) fn first(o: &Occurrence) -> Self {
         Self { name: name_of(o), count: 1, first: o.at, message: o.message.clone() }
     }
@@ -40,7 +39,7 @@ fn name_of(o: &Occurrence) -> String {
     format!("{}.{:x}", o.about.name, o.at.as_nanosecond())
 }
 
-/// What is remembered of one Event.
+/// The cached state of one Event.
 struct Series {
     name: String,
     count: u64,
@@ -49,13 +48,13 @@ struct Series {
     used: Timestamp,
 }
 
-/// What happened lately for one reason.
+/// The recent messages for one reason.
 struct Similar {
     last: Timestamp,
     messages: Vec<u64>,
 }
 
-/// What is remembered of one object.
+/// The cached state of one object.
 struct Object {
     tokens: f64,
     used: Timestamp,
@@ -63,16 +62,16 @@ struct Object {
     series: HashMap<u64, Series>,
 }
 
-/// See the module.
+/// Counts, combines and rate-limits events.
 pub(super) struct Correlator {
-    /// Time between two writes of a count, after the second one.
+    /// Minimum interval between updates of a count, after the second write.
     count_every: SignedDuration,
     hasher: RandomState,
     objects: HashMap<u64, Object>,
 }
 
-/// Makes room for one more: the half longest unused goes, so that this is rarely done.
-fn make_room<V>(map: &mut HashMap<u64, V>, most: usize, used: impl Fn(&V) -> Timestamp) {
+/// Evicts the least recently used half of a full map, so that eviction is rare.
+fn evict<V>(map: &mut HashMap<u64, V>, most: usize, used: impl Fn(&V) -> Timestamp) {
     if map.len() < most {
         return;
     }
@@ -91,7 +90,7 @@ impl Correlator {
         self.hasher.hash_one(value)
     }
 
-    /// Takes in what happened; `None` where it is not to be written.
+    /// Processes an occurrence. Returns `None` if nothing should be written.
     pub(super) fn take(&mut self, o: &Occurrence) -> Option<Entry> {
         let about = &o.about;
         let id = self.hash((&about.api_version, &about.kind, &about.namespace, &about.name, &about.uid));
@@ -99,7 +98,7 @@ impl Correlator {
         let message = self.hash((&o.field_path, &o.message));
         let own = self.hash((reason, message));
         if !self.objects.contains_key(&id) {
-            make_room(&mut self.objects, OBJECTS, |object| object.used);
+            evict(&mut self.objects, MAX_OBJECTS, |object| object.used);
         }
         let fresh = || Object { tokens: BURST, used: o.at, similar: HashMap::new(), series: HashMap::new() };
         let object = self.objects.entry(id).or_insert_with(fresh);
@@ -108,7 +107,7 @@ impl Correlator {
         object.used = o.at;
 
         if !object.similar.contains_key(&reason) {
-            make_room(&mut object.similar, SERIES, |similar| similar.last);
+            evict(&mut object.similar, SERIES, |similar| similar.last);
         }
         let similar =
             object.similar.entry(reason).or_insert_with(|| Similar { last: o.at, messages: Vec::new() });
@@ -119,15 +118,15 @@ impl Correlator {
         if !similar.messages.contains(&message) {
             similar.messages.push(message);
         }
-        let combined = similar.messages.len() >= SIMILAR;
+        let combined = similar.messages.len() >= MAX_SIMILAR;
         if combined {
-            // One of them makes room, so that the next message is found to be one too many again.
+            // Drop one message, so that the next new one reaches the limit again.
             similar.messages.remove(0);
         }
 
         let key = if combined { reason } else { own };
         if !object.series.contains_key(&key) {
-            make_room(&mut object.series, SERIES, |series| series.used);
+            evict(&mut object.series, SERIES, |series| series.used);
         }
         let series = object.series.entry(key).or_insert_with(|| Series {
             name: name_of(o),
@@ -177,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_again_counts() {
+    fn identical_events_are_counted() {
         let mut c = Correlator::new(SignedDuration::ZERO);
         let first = c.take(&happened("web", "BackOff", "m", 0)).unwrap();
         let again = c.take(&happened("web", "BackOff", "m", 9)).unwrap();
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_is_written_now_and_then() {
+    fn count_updates_are_throttled() {
         let mut c = Correlator::new(SignedDuration::from_mins(5));
         let written: Vec<(i64, u64)> =
             (0..700).filter_map(|i| Some((i, c.take(&happened("web", "BackOff", "m", i))?.count))).collect();
@@ -197,23 +196,23 @@ mod tests {
     }
 
     #[test]
-    fn many_messages_become_one() {
+    fn similar_events_are_combined() {
         let mut c = Correlator::new(SignedDuration::ZERO);
-        let told: Vec<Entry> = (0..20)
+        let on_change: Vec<Entry> = (0..20)
             .filter_map(|i| c.take(&happened("web", "Unhealthy", &format!("took {i} ms"), i)))
             .collect();
-        let combined: Vec<&Entry> = told.iter().filter(|e| e.message.starts_with("(combined")).collect();
-        assert_eq!((told.len(), combined.len()), (20, 11), "the tenth is the first that is combined");
+        let combined: Vec<&Entry> = on_change.iter().filter(|e| e.message.starts_with("(combined")).collect();
+        assert_eq!((on_change.len(), combined.len()), (20, 11), "the tenth is the first that is combined");
         assert!(combined.iter().zip(1..).all(|(e, count)| e.name == combined[0].name && e.count == count));
         let later = c.take(&happened("web", "Unhealthy", "took 99 ms", 1000)).unwrap();
         assert_eq!((later.message.as_str(), later.count), ("took 99 ms", 1), "much later it is news again");
     }
 
     #[test]
-    fn one_object_cannot_flood() {
+    fn events_are_rate_limited_per_object() {
         let mut c = Correlator::new(SignedDuration::ZERO);
-        let told = (0..100).filter_map(|_| c.take(&happened("web", "BackOff", "m", 0))).count();
-        assert_eq!(told, 25);
+        let on_change = (0..100).filter_map(|_| c.take(&happened("web", "BackOff", "m", 0))).count();
+        assert_eq!(on_change, 25);
         assert!(c.take(&happened("db", "BackOff", "m", 0)).is_some(), "others have their own measure");
         let next = c.take(&happened("web", "BackOff", "m", 300)).unwrap();
         assert_eq!(next.count, 101, "what was not written is counted");
@@ -226,7 +225,7 @@ mod tests {
         for i in 0..10_000 {
             c.take(&happened(&format!("p{i}"), "Started", "m", i));
         }
-        assert!(c.objects.len() <= OBJECTS);
+        assert!(c.objects.len() <= MAX_OBJECTS);
         assert_eq!(c.take(&happened("p9999", "Started", "m", 10_000)).unwrap().count, 2, "the newest stay");
         for i in 0..1000 {
             c.take(&happened("web", &format!("r{i}"), &format!("m{i}"), 20_000 + i));

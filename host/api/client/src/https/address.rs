@@ -1,11 +1,11 @@
-//! Where an API server listens.
+//! The address of an API server.
 
 use rustls::pki_types::ServerName;
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// `https://HOST:PORT`, behind some proxies with a path, too. Displays as it is parsed.
+/// `https://HOST:PORT`, with a path prefix if the server is behind a proxy. `Display` uses the same form.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ServerAddress {
     /// Without the brackets of IPv6.
@@ -15,9 +15,9 @@ pub struct ServerAddress {
     prefix: Box<str>,
 }
 
-/// Why a text names no API server. Its author must correct it.
+/// An API server address is invalid, and the user must correct it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not the address of an API server: {why}; write https://HOST:PORT")]
+#[error("invalid API server address {text:?}: {why}; expected https://HOST:PORT")]
 pub struct AddressError {
     text: String,
     why: &'static str,
@@ -42,7 +42,7 @@ impl ServerAddress {
         self.port
     }
 
-    /// What its certificate must name; `None` for a host that no certificate can name.
+    /// Returns the name to verify in the server's certificate, or `None` if the host is not a valid TLS server name.
     pub(super) fn server_name(&self) -> Option<ServerName<'static>> {
         ServerName::try_from(self.host.to_string()).ok()
     }
@@ -54,26 +54,26 @@ impl FromStr for ServerAddress {
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let wrong = |why| AddressError { text: text.chars().take(200).collect(), why };
         let whole = if text.contains("://") { text.to_owned() } else { format!("https://{text}") };
-        let uri: http::Uri = whole.parse().map_err(|_| wrong("it is no URL"))?;
+        let uri: http::Uri = whole.parse().map_err(|_| wrong("it is not a valid URL"))?;
         if uri.scheme_str() != Some("https") {
-            return Err(wrong("the API is served over https"));
+            return Err(wrong("the scheme must be https"));
         }
         if uri.query().is_some() || uri.authority().is_some_and(|a| a.as_str().contains('@')) {
-            return Err(wrong("it has more than a host, a port and a path"));
+            return Err(wrong("it may contain only a host, a port and a path"));
         }
-        // `Uri` takes a port that is too large for none.
+        // `Uri` reports an out-of-range port as no port.
         let authority = uri.authority().map_or("", |authority| authority.as_str());
-        let said =
+        let describe =
             authority.strip_prefix(uri.host().unwrap_or_default()).and_then(|rest| rest.strip_prefix(':'));
-        let port = match said.map(str::parse::<u16>) {
+        let port = match describe.map(str::parse::<u16>) {
             None => 443,
             Some(Ok(port @ 1..)) => port,
-            Some(_) => return Err(wrong("its port is not from 1 to 65535")),
+            Some(_) => return Err(wrong("the port must be between 1 and 65535")),
         };
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let address = Self { host: host.into(), port, prefix: uri.path().trim_end_matches('/').into() };
         if address.server_name().is_none() {
-            return Err(wrong("its host is neither a name nor an IP address"));
+            return Err(wrong("the host must be a DNS name or an IP address"));
         }
         Ok(address)
     }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_they_are_written() {
+    fn addresses_round_trip() {
         for text in ["https://10.0.0.1:6443", "https://[fd00::1]:6443", "https://host.example:443/k8s/c-1"] {
             assert_eq!(text.parse::<ServerAddress>().unwrap().to_string(), text);
         }
@@ -107,15 +107,15 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused_in_words() {
+    fn invalid_addresses_are_rejected_with_a_reason() {
         for (text, why) in [
-            ("http://10.0.0.1:6443", "served over https"),
-            ("https://user:word@m:6443", "more than a host"),
-            ("https://m:6443/?a=b", "more than a host"),
+            ("http://10.0.0.1:6443", "must be https"),
+            ("https://user:word@m:6443", "only a host"),
+            ("https://m:6443/?a=b", "only a host"),
             ("https://m:0", "1 to 65535"),
             ("https://m:70000", "1 to 65535"),
-            ("https://a_b\u{e4}:1", "no URL"),
-            ("", "no URL"),
+            ("https://a_b\u{e4}:1", "not a valid URL"),
+            ("", "not a valid URL"),
         ] {
             let error = text.parse::<ServerAddress>().unwrap_err().to_string();
             assert!(error.contains(why), "{text}: {error}");

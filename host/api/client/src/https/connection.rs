@@ -1,7 +1,7 @@
 //! One HTTP/2 connection to one API server, which carries all requests and watches.
 //!
-//! It sends a ping where nothing has come for a while: a server behind a cut cable says nothing, and its watches would
-//! otherwise wait for ever.
+//! The connection sends a ping when it is idle. Otherwise, watches would wait forever on a server that became
+//! unreachable without closing the connection.
 
 use super::ServerAddress;
 use bytes::Bytes;
@@ -21,37 +21,38 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Longest wait for TCP. A machine that is off does not even refuse.
-const CONNECT: Duration = Duration::from_secs(2);
-/// Longest wait for TLS and HTTP/2, which a busy server does slowly.
-const HANDSHAKE: Duration = Duration::from_secs(5);
-/// Silence after which the server is asked whether it is there, and how long it may take to say so.
+/// The TCP connect timeout. A host that is powered off does not refuse connections.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for the TLS and HTTP/2 handshakes, which are slow on a busy server.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The idle time after which a ping is sent, and the timeout for its reply.
 const PING_AFTER: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
-/// What a server may send ahead of the reader: on one stream, and on all. Streams that nobody reads must not hold up the
+/// The HTTP/2 flow-control windows per stream and per connection. Streams that are not being read must not block the
 /// others.
 const STREAM_WINDOW: u32 = 512 << 10;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// How long a connection takes new requests, in seconds. New ones show new certificates, and find masters that came back.
+/// How long a connection accepts new requests, in seconds. Reconnecting picks up new certificates and finds masters
+/// that have recovered.
 const LIFETIME: std::ops::Range<u64> = 1_200..2_400;
 
-/// Why there is no connection to a server.
+/// The reason a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DialError {
     #[error("{0}")]
     Connect(io::Error),
-    #[error("no answer within {} s", .0.as_secs())]
+    #[error("no response within {} s", .0.as_secs())]
     Silent(Duration),
     #[error("{0}")]
     Tls(io::Error),
-    #[error("the server does not speak HTTP/2")]
+    #[error("the server does not support HTTP/2")]
     Protocol,
     #[error("{0}")]
     Http(hyper::Error),
 }
 
 impl DialError {
-    /// Whether another try would end the same way: somebody has to correct something.
+    /// Returns whether a retry would fail the same way, because the configuration must be corrected.
     pub(super) fn is_final(&self) -> bool {
         match self {
             Self::Tls(error) => {
@@ -65,7 +66,7 @@ impl DialError {
     }
 }
 
-/// Where the tasks of connections run. They end with the token at the latest.
+/// Spawns the tasks of connections. They end at the latest when the token is cancelled.
 #[derive(Clone, Debug)]
 pub(super) struct Tasks {
     pub(super) tracker: TaskTracker,
@@ -79,11 +80,11 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Tasks {
     }
 }
 
-/// A connection. It closes when the last of its requests and watches has ended and nobody holds it.
+/// A connection. It closes when its last request or watch has ended and the last reference is dropped.
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) address: ServerAddress,
-    /// Ends watches, so that they go on elsewhere.
+    /// Ends the watches, so that they resume on another connection.
     pub(super) left: CancellationToken,
     sender: SendRequest<Full<Bytes>>,
     until: Instant,
@@ -103,10 +104,11 @@ impl Connection {
         tls: Arc<ClientConfig>,
         tasks: &Tasks,
     ) -> Result<Self, DialError> {
-        let stream = match timeout(CONNECT, TcpStream::connect((address.host(), address.port()))).await {
-            Ok(stream) => stream.map_err(DialError::Connect)?,
-            Err(_) => return Err(DialError::Silent(CONNECT)),
-        };
+        let stream =
+            match timeout(CONNECT_TIMEOUT, TcpStream::connect((address.host(), address.port()))).await {
+                Ok(stream) => stream.map_err(DialError::Connect)?,
+                Err(_) => return Err(DialError::Silent(CONNECT_TIMEOUT)),
+            };
         stream.set_nodelay(true).map_err(DialError::Connect)?;
         let handshakes = async {
             let stream = TlsConnector::from(tls).connect(name, stream).await.map_err(DialError::Tls)?;
@@ -123,9 +125,9 @@ impl Connection {
                 .initial_connection_window_size(CONNECTION_WINDOW);
             builder.handshake(TokioIo::new(stream)).await.map_err(DialError::Http)
         };
-        let (sender, connection) = match timeout(HANDSHAKE, handshakes).await {
+        let (sender, connection) = match timeout(HANDSHAKE_TIMEOUT, handshakes).await {
             Ok(done) => done?,
-            Err(_) => return Err(DialError::Silent(HANDSHAKE)),
+            Err(_) => return Err(DialError::Silent(HANDSHAKE_TIMEOUT)),
         };
         let to = address.clone();
         hyper::rt::Executor::execute(tasks, async move {
@@ -158,26 +160,26 @@ impl Connection {
         self.sender.clone().send_request(request).await
     }
 
-    /// The server answered as it should.
-    pub(super) fn well(&self) {
+    /// Records a successful response.
+    pub(super) fn record_success(&self) {
         *self.health.lock() = Health { last_good: Instant::now(), bad_since: None };
     }
 
-    /// The server did not answer a request that was made at `begun`, or said that it cannot; for how long it has given no
-    /// good answer.
-    pub(super) fn unwell(&self, begun: Instant) -> Duration {
+    /// Records that a request made at `begun` got no response or an unavailable status. Returns how long the server has
+    /// been failing.
+    pub(super) fn record_failure(&self, begun: Instant) -> Duration {
         let mut health = self.health.lock();
         let from = begun.max(health.last_good);
         health.bad_since.get_or_insert(from).elapsed()
     }
 }
 
-/// Whether a request that failed so has certainly not been acted on.
+/// Returns whether the server certainly did not process a request that failed with this error.
 pub(super) fn is_unsent(error: &hyper::Error) -> bool {
     let source = std::error::Error::source(error).and_then(|e| e.downcast_ref::<h2::Error>());
     error.is_canceled()
         || source.is_some_and(|error| {
-            // A server that goes away names the last request that it acted on; only later ones fail so.
+            // GOAWAY names the last request that the server processed, and only later requests fail this way.
             error.is_remote() && (error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM))
         })
 }

@@ -1,8 +1,8 @@
-//! Which resources a server serves: aggregated discovery, and the classic one of servers that do not know it.
+//! Discovers the served resources, with aggregated discovery or, on servers without it, legacy discovery.
 
 use super::Shared;
 use super::exchange::Request;
-use super::objects::nonsense;
+use super::objects::invalid_response;
 use crate::api::{ApiError, ApiResource};
 use orlop_apimachinery::{Gvk, Gvr};
 use serde::Deserialize;
@@ -16,7 +16,7 @@ const AGGREGATED: &str =
 #[derive(Deserialize)]
 #[serde(default)]
 #[derive(Default)]
-struct Answer {
+struct Document {
     kind: String,
     items: Vec<Group>,
     versions: Vec<String>,
@@ -93,19 +93,19 @@ struct ClassicResource {
 }
 
 impl Shared {
-    /// Resources whose objects are stored: what can only be created is a question, not an object.
+    /// Returns the resources whose objects are stored. Create-only resources, such as reviews, are left out.
     pub(super) async fn resources(&self) -> Result<Vec<ApiResource>, ApiError> {
         let mut found = Vec::new();
         for path in ["/api", "/apis"] {
             let request = Request { accept: AGGREGATED, ..Request::get(path) };
-            let answer: Answer = self.parsed(&request).await?;
-            if answer.kind == "APIGroupDiscoveryList" {
-                found.extend(answer.items.into_iter().flat_map(aggregated));
+            let response: Document = self.parsed(&request).await?;
+            if response.kind == "APIGroupDiscoveryList" {
+                found.extend(response.items.into_iter().flat_map(aggregated));
                 continue;
             }
-            let mut versions: Vec<String> = answer.versions;
-            for group in answer.groups {
-                // The preferred one first, as in the aggregated form.
+            let mut versions: Vec<String> = response.versions;
+            for group in response.groups {
+                // Put the preferred version first, as aggregated discovery does.
                 let first = group.preferred_version.iter();
                 let others = group.versions.iter().filter(|v| Some(*v) != group.preferred_version.as_ref());
                 versions.extend(first.chain(others).map(|v| v.group_version.clone()));
@@ -113,7 +113,7 @@ impl Shared {
             for version in versions {
                 let path = format!("{path}/{version}");
                 let list: ClassicList = match self.parsed(&Request::get(&path)).await {
-                    // Of a server that extends the API and is away; the others are served all the same.
+                    // An aggregated API server is unavailable. The other groups are still served.
                     Err(ApiError::Status(status)) if status.code == 503 || status.code == 404 => continue,
                     list => list?,
                 };
@@ -129,7 +129,7 @@ impl Shared {
             }
         }
         found.retain(|resource| resource.verbs.iter().any(|verb| verb == "get" || verb == "list"));
-        // The versions of a group stand in their order.
+        // A group's versions are in order of preference.
         let mut seen = HashSet::new();
         for resource in &mut found {
             resource.preferred = seen.insert((resource.gvr.group.clone(), resource.gvr.resource.clone()));
@@ -139,7 +139,7 @@ impl Shared {
 
     async fn parsed<T: DeserializeOwned>(&self, request: &Request<'_>) -> Result<T, ApiError> {
         let body = self.whole(request).await?;
-        serde_json::from_slice(&body).map_err(|e| nonsense("a description of the API", &e))
+        serde_json::from_slice(&body).map_err(|e| invalid_response("a discovery document", &e))
     }
 }
 

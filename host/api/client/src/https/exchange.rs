@@ -1,11 +1,11 @@
-//! Requests and their answers, over whichever server gives one.
+//! Sends requests and retries them on whichever server responds.
 //!
-//! A read is tried again until the patience is over. A write is tried again only where the server certainly has not acted
-//! on it: it was not reached, refused the stream, or said by `Retry-After` when to come back. Every other write that gets
-//! no answer is a [`ApiError::Transport`].
+//! A read is retried until the retry timeout. A write is retried only if the server certainly did not process it: it
+//! was unreachable, refused the stream, or sent `Retry-After`. Any other write without a response fails with
+//! [`ApiError::Transport`].
 
 use super::connection::{Connection, is_unsent};
-use super::objects::refusal;
+use super::objects::error_status;
 use super::{Backend, Shared, TokenSource, Transport, TransportError};
 use crate::api::ApiError;
 use bytes::{Bytes, BytesMut};
@@ -17,15 +17,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Most bytes of an answer: a list of all pods of a large cluster.
-const MAX_ANSWER: usize = 512 << 20;
-/// Most bytes of a refusal.
-const MAX_REFUSAL: usize = 1 << 20;
-/// First pause between two tries; doubled with each.
+/// Maximum response size, enough for a list of all pods in a large cluster.
+const MAX_RESPONSE_SIZE: usize = 512 << 20;
+/// Maximum size of an error response.
+const MAX_ERROR_SIZE: usize = 1 << 20;
+/// The initial pause between attempts, which doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// What is asked.
+/// An API request.
 #[derive(Debug)]
 pub(super) struct Request<'a> {
     pub(super) method: Method,
@@ -44,39 +44,50 @@ impl<'a> Request<'a> {
 
 pub(super) const JSON: &str = "application/json";
 
-/// A good answer whose body has not been read.
+/// A successful response whose body has not been read.
 pub(super) struct Opened {
     pub(super) response: Response<Incoming>,
     pub(super) connection: Arc<Connection>,
 }
 
-/// Why one try gave no answer.
+/// The reason one attempt failed.
 enum Failure {
-    /// Nobody was reached. `is_final` where another try would end the same way.
+    /// No server was reached. `is_final` means that a retry would fail the same way.
     Unreachable { message: String, is_final: bool },
-    /// The server has certainly not acted on it.
+    /// The server certainly did not process the request.
     Unsent(String),
-    /// The server may have acted on it.
+    /// The server may have processed the request.
     Lost(String),
-    /// A refusal, and when another try makes sense.
+    /// An error response, and the delay before a retry if one is allowed.
     Refused(Status, Option<Duration>),
 }
 
+/// The reason a response body could not be read.
+#[derive(Debug, thiserror::Error)]
+enum BodyError {
+    #[error("the response was interrupted")]
+    Interrupted(#[source] hyper::Error),
+    #[error("timed out reading the response")]
+    TimedOut,
+    #[error("the response is larger than {limit} bytes")]
+    TooLarge { limit: usize },
+}
+
 impl Shared {
-    /// The whole answer.
+    /// Sends a request and returns the whole response body.
     pub(super) async fn whole(&self, request: &Request<'_>) -> Result<Bytes, ApiError> {
         if let Backend::Transport(transport) = &self.backend {
             return self.retry(request, || self.send_through(&**transport, request)).await;
         }
         self.retry(request, || async {
             let mut opened = self.once(request).await?;
-            let body = self.body(opened.response.body_mut(), MAX_ANSWER).await;
-            body.map_err(Failure::Lost)
+            let body = self.body(opened.response.body_mut(), MAX_RESPONSE_SIZE).await;
+            body.map_err(|error| Failure::Lost(ErrorChain(&error).to_string()))
         })
         .await
     }
 
-    /// An answer whose body is a stream.
+    /// Sends a request and returns the response with its body unread, for streaming.
     pub(super) async fn open(&self, request: &Request<'_>) -> Result<Opened, ApiError> {
         self.retry(request, || self.once(request)).await
     }
@@ -89,7 +100,7 @@ impl Shared {
         let mut longest = FIRST_PAUSE;
         loop {
             let failure = match attempt().await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
             let pause = longest.mul_f64(rand::random_range(0.5..1.0));
@@ -103,9 +114,9 @@ impl Shared {
                 Failure::Lost(message) => (transport(message), request.method.is_safe().then_some(pause)),
                 Failure::Refused(status, after) => (status.into(), after.map(|after| after + pause)),
             };
-            match pause.filter(|pause| begun.elapsed() + *pause < self.patience) {
+            match pause.filter(|pause| begun.elapsed() + *pause < self.retry_timeout) {
                 Some(pause) => {
-                    tracing::debug!(method = %request.method, path = request.target, %error, "asking the API again");
+                    tracing::debug!(method = %request.method, path = request.target, %error, "retrying an API request");
                     tokio::time::sleep(pause).await;
                 }
                 None => return Err(error),
@@ -124,32 +135,34 @@ impl Shared {
         })?;
         let message = self.message(request, &connection.address).map_err(invalid_request)?.map(Full::new);
         let begun = Instant::now();
-        let answer = timeout(self.deadline, connection.send(message)).await;
-        let code = answer.as_ref().ok().and_then(|answer| answer.as_ref().ok()).map(Response::status);
+        let response = timeout(self.deadline, connection.send(message)).await;
+        let code = response.as_ref().ok().and_then(|response| response.as_ref().ok()).map(Response::status);
         crate::metrics::requested(&request.method, &connection.address.to_string(), code, begun.elapsed());
-        let mut response = match answer {
+        let mut response = match response {
             Ok(Ok(response)) => response,
-            Ok(Err(error)) if is_unsent(&error) => return Err(Failure::Unsent(said(&connection, &error))),
-            Ok(Err(error)) => return Err(Failure::Lost(said(&connection, &error))),
+            Ok(Err(error)) if is_unsent(&error) => {
+                return Err(Failure::Unsent(describe(&connection, &error)));
+            }
+            Ok(Err(error)) => return Err(Failure::Lost(describe(&connection, &error))),
             Err(_) => {
-                pool.unwell(&connection, begun);
+                pool.record_failure(&connection, begun);
                 let seconds = self.deadline.as_secs_f32();
-                return Err(Failure::Lost(format!("{}: no answer within {seconds} s", connection.address)));
+                return Err(Failure::Lost(format!("{}: no response within {seconds} s", connection.address)));
             }
         };
         for warning in response.headers().get_all(header::WARNING) {
-            tracing::debug!(path = request.target, warning = %warning.to_str().unwrap_or_default(), "the API warned");
+            tracing::debug!(path = request.target, warning = %warning.to_str().unwrap_or_default(), "the API server returned a warning");
         }
         let code = response.status().as_u16();
         if response.status().is_success() {
-            connection.well();
+            connection.record_success();
             return Ok(Opened { response, connection });
         }
         match code {
-            502 | 503 => pool.unwell(&connection, begun),
-            _ => connection.well(),
+            502 | 503 => pool.record_failure(&connection, begun),
+            _ => connection.record_success(),
         }
-        let body = self.body(response.body_mut(), MAX_REFUSAL).await.unwrap_or_default();
+        let body = self.body(response.body_mut(), MAX_ERROR_SIZE).await.unwrap_or_default();
         Err(rejection(request, &response, &body))
     }
 
@@ -190,19 +203,19 @@ impl Shared {
         message.body(request.body.clone())
     }
 
-    /// Reads a body to its end. It may last as long as something comes.
-    async fn body(&self, body: &mut Incoming, most: usize) -> Result<Bytes, String> {
+    /// Reads a whole body. The deadline applies to each frame, not to the total.
+    async fn body(&self, body: &mut Incoming, most: usize) -> Result<Bytes, BodyError> {
         let expected = usize::try_from(body.size_hint().exact().unwrap_or(0)).unwrap_or(usize::MAX);
         let mut whole = BytesMut::with_capacity(expected.min(64 << 20));
         loop {
             let frame = match timeout(self.deadline, body.frame()).await {
                 Ok(None) => return Ok(whole.freeze()),
-                Ok(Some(frame)) => frame.map_err(|e| format!("the answer broke off: {}", ErrorChain(&e)))?,
-                Err(_) => return Err("the answer broke off: nothing more came".to_owned()),
+                Ok(Some(frame)) => frame.map_err(BodyError::Interrupted)?,
+                Err(_) => return Err(BodyError::TimedOut),
             };
             let Ok(data) = frame.into_data() else { continue };
             if whole.len() + data.len() > most {
-                return Err(format!("the answer is longer than {most} bytes"));
+                return Err(BodyError::TooLarge { limit: most });
             }
             if whole.is_empty() && expected == data.len() {
                 return Ok(data);
@@ -212,7 +225,7 @@ impl Shared {
     }
 }
 
-fn said(connection: &Connection, error: &hyper::Error) -> String {
+fn describe(connection: &Connection, error: &hyper::Error) -> String {
     format!("{}: {}", connection.address, ErrorChain(error))
 }
 
@@ -232,5 +245,5 @@ fn rejection<B>(request: &Request<'_>, response: &Response<B>, body: &[u8]) -> F
         (502 | 503, None) if is_read => Some(0),
         _ => None,
     };
-    Failure::Refused(refusal(code, wait, body), after.map(|seconds| Duration::from_secs(seconds.into())))
+    Failure::Refused(error_status(code, wait, body), after.map(|seconds| Duration::from_secs(seconds.into())))
 }

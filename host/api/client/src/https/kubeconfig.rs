@@ -1,7 +1,7 @@
-//! A kubeconfig as settings of a client.
+//! Builds client settings from a kubeconfig.
 //!
-//! Certificates, keys and tokens are taken from the text or from files beside it. What would start programs (`exec`,
-//! `auth-provider`), go through a proxy or skip the check of the server is refused in words.
+//! Certificates, keys and tokens come from the kubeconfig itself or from the files that it names. Settings that would
+//! run programs (`exec`, `auth-provider`), use a proxy or skip server verification are rejected with an explanation.
 
 use super::{AddressError, ConfigError, HttpsClient, HttpsConfig, TokenSource};
 use base64::Engine;
@@ -17,62 +17,62 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Most bytes of a kubeconfig and of each file that it names.
-const MOST: u64 = 1 << 20;
+/// Maximum size of a kubeconfig and of each file that it names.
+const MAX_FILE_SIZE: u64 = 1 << 20;
 
-/// Why a kubeconfig cannot be used. Its owner must correct it.
+/// The reason a kubeconfig cannot be used. The user must correct it.
 #[derive(Debug, thiserror::Error)]
 pub enum KubeconfigError {
     /// A file cannot be read.
     #[error("cannot read {}", path.display())]
     Io {
-        /// Which one.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// It is no kubeconfig.
-    #[error("{} is no kubeconfig", path.display())]
+    /// The file is not a valid kubeconfig.
+    #[error("invalid kubeconfig {}", path.display())]
     Text {
-        /// Which file.
+        /// The kubeconfig file.
         path: PathBuf,
-        /// Where and why.
+        /// The parse error.
         #[source]
         source: orlop_yaml::Error,
     },
-    /// It names a context, cluster or user that it does not have.
+    /// The kubeconfig refers to a context, cluster or user that it does not define.
     #[error("{} has no {what} {name:?}", path.display())]
     Missing {
-        /// Which file.
+        /// The kubeconfig file.
         path: PathBuf,
         /// `context`, `cluster` or `user`.
         what: &'static str,
-        /// Its name.
+        /// The undefined name.
         name: String,
     },
-    /// Something in it is not supported here.
+    /// The kubeconfig uses an unsupported setting.
     #[error("{}: {field} is not supported; use a certificate or a token", path.display())]
     Unsupported {
-        /// Which file.
+        /// The kubeconfig file.
         path: PathBuf,
-        /// What it uses.
+        /// The unsupported field.
         field: &'static str,
     },
-    /// A field cannot be used.
+    /// A field has an invalid value.
     #[error("{}: {field} cannot be used: {why}", path.display())]
     Field {
-        /// Which file.
+        /// The kubeconfig file.
         path: PathBuf,
-        /// Which field.
+        /// The invalid field.
         field: &'static str,
-        /// Why.
+        /// The decoder's or TLS library's message.
         why: String,
     },
-    /// The server's address is none.
+    /// The server address is invalid.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// What is not in the file.
+    /// A setting that does not come from the file is invalid.
     #[error(transparent)]
     Client(#[from] ConfigError),
 }
@@ -86,7 +86,7 @@ struct Kubeconfig {
     contexts: Vec<Named>,
 }
 
-/// An entry of any of the lists; one of them is there.
+/// An entry of `clusters`, `users` or `contexts`. Only the corresponding field is set.
 #[derive(Deserialize)]
 struct Named {
     name: String,
@@ -134,9 +134,9 @@ struct User {
 fn read(path: &Path) -> Result<Vec<u8>, KubeconfigError> {
     let read = || {
         let mut text = Vec::new();
-        File::open(path)?.take(MOST + 1).read_to_end(&mut text)?;
-        if text.len() as u64 > MOST {
-            return Err(io::Error::other(format!("it is longer than {MOST} bytes")));
+        File::open(path)?.take(MAX_FILE_SIZE + 1).read_to_end(&mut text)?;
+        if text.len() as u64 > MAX_FILE_SIZE {
+            return Err(io::Error::other(format!("the file is larger than {MAX_FILE_SIZE} bytes")));
         }
         Ok(text)
     };
@@ -164,12 +164,12 @@ impl Source<'_> {
         })
     }
 
-    /// A file that the kubeconfig names, from its own folder.
-    fn beside(&self, path: &Path) -> PathBuf {
+    /// Resolves a path relative to the kubeconfig's directory.
+    fn resolve(&self, path: &Path) -> PathBuf {
         self.0.parent().unwrap_or(Path::new("")).join(path)
     }
 
-    /// What stands in the text comes before the file, as upstream.
+    /// Reads a certificate or key. Inline data takes precedence over a file, as upstream.
     fn material(
         &self,
         field: &'static str,
@@ -181,7 +181,7 @@ impl Source<'_> {
                 let text: String = data.split_ascii_whitespace().collect();
                 STANDARD.decode(text).map(Some).map_err(|e| self.field(field, e))
             }
-            (None, Some(file)) => read(&self.beside(file)).map(Some),
+            (None, Some(file)) => read(&self.resolve(file)).map(Some),
             (None, None) => Ok(None),
         }
     }
@@ -205,7 +205,7 @@ impl Source<'_> {
     ) -> Result<Vec<CertificateDer<'static>>, KubeconfigError> {
         let found: Result<Vec<_>, pem::Error> = CertificateDer::pem_slice_iter(pem).collect();
         let found = found.map_err(|e| self.field(field, e))?;
-        if found.is_empty() { Err(self.field(field, "it holds no certificate")) } else { Ok(found) }
+        if found.is_empty() { Err(self.field(field, "it contains no certificate")) } else { Ok(found) }
     }
 
     fn tls(&self, cluster: &Cluster, user: &User) -> Result<ClientConfig, KubeconfigError> {
@@ -217,7 +217,7 @@ impl Source<'_> {
         )?;
         let Some(shown) = shown else { return Ok(builder.with_no_client_auth()) };
         let key = self.material("client-key", user.client_key_data.as_ref(), user.client_key.as_ref())?;
-        let key = key.ok_or_else(|| self.field("client-key", "the certificate has none"))?;
+        let key = key.ok_or_else(|| self.field("client-key", "a client certificate needs a key"))?;
         let key = PrivateKeyDer::from_pem_slice(&key).map_err(|e| self.field("client-key", e))?;
         let shown = self.certificates("client-certificate", &shown)?;
         builder.with_client_auth_cert(shown, key).map_err(|e| self.field("client-certificate", e))
@@ -225,7 +225,7 @@ impl Source<'_> {
 }
 
 impl HttpsConfig {
-    /// Reads a kubeconfig. `context` is one of its contexts; `None` takes the current one.
+    /// Reads a kubeconfig. `context` selects one of its contexts; `None` selects the current one.
     ///
     /// # Errors
     /// [`KubeconfigError`]
@@ -260,14 +260,14 @@ impl HttpsConfig {
         }
         let tls = Arc::new(source.tls(cluster, user)?);
         let mut made = Self::new(vec![cluster.server.parse()?], tls, user_agent);
-        // Somebody waits in front of the terminal.
-        made.patience = std::time::Duration::from_secs(1);
+        // Fail quickly, because a user is waiting at a terminal.
+        made.retry_timeout = std::time::Duration::from_secs(1);
         if let Some(name) = cluster.tls_server_name.as_ref().filter(|name| !name.is_empty()) {
             let name = ServerName::try_from(name.clone()).map_err(|e| source.field("tls-server-name", e))?;
             made.server_name = Some(name);
         }
         made.token = match (&user.token_file, &user.token) {
-            (Some(file), _) => Some(TokenSource::file(source.beside(file))),
+            (Some(file), _) => Some(TokenSource::file(source.resolve(file))),
             (None, Some(token)) if !token.is_empty() => Some(TokenSource::fixed(token.trim())),
             _ => None,
         };
@@ -276,7 +276,7 @@ impl HttpsConfig {
 }
 
 impl HttpsClient {
-    /// A client for a command; see [`HttpsConfig::from_kubeconfig`].
+    /// Creates a client for a CLI command. See [`HttpsConfig::from_kubeconfig`].
     ///
     /// # Errors
     /// [`KubeconfigError`]
@@ -316,7 +316,7 @@ current-context: good
 ";
 
     #[test]
-    fn contexts_become_settings_or_errors_in_words() {
+    fn contexts_become_settings_or_descriptive_errors() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("config");
         std::fs::write(&path, CONFIG).unwrap();
@@ -331,7 +331,7 @@ current-context: good
             ("other", "has no context \"other\""),
             ("exec", "exec is not supported"),
             ("open", "insecure-skip-tls-verify is not supported"),
-            ("http", "served over https"),
+            ("http", "must be https"),
             ("odd", "certificate-authority cannot be used"),
             ("half", "there.pem"),
         ] {
@@ -339,7 +339,7 @@ current-context: good
             assert!(error.contains(words), "{context}: {error}");
         }
         std::fs::write(&path, "a: [").unwrap();
-        assert!(load(None).err().unwrap().to_string().contains("is no kubeconfig"));
+        assert!(load(None).err().unwrap().to_string().contains("invalid kubeconfig"));
         std::fs::write(&path, vec![b'#'; 2 << 20]).unwrap();
         assert!(matches!(load(None), Err(KubeconfigError::Io { .. })));
     }

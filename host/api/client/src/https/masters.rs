@@ -1,4 +1,4 @@
-//! The masters of the cluster, as it names them itself: the endpoints of the Service `default/kubernetes`.
+//! Discovers the cluster's masters from the endpoints of the Service `default/kubernetes`.
 
 use super::servers::MAX_FORMER_MASTERS;
 use super::{HttpsClient, HttpsConfig, ServerAddress};
@@ -41,7 +41,7 @@ struct Port {
     port: Option<u16>,
 }
 
-/// Sorted, without those that are not ready.
+/// Returns the ready endpoints, sorted.
 fn masters(slices: &[Arc<Object>]) -> Vec<ServerAddress> {
     let mut found = Vec::new();
     for slice in slices.iter().filter_map(|slice| slice.parse::<Slice>().ok()) {
@@ -82,11 +82,11 @@ impl HttpsConfig {
 }
 
 impl HttpsClient {
-    /// Learns the masters from the cluster, now and whenever they change, and tells `told` about them: whoever starts again
-    /// should know them from the beginning. Runs until `cancel`; spawn it on a tracked task.
+    /// Tracks the cluster's masters, and calls `on_change` initially and after each change so that the caller can save
+    /// them for its next start. Runs until `cancel`; spawn it on a tracked task.
     pub fn follow_masters(
         &self,
-        told: impl Fn(&[ServerAddress]) + Send + Sync + 'static,
+        on_change: impl Fn(&[ServerAddress]) + Send + Sync + 'static,
         cancel: CancellationToken,
     ) -> impl Future<Output = ()> + Send + 'static {
         let options = ListOptions {
@@ -101,13 +101,13 @@ impl HttpsClient {
             while cache.moved_from(seen).await {
                 seen = cache.resource_version();
                 let masters = masters(&cache.list());
-                // Without any ready one the old ones are the best guess.
+                // If no master is ready, the previous list is the best guess.
                 if !masters.is_empty() && masters != known {
-                    tracing::info!(count = masters.len(), "the masters of the cluster are known");
+                    tracing::info!(count = masters.len(), "updated the list of masters");
                     if let Some(pool) = shared.backend.pool() {
                         pool.learn(&masters);
                     }
-                    told(&masters);
+                    on_change(&masters);
                     known = masters;
                 }
             }

@@ -1,7 +1,7 @@
-//! Answers as objects, lists and refusals.
+//! Decodes responses into objects, lists and errors.
 //!
-//! Objects stay text. Other servers write the fields of their types in an order of their own and leave out what a list says
-//! of its items, so that such text is written anew: whoever reads an [`Object`] finds it as our own server keeps it.
+//! Objects remain JSON text. Other servers write fields in their own order and omit the kind from list items, so such
+//! JSON is re-encoded. Every [`Object`] then has the canonical form that Orlop's server stores.
 
 use crate::api::{ApiError, ObjectList};
 use bytes::Bytes;
@@ -11,16 +11,16 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use std::sync::Arc;
 
-/// Longest text of a refusal that is not a `Status`, such as a proxy's page.
-const MAX_WORDS: usize = 1024;
+/// Maximum length kept of an error body that is not a `Status`, such as a proxy's error page.
+const MAX_MESSAGE_LENGTH: usize = 1024;
 
-/// `apiVersion` and `kind`, as JSON, of objects that do not say it.
+/// The JSON of `apiVersion` and `kind`, for objects that omit them.
 struct Kind {
     api_version: String,
     kind: String,
 }
 
-/// Reads an object, with an allocation of its own: what arrives with it is not kept alive.
+/// Decodes an object into its own allocation, so that it does not keep the rest of the response alive.
 pub(super) fn object(text: &[u8]) -> Result<Object, ObjectError> {
     read(text, None)
 }
@@ -46,8 +46,8 @@ fn read(text: &[u8], kind: Option<&Kind>) -> Result<Object, ObjectError> {
     Object::from_value(&value)
 }
 
-/// Whether the members stand in their order, without spaces. Go writes maps so, and structures never: a stored object's
-/// metadata has `uid` before `resourceVersion` then.
+/// Returns whether the members are sorted and there is no whitespace. Go sorts maps but never structs: in a stored
+/// object's metadata, it writes `uid` before `resourceVersion`.
 fn is_canonical(text: &[u8]) -> bool {
     let sorted = |text: &[u8]| {
         let mut members = raw::members(text);
@@ -83,7 +83,7 @@ struct ListMeta {
 
 /// Reads a list.
 pub(super) fn list(text: &[u8]) -> Result<ObjectList, ApiError> {
-    let list: List<'_> = serde_json::from_slice(text).map_err(|e| nonsense("a list", &e))?;
+    let list: List<'_> = serde_json::from_slice(text).map_err(|e| invalid_response("a list", &e))?;
     let quoted = |text: &str| Value::from(text).to_string();
     let kind = list
         .kind
@@ -91,31 +91,32 @@ pub(super) fn list(text: &[u8]) -> Result<ObjectList, ApiError> {
         .filter(|kind| !kind.is_empty())
         .map(|kind| Kind { api_version: quoted(&list.api_version), kind: quoted(kind) });
     let version = list.metadata.resource_version.parse();
-    let resource_version = version.map_err(|e| nonsense("a list with a resourceVersion", &e))?;
+    let resource_version = version.map_err(|e| invalid_response("a list with a resourceVersion", &e))?;
     let items = list.items.unwrap_or_default();
     let items = items.into_iter().map(|item| read(item.get().as_bytes(), kind.as_ref()).map(Arc::new));
-    let items = items.collect::<Result<Vec<_>, _>>().map_err(|e| nonsense("a list of objects", &e))?;
+    let items =
+        items.collect::<Result<Vec<_>, _>>().map_err(|e| invalid_response("a list of objects", &e))?;
     Ok(ObjectList { items, resource_version })
 }
 
-/// What a server said with success, but makes no sense. A write has happened.
-pub(super) fn nonsense(expected: &str, error: &dyn std::error::Error) -> ApiError {
-    ApiError::Transport { message: format!("the server's answer is not {expected}: {}", ErrorChain(error)) }
+/// Returns the error for a successful response that cannot be decoded. If the request was a write, it was applied.
+pub(super) fn invalid_response(expected: &str, error: &dyn std::error::Error) -> ApiError {
+    ApiError::Transport { message: format!("the server's response is not {expected}: {}", ErrorChain(error)) }
 }
 
-/// What a refusal says, whoever wrote it. Whatever is too old is [`Reason::Expired`].
-pub(super) fn refusal(code: u16, retry_after: Option<u16>, body: &[u8]) -> Status {
+/// Converts an error response from a server or proxy to a `Status`. All "too old" errors become [`Reason::Expired`].
+pub(super) fn error_status(code: u16, retry_after: Option<u16>, body: &[u8]) -> Status {
     let status = serde_json::from_slice::<Status>(body).ok().filter(|s| s.status == "Failure");
     let mut status = status.unwrap_or_else(|| {
-        let said = String::from_utf8_lossy(body.get(..MAX_WORDS).unwrap_or(body));
-        Status::failure(reason(code), format!("the server answered with code {code}: {}", said.trim()))
+        let describe = String::from_utf8_lossy(body.get(..MAX_MESSAGE_LENGTH).unwrap_or(body));
+        Status::failure(reason(code), format!("the server responded with status {code}: {}", describe.trim()))
     });
     status.code = code;
     if code == 410 || status.reason.is_empty() {
         status.reason = reason(code).as_str().to_owned();
     }
     if status.message.is_empty() {
-        status.message = format!("the server answered with code {code}: {}", status.reason);
+        status.message = format!("the server responded with status {code}: {}", status.reason);
     }
     if let Some(seconds) = retry_after {
         let details = status.details.get_or_insert_default();
@@ -151,14 +152,14 @@ mod tests {
 
     #[test]
     fn objects_of_other_servers_become_canonical() {
-        // As Go writes structures.
+        // The field order of a Go struct.
         let pod = br#"{"kind":"Pod","apiVersion":"v1","metadata":{"name":"p","uid":"u","resourceVersion":"7"},"data":{"b":1,"a":2}}"#;
         let read = object(pod).unwrap();
         assert_eq!(read.meta().resource_version, 7);
         assert_eq!(read.part("data").as_deref(), Some(&br#"{"a":2,"b":1}"#[..]));
         let spaced = br#"{ "data": {"a": 1}, "metadata": {"name": "p"} }"#;
         assert_eq!(object(spaced).unwrap().part("data").as_deref(), Some(&br#"{"a":1}"#[..]));
-        // As it is kept: the same text.
+        // Canonical JSON is kept unchanged.
         let kept =
             br#"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"p","resourceVersion":"7","uid":"u"}}"#;
         assert_eq!(object(kept).unwrap().bytes().as_ref(), kept);
@@ -191,17 +192,17 @@ mod tests {
     }
 
     #[test]
-    fn refusals_say_what_they_can() {
+    fn error_responses_become_statuses() {
         let gone =
             json!({"kind": "Status", "status": "Failure", "reason": "Gone", "message": "old", "code": 410});
-        assert!(refusal(410, None, gone.to_string().as_bytes()).is(Reason::Expired));
-        let page = refusal(503, Some(3), b"<html>no backend</html>\n");
+        assert!(error_status(410, None, gone.to_string().as_bytes()).is(Reason::Expired));
+        let page = error_status(503, Some(3), b"<html>no backend</html>\n");
         assert!(page.is(Reason::ServiceUnavailable));
         assert!(page.message.ends_with("code 503: <html>no backend</html>"), "{page}");
         assert_eq!(page.details.unwrap().retry_after_seconds, 3);
-        let silent = refusal(500, None, br#"{"status":"Failure","reason":"Odd"}"#);
+        let silent = error_status(500, None, br#"{"status":"Failure","reason":"Odd"}"#);
         assert!(silent.message.ends_with("code 500: Odd"), "{silent}");
-        assert!(refusal(404, None, b"404 page not found").is(Reason::NotFound));
-        assert!(refusal(500, None, &[0xff; 5000]).message.len() < 5000);
+        assert!(error_status(404, None, b"404 page not found").is(Reason::NotFound));
+        assert!(error_status(500, None, &[0xff; 5000]).message.len() < 5000);
     }
 }

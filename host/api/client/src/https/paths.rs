@@ -8,10 +8,10 @@ use serde_json::json;
 use std::fmt::Write;
 use std::time::Duration;
 
-/// What stands in a URL for itself.
+/// The characters to percent-encode: all but the unreserved ones.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// A path and its query, while it grows.
+/// A builder for a path and its query.
 pub(super) struct Target {
     text: String,
     has_query: bool,
@@ -39,7 +39,7 @@ impl Target {
     /// One object, or a subresource of it.
     pub(super) fn object(at: &ResourceRef<'_>) -> Result<Self, Status> {
         if matches!(at.name, "" | "." | "..") {
-            let message = format!("{:?} is no name of an object of {}", at.name, at.gvr.group_resource());
+            let message = format!("invalid object name {:?} for {}", at.name, at.gvr.group_resource());
             return Err(Status::bad_request(message));
         }
         let mut target = Self::collection(at.gvr, at.namespace);
@@ -50,7 +50,7 @@ impl Target {
         Ok(target)
     }
 
-    /// Adds a parameter, where it has a value.
+    /// Adds a query parameter unless its value is empty.
     pub(super) fn with(mut self, name: &str, value: &str) -> Self {
         if !value.is_empty() {
             self.text.push(if self.has_query { '&' } else { '?' });
@@ -132,7 +132,7 @@ mod tests {
     static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
 
     #[test]
-    fn paths_are_those_of_kubernetes() {
+    fn paths_match_kubernetes() {
         let status = ResourceRef::new(&PODS, "shop", "web").subresource("status");
         assert_eq!(Target::object(&status).unwrap().as_str(), "/api/v1/namespaces/shop/pods/web/status");
         let role = ResourceRef::new(&ROLES, "", "system:node/..");

@@ -1,4 +1,4 @@
-//! The connections to API servers: mostly one, to one of them.
+//! The pool of connections to API servers. Usually it holds a single connection.
 
 use super::ServerAddress;
 use super::connection::{Connection, DialError, Tasks};
@@ -12,19 +12,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Most requests and watches on one connection. Servers allow at least 100, ours and upstream 250.
+/// Maximum number of concurrent requests and watches on one connection. Servers allow at least 100; Orlop and upstream
+/// allow 250.
 const MAX_STREAMS: usize = 100;
-/// A server that has given no good answer for so long is left for another. An election of a new leader takes less.
-const UNWELL: Duration = Duration::from_secs(3);
-/// Clients that lose the same server at the same time must not all come to the next one at once.
-const SPREAD: Duration = Duration::from_millis(200);
+/// How long a server may keep failing before the client fails over. A leader election takes less time.
+const FAILOVER_AFTER: Duration = Duration::from_secs(3);
+/// Maximum random delay before reconnecting, so that clients that lose the same server do not all reach the next one at
+/// once.
+const RECONNECT_JITTER: Duration = Duration::from_millis(200);
 
 /// No server could be reached.
 #[derive(Debug)]
 pub(super) struct Unreachable {
-    /// Why, for each server.
+    /// The error for each server.
     pub(super) message: String,
-    /// Whether another try would end the same way.
+    /// Whether a retry would fail the same way.
     pub(super) is_final: bool,
 }
 
@@ -34,7 +36,7 @@ pub(super) struct Pool {
     server_name: Option<ServerName<'static>>,
     tls: Mutex<Arc<ClientConfig>>,
     connections: Mutex<Vec<Arc<Connection>>>,
-    /// Held by whoever makes a connection, so that all others use that one.
+    /// Held while dialing, so that concurrent callers share the new connection.
     dialing: tokio::sync::Mutex<()>,
     lost: AtomicBool,
     tasks: Tasks,
@@ -64,7 +66,8 @@ impl Pool {
         self.connections.lock().clear();
     }
 
-    /// The servers that the cluster names. Connections to others that nobody configured are left.
+    /// Sets the masters that the cluster reports. Closes connections to servers that are neither among them nor
+    /// configured.
     pub(super) fn learn(&self, masters: &[ServerAddress]) {
         let mut servers = self.servers.lock();
         servers.learn(masters);
@@ -77,7 +80,7 @@ impl Pool {
         });
     }
 
-    /// An open connection that takes one more request.
+    /// Returns an open connection that has capacity for another request.
     fn open(&self, old: bool) -> Option<Arc<Connection>> {
         let mut closed = Vec::new();
         let found = {
@@ -111,12 +114,12 @@ impl Pool {
             return Ok(connection);
         }
         if self.lost.swap(false, Ordering::Relaxed) {
-            tokio::time::sleep(SPREAD.mul_f64(rand::random())).await;
+            tokio::time::sleep(RECONNECT_JITTER.mul_f64(rand::random())).await;
         }
         match self.dial().await {
             Ok(connection) => {
                 let mut connections = self.connections.lock();
-                // Its requests go on; without any it closes.
+                // An expired connection finishes its requests and then closes.
                 connections.retain(|c| !c.is_old());
                 connections.push(connection.clone());
                 Ok(connection)
@@ -127,37 +130,38 @@ impl Pool {
 
     async fn dial(&self) -> Result<Arc<Connection>, Unreachable> {
         let order = self.servers.lock().order();
-        let mut faults: Vec<(ServerAddress, DialError)> = Vec::new();
+        let mut errors: Vec<(ServerAddress, DialError)> = Vec::new();
         for address in order {
             let tls = self.tls.lock().clone();
             let Some(name) = self.server_name.clone().or_else(|| address.server_name()) else { continue };
             match Connection::dial(address.clone(), name, tls, &self.tasks).await {
                 Ok(connection) => {
                     tracing::debug!(server = %address, "connected to an API server");
-                    self.servers.lock().answered(&address);
+                    self.servers.lock().succeeded(&address);
                     return Ok(Arc::new(connection));
                 }
                 Err(error) => {
                     tracing::debug!(server = %address, %error, "an API server could not be reached");
                     self.servers.lock().failed(&address);
-                    faults.push((address, error));
+                    errors.push((address, error));
                 }
             }
         }
-        let is_final = faults.iter().all(|(_, error)| error.is_final());
-        let faults: Vec<String> =
-            faults.iter().map(|(address, error)| format!("{address}: {error}")).collect();
-        Err(Unreachable { message: faults.join("; "), is_final })
+        let is_final = errors.iter().all(|(_, error)| error.is_final());
+        let errors: Vec<String> =
+            errors.iter().map(|(address, error)| format!("{address}: {error}")).collect();
+        Err(Unreachable { message: errors.join("; "), is_final })
     }
 
-    /// The server did not answer a request that was made at `begun`, or said that it cannot. It is left where that goes on and there is another.
-    pub(super) fn unwell(&self, connection: &Arc<Connection>, begun: Instant) {
-        if connection.unwell(begun) < UNWELL {
+    /// Records that a request made at `begun` got no response or an unavailable status. Fails over if that persists and
+    /// another server is available.
+    pub(super) fn record_failure(&self, connection: &Arc<Connection>, begun: Instant) {
+        if connection.record_failure(begun) < FAILOVER_AFTER {
             return;
         }
         let mut servers = self.servers.lock();
         if servers.has_other(&connection.address) {
-            tracing::info!(server = %connection.address, "left an API server that gives no good answers");
+            tracing::info!(server = %connection.address, "failing over from an unhealthy API server");
             servers.failed(&connection.address);
             drop(servers);
             self.connections.lock().retain(|c| !Arc::ptr_eq(c, connection));
@@ -167,8 +171,8 @@ impl Pool {
     }
 }
 
-/// HTTP/2 only; and each connection shows the certificate of its time: a session that is resumed stands for the one that it
-/// began with.
+/// Restricts the settings to HTTP/2 and disables session resumption. A resumed session would keep the identity of its
+/// original certificate instead of presenting the current one.
 fn adapted(tls: &ClientConfig) -> Arc<ClientConfig> {
     let mut tls = tls.clone();
     tls.alpn_protocols = vec![b"h2".to_vec()];

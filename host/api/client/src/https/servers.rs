@@ -1,24 +1,25 @@
-//! Which API server is asked next.
+//! Chooses the API server to try next.
 //!
-//! Masters that the cluster names itself come first, in random order, so that agents spread over them. An address that was
-//! only configured (a load balancer, the master that somebody typed) is the last resort, and a server that failed is left
-//! alone for a while, longer each time. Nothing is ever excluded: where all have failed, all are tried. A master that the
-//! cluster no longer names is remembered as a last resort, too: after a planned shutdown it may be the first to come back.
+//! The masters that the cluster reports come first, in random order, so that agents spread over them. Addresses that
+//! were only configured, such as a load balancer or a master given on the command line, are a fallback. A server that
+//! fails is avoided with exponential backoff, but never excluded: if all have failed, all are tried. Masters that the
+//! cluster no longer reports also remain as a fallback, because after a planned shutdown one of them may be the first
+//! to return.
 
 use super::ServerAddress;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a server that failed once is left alone; doubled with each further failure.
-const FIRST_REST: Duration = Duration::from_secs(1);
+/// How long a server is avoided after its first failure. Doubles with each further failure.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_DOUBLINGS: u32 = 6;
-/// How many masters are remembered after the cluster has stopped naming them.
+/// Maximum number of masters that are remembered after the cluster stops reporting them.
 pub(super) const MAX_FORMER_MASTERS: usize = 12;
 
 #[derive(Debug)]
 struct Server {
     address: ServerAddress,
-    /// Named by the cluster.
+    /// Whether the cluster currently reports this server.
     learned: bool,
     configured: bool,
     failures: u32,
@@ -52,7 +53,7 @@ impl Servers {
         &mut self.0[at]
     }
 
-    /// What the cluster says of itself now.
+    /// Sets the masters that the cluster currently reports.
     pub(super) fn learn(&mut self, masters: &[ServerAddress]) {
         for server in &mut self.0 {
             server.learned = false;
@@ -60,7 +61,7 @@ impl Servers {
         for address in masters {
             self.entry(address.clone()).learned = true;
         }
-        // The sort is stable, so those that were named most recently stay first.
+        // The sort is stable, so the most recently reported masters stay first.
         self.0.sort_by_key(|s| !s.learned);
         let mut former = 0;
         self.0.retain(|s| {
@@ -69,12 +70,12 @@ impl Servers {
         });
     }
 
-    /// Whether the server is configured, or named by the cluster now.
+    /// Returns whether the server is configured or currently reported by the cluster.
     pub(super) fn knows(&self, address: &ServerAddress) -> bool {
         self.0.iter().any(|s| s.address == *address && (s.learned || s.configured))
     }
 
-    /// All of them, the most promising first.
+    /// Returns all servers in the order in which to try them.
     pub(super) fn order(&self) -> Vec<ServerAddress> {
         let now = Instant::now();
         let rank = |s: &Server| {
@@ -95,13 +96,13 @@ impl Servers {
 
     pub(super) fn failed(&mut self, address: &ServerAddress) {
         if let Some(server) = self.0.iter_mut().find(|s| s.address == *address) {
-            let rest = FIRST_REST.saturating_mul(1 << server.failures.min(MAX_DOUBLINGS));
+            let rest = INITIAL_BACKOFF.saturating_mul(1 << server.failures.min(MAX_DOUBLINGS));
             server.failures += 1;
             server.rests_until = Some(Instant::now() + rest.mul_f64(rand::random_range(0.75..1.25)));
         }
     }
 
-    pub(super) fn answered(&mut self, address: &ServerAddress) {
+    pub(super) fn succeeded(&mut self, address: &ServerAddress) {
         if let Some(server) = self.0.iter_mut().find(|s| s.address == *address) {
             server.failures = 0;
             server.rests_until = None;
@@ -127,12 +128,12 @@ mod tests {
         servers.failed(&address(1));
         assert_eq!(servers.order(), [address(2), address(9), address(1)]);
         assert!(servers.has_other(&address(2)));
-        tokio::time::sleep(FIRST_REST * 2).await;
+        tokio::time::sleep(INITIAL_BACKOFF * 2).await;
         assert_eq!(servers.order()[2], address(9), "it has rested");
         servers.failed(&address(1));
-        tokio::time::sleep(FIRST_REST * 5 / 4).await;
+        tokio::time::sleep(INITIAL_BACKOFF * 5 / 4).await;
         assert_eq!(servers.order()[2], address(1), "the second rest is longer");
-        servers.answered(&address(1));
+        servers.succeeded(&address(1));
         assert_eq!(servers.order()[2], address(9));
         servers.learn(&[address(2)]);
         assert!(servers.knows(&address(1)), "it was configured");

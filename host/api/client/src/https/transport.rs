@@ -44,7 +44,7 @@ impl HttpsClient {
             token: None,
             user_agent,
             headers: HeaderMap::new(),
-            patience: retry_timeout,
+            retry_timeout,
             deadline: Duration::MAX,
         }))
     }

@@ -1,9 +1,9 @@
-//! A watch as it comes over the wire: one JSON text per line, each an event.
+//! Decodes a watch response, which has one JSON event per line.
 //!
-//! What is kept of the wire is bounded by the longest line ([`MAX_LINE`]), and an event keeps alive nothing but its object.
+//! Buffering is bounded by the longest line ([`MAX_LINE`]), and an event keeps only its own object alive.
 
 use super::exchange::Opened;
-use super::objects::{object, refusal};
+use super::objects::{error_status, object};
 use crate::api::{ApiError, WatchEvent, WatchStream};
 use futures::StreamExt;
 use futures::stream;
@@ -17,15 +17,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longest line. Servers store no object of half that size.
+/// Maximum line length. Servers store no object of even half that size.
 pub const MAX_LINE: usize = 16 << 20;
-/// Room that is kept for lines that come in pieces.
-const KEPT: usize = 64 << 10;
+/// The buffer capacity that is retained for lines that span chunks.
+const RETAINED_CAPACITY: usize = 64 << 10;
 
-/// Cuts a watch into events. Feed it what comes, in pieces of any size.
+/// Splits a watch response into events. Accepts chunks of any size.
 #[derive(Debug, Default)]
 pub struct WatchDecoder {
-    /// The beginning of a line whose end has not come yet.
+    /// The start of an incomplete line.
     begun: Vec<u8>,
 }
 
@@ -50,15 +50,15 @@ struct BookmarkMeta {
 }
 
 fn broken(why: impl std::fmt::Display) -> ApiError {
-    ApiError::Transport { message: format!("the watch cannot be read: {why}") }
+    ApiError::Transport { message: format!("invalid watch stream: {why}") }
 }
 
 impl WatchDecoder {
-    /// Adds the events that `piece` completes to `events`.
+    /// Appends the events that `piece` completes to `events`.
     ///
     /// # Errors
-    /// The refusal with which the server ended the watch, or [`ApiError::Transport`] for what is no watch. Nothing after it
-    /// makes sense. The events before it are in `events`.
+    /// Returns the error with which the server ended the watch, or [`ApiError::Transport`] for an invalid stream. The
+    /// decoder must not be used afterwards. The events before the error are in `events`.
     pub fn feed(&mut self, mut piece: &[u8], events: &mut VecDeque<WatchEvent>) -> Result<(), ApiError> {
         while let Some(end) = piece.iter().position(|byte| *byte == b'\n') {
             let (line, rest) = piece.split_at(end);
@@ -70,7 +70,7 @@ impl WatchDecoder {
             self.extend(line)?;
             let event = event(&self.begun);
             self.begun.clear();
-            self.begun.shrink_to(KEPT);
+            self.begun.shrink_to(RETAINED_CAPACITY);
             events.extend(event?);
         }
         self.extend(piece)
@@ -91,7 +91,7 @@ impl WatchDecoder {
     }
 }
 
-/// `None` for an empty line, and for a kind of event that is new to us.
+/// Decodes one line. Returns `None` for an empty line or an unknown event type.
 fn event(line: &[u8]) -> Result<Option<WatchEvent>, ApiError> {
     if line.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
@@ -120,20 +120,20 @@ fn event(line: &[u8]) -> Result<Option<WatchEvent>, ApiError> {
                 code: u16,
             }
             let code = serde_json::from_slice::<Code>(text).map_or(0, |status| status.code);
-            return Err(refusal(if code == 0 { 500 } else { code }, None, text).into());
+            return Err(error_status(if code == 0 { 500 } else { code }, None, text).into());
         }
         _ => return Ok(None),
     }))
 }
 
-/// The events of an answer. It ends when the server says so, when the connection is left for another server, and after
-/// `lifetime`.
+/// Streams the events of a response. The stream ends when the server ends it, when the client fails over to another
+/// server, or after `lifetime`.
 pub(super) fn events(opened: Opened, lifetime: Duration) -> WatchStream {
     struct Watch {
         opened: Opened,
         decoder: WatchDecoder,
         events: VecDeque<WatchEvent>,
-        /// Nothing comes after `events`, but for this error.
+        /// Whether the stream has ended. Only `events` and this error remain.
         ended: bool,
         error: Option<ApiError>,
         until: Instant,
@@ -170,7 +170,7 @@ pub(super) fn events(opened: Opened, lifetime: Duration) -> WatchStream {
                 None => {
                     watch.ended = true;
                     let whole = watch.decoder.is_between_events();
-                    (!whole).then(|| broken("it broke off within an event"))
+                    (!whole).then(|| broken("it ended in the middle of an event"))
                 }
             };
             watch.ended |= watch.error.is_some();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn events_are_those_of_kubernetes() {
+    fn kubernetes_events_are_decoded() {
         let (events, error) = decode([LINES.as_bytes()].into_iter());
         assert!(error.is_none());
         let kinds: Vec<&str> = events.iter().map(|e| e.split(['(', ' ']).next().unwrap()).collect();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_end_a_watch() {
+    fn error_events_end_a_watch() {
         for reason in ["Expired", "Gone"] {
             let status = format!(r#"{{"kind":"Status","status":"Failure","reason":"{reason}","code":410}}"#);
             let line = format!("{{\"type\":\"ERROR\",\"object\":{status}}}\n");
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_lines_end() {
+    fn overlong_lines_are_rejected() {
         let piece = vec![b' '; 1 << 20];
         let (_, error) = decode(std::iter::repeat_n(piece.as_slice(), 20));
         assert!(error.unwrap().to_string().contains("longer than"));
@@ -240,7 +240,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_does_not_matter_how_the_wire_cuts(
+        fn chunk_boundaries_do_not_matter(
             mut cuts in proptest::collection::vec(0..LINES.len(), 0..12),
             damage in proptest::option::of((0..LINES.len(), any::<u8>())),
         ) {

@@ -1,7 +1,7 @@
-//! Keeps a cache current: the objects as they are, then every change.
+//! Keeps a cache current: lists the objects, then watches for changes.
 //!
-//! A watch that ends, for whatever reason, goes on where it was, on another server where need be. The objects are read anew
-//! only where the server no longer knows what has happened since, or gives no good answer to the question.
+//! A watch that ends for any reason resumes at its last revision, on another server if necessary. The objects are
+//! listed again only if that revision has expired, or if watches from it keep failing.
 
 use super::{Key, Writer, key_of};
 use crate::api::{ApiClient, ApiError, ListOptions, WatchEvent, WatchOptions, WatchStream};
@@ -12,12 +12,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often a resource that is not served is asked for.
-const NOT_SERVED: Duration = Duration::from_secs(1);
-/// Longest silence among the first objects of a watch-list. A server that does not know what that is never ends them.
-const SILENCE: Duration = Duration::from_secs(30);
-/// So many watches in a row that were begun, or refused, and brought nothing.
-const FRUITLESS: u32 = 3;
+/// The retry interval for a resource that is not served.
+const NOT_SERVED_RETRY: Duration = Duration::from_secs(1);
+/// Maximum gap between the initial events of a watch-list. A server without watch-list support never signals their end.
+const INITIAL_EVENTS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of consecutive watches, accepted or rejected, that may deliver nothing before the objects are listed
+/// again.
+const MAX_EMPTY_WATCHES: u32 = 3;
 
 pub(super) struct Reflector {
     client: Arc<dyn ApiClient>,
@@ -25,14 +26,14 @@ pub(super) struct Reflector {
     options: ListOptions,
     changed: &'static str,
     writer: Writer,
-    /// What the cache has seen; `None` where the objects have to be read anew.
+    /// The last revision seen; `None` if the objects must be listed again.
     revision: Option<u64>,
     watch_list: bool,
-    fruitless: u32,
+    empty_watches: u32,
     backoff: Backoff,
 }
 
-/// What is known of the objects before all of them have come.
+/// The initial objects received so far.
 type Initial = BTreeMap<Key, Arc<Object>>;
 
 impl Reflector {
@@ -45,7 +46,7 @@ impl Reflector {
     ) -> Self {
         let watch_list = client.prefers_watch_list();
         let backoff = Backoff { step: 0 };
-        Self { client, gvr, options, changed, writer, revision: None, watch_list, fruitless: 0, backoff }
+        Self { client, gvr, options, changed, writer, revision: None, watch_list, empty_watches: 0, backoff }
     }
 
     pub(super) async fn run(mut self, cancel: CancellationToken) {
@@ -58,15 +59,15 @@ impl Reflector {
             let was_absent =
                 std::mem::replace(&mut absent, ended.as_ref().is_err_and(ApiError::is_not_found));
             let pause = match ended {
-                // A server ends watches now and then; one that ends them at once, again and again, is sick.
-                Ok(()) if self.fruitless == 0 => continue,
+                // Servers end watches periodically. Back off only if watches keep ending without delivering anything.
+                Ok(()) if self.empty_watches == 0 => continue,
                 Ok(()) => self.backoff.next(),
                 Err(error) if error.is_not_found() => {
                     if !was_absent {
-                        tracing::info!(gvk = %self.gvr, "informer waits until the resource is served");
+                        tracing::info!(gvk = %self.gvr, "informer is waiting for the resource to be served");
                     }
                     self.revision = None;
-                    NOT_SERVED
+                    NOT_SERVED_RETRY
                 }
                 Err(error) => self.after(&error),
             };
@@ -77,24 +78,24 @@ impl Reflector {
         }
     }
 
-    /// What an error means for the next try, and how long it has to wait.
+    /// Updates the state after an error and returns the delay before the next attempt.
     fn after(&mut self, error: &ApiError) -> Duration {
         let may_resume = match error {
             ApiError::Transport { .. } => true,
             ApiError::Status(status) => matches!(status.code, 429 | 500..=599),
         };
-        if !may_resume || self.fruitless >= FRUITLESS {
+        if !may_resume || self.empty_watches >= MAX_EMPTY_WATCHES {
             self.revision = None;
         }
         if error.is(Reason::Expired) || self.backoff.step == 0 {
-            tracing::debug!(gvk = %self.gvr, %error, "informer lost its watch, going on");
+            tracing::debug!(gvk = %self.gvr, %error, "informer lost its watch, resuming");
         } else {
             tracing::warn!(gvk = %self.gvr, %error, "informer lost its watch, retrying");
         }
         self.backoff.next()
     }
 
-    /// Reads the objects, where that is needed, and follows their changes for one watch.
+    /// Lists the objects if necessary, then processes one watch.
     async fn follow(&mut self) -> Result<(), ApiError> {
         let revision = match self.revision {
             Some(revision) => Some(revision),
@@ -117,18 +118,18 @@ impl Reflector {
         };
         let mut stream = match self.client.watch(&self.gvr, &options).await {
             Ok(stream) => stream,
-            // A server without watch-lists refuses the question.
+            // A server without watch-list support rejects the request.
             Err(ApiError::Status(status)) if revision.is_none() && matches!(status.code, 400 | 422) => {
-                tracing::debug!(gvk = %self.gvr, %status, "the server has no watch-lists");
+                tracing::debug!(gvk = %self.gvr, %status, "the server does not support watch-list, falling back to list");
                 self.watch_list = false;
                 return Ok(());
             }
             Err(error) => {
-                self.fruitless += u32::from(matches!(error, ApiError::Status(_)));
+                self.empty_watches += u32::from(matches!(error, ApiError::Status(_)));
                 return Err(error);
             }
         };
-        self.fruitless += 1;
+        self.empty_watches += 1;
         if revision.is_none() {
             self.begin(&mut stream).await?;
         }
@@ -146,22 +147,22 @@ impl Reflector {
                 WatchEvent::Bookmark { resource_version, .. } => resource_version,
             };
             self.progress(revision);
-            // Events that wait already come without a pause.
+            // Buffered events arrive without yielding to the runtime.
             tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }
 
-    /// Reads the first objects of a watch-list. Until the last one has come, the cache stays as it is.
+    /// Reads the initial events of a watch-list. The cache is not changed until all have arrived.
     async fn begin(&mut self, stream: &mut WatchStream) -> Result<(), ApiError> {
         let broken = |message: &str| ApiError::Transport { message: message.to_owned() };
         let mut initial = Initial::new();
         loop {
-            let Ok(event) = tokio::time::timeout(SILENCE, stream.next()).await else {
+            let Ok(event) = tokio::time::timeout(INITIAL_EVENTS_TIMEOUT, stream.next()).await else {
                 self.watch_list = false;
-                return Err(broken("the first objects of a watch did not come to an end"));
+                return Err(broken("timed out waiting for the end of a watch's initial events"));
             };
-            match event.ok_or_else(|| broken("a watch ended before its first objects had come"))?? {
+            match event.ok_or_else(|| broken("a watch ended before all its initial events had arrived"))?? {
                 WatchEvent::Added(object) | WatchEvent::Modified(object) => {
                     initial.insert(key_of(&object), object);
                 }
@@ -180,7 +181,7 @@ impl Reflector {
 
     fn progress(&mut self, revision: u64) {
         self.revision = Some(revision);
-        self.fruitless = 0;
+        self.empty_watches = 0;
         self.backoff.step = 0;
         self.writer.advance(revision);
     }
@@ -194,7 +195,8 @@ impl Backoff {
     const FIRST: Duration = Duration::from_millis(100);
     const MAX_STEP: u32 = 8;
 
-    /// 100 ms to 25.6 s. Half of it is random, so that those who lost the same server do not come back together.
+    /// Returns a delay from 100 ms to 25.6 s. Half of it is random, so that clients that lost the same server do not
+    /// retry together.
     fn next(&mut self) -> Duration {
         let whole = Self::FIRST.saturating_mul(1 << self.step);
         self.step = (self.step + 1).min(Self::MAX_STEP);

@@ -1,4 +1,4 @@
-//! What every client of the API does, whatever lies between it and the server.
+//! Behaviour that the loopback client and the HTTPS client must share.
 
 use super::cluster::{CONFIG_MAPS, Cluster, config_map};
 use bytes::Bytes;
@@ -132,8 +132,8 @@ async fn subresources_are_written(client: &dyn ApiClient) {
     assert_eq!(role.name(), "system:node");
     let question = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}});
-    let answer = client.create(ResourceRef::new(&REVIEWS, "", ""), body(&question), &plain).await.unwrap();
-    assert_eq!(answer.to_value()["status"]["allowed"], true);
+    let response = client.create(ResourceRef::new(&REVIEWS, "", ""), body(&question), &plain).await.unwrap();
+    assert_eq!(response.to_value()["status"]["allowed"], true);
 }
 
 async fn lists_and_watches_agree(client: &dyn ApiClient) {
@@ -184,7 +184,7 @@ async fn lists_and_watches_agree(client: &dyn ApiClient) {
     let mut state = client.watch(&CONFIG_MAPS, &watch).await.unwrap();
     assert_eq!(next(&mut state).await, "+x1");
     let ancient = WatchOptions { resource_version: Some(u64::MAX >> 2), ..watch };
-    // A revision that is not there yet: refused, now or by the first event.
+    // A future revision is rejected, either immediately or by the first event.
     let future = match client.watch(&CONFIG_MAPS, &ancient).await {
         Ok(mut events) => tokio::time::timeout(std::time::Duration::from_millis(200), events.next()).await,
         Err(error) => Ok(Some(Err(error))),
@@ -197,12 +197,12 @@ async fn informers_follow(client: Arc<dyn ApiClient>) {
     let at = |name| ResourceRef::new(&CONFIG_MAPS, "kube-system", name);
     client.create(at("old"), body(&config_map("old", "1")), &plain).await.unwrap();
     let seen: Arc<Mutex<Vec<String>>> = Arc::default();
-    let told = seen.clone();
+    let on_change = seen.clone();
     let options = ListOptions { namespace: "kube-system".into(), ..ListOptions::default() };
     let informer = Informer::new(client.clone(), CONFIG_MAPS.clone(), options).with_handler(Box::new(
         move |Delta { old, new }| {
             let name = new.as_ref().or(old.as_ref()).map(|o| o.name().to_owned()).unwrap_or_default();
-            told.lock().push(format!("{name} {} {}", u8::from(old.is_some()), u8::from(new.is_some())));
+            on_change.lock().push(format!("{name} {} {}", u8::from(old.is_some()), u8::from(new.is_some())));
         },
     ));
     let cancel = CancellationToken::new();

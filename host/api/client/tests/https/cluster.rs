@@ -1,4 +1,4 @@
-//! Masters that share a store in memory, each behind a gate that can be closed.
+//! A test cluster: masters that share an in-memory store, each behind a TCP proxy that can be cut.
 
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_apiserver::{ApiServer, Config, Parts};
@@ -23,7 +23,7 @@ pub(crate) fn config_map(name: &str, value: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"k": value}})
 }
 
-/// Certificates for everything on this machine.
+/// Creates certificates for all local endpoints.
 pub(crate) fn pki(directory: &tempfile::TempDir) -> Pki {
     let service_ip = Config::default().service_network.first();
     let names = Names {
@@ -35,18 +35,18 @@ pub(crate) fn pki(directory: &tempfile::TempDir) -> Pki {
     Pki::load_or_create(directory.path(), &names).unwrap()
 }
 
-/// Settings of a client that knows these servers, as a kubeconfig says them.
+/// Returns the settings of a client for these servers, read from a kubeconfig.
 pub(crate) fn settings(pki: &Pki, servers: &[SocketAddr]) -> HttpsConfig {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("config");
     pki.write_kubeconfig(&path, &format!("https://{}", servers[0])).unwrap();
     let mut config = HttpsConfig::from_kubeconfig(&path, None, "test/1").unwrap();
     config.servers = servers.iter().map(|address| address.to_string().parse().unwrap()).collect();
-    config.patience = std::time::Duration::from_secs(30);
+    config.retry_timeout = std::time::Duration::from_secs(30);
     config
 }
 
-/// What lies between a client and a master.
+/// A TCP proxy between the client and a master.
 pub(crate) struct Gate {
     pub(crate) address: SocketAddr,
     cancel: CancellationToken,
@@ -87,12 +87,12 @@ impl Gate {
         self.open.load(Ordering::Relaxed) > 0
     }
 
-    /// As when the master's process is killed.
+    /// Simulates killing the master's process.
     pub(crate) fn kill(&self) {
         self.cancel.cancel();
     }
 
-    /// As when its cable is cut.
+    /// Simulates a network partition that drops all packets.
     pub(crate) fn silence(&self) {
         self.silent.send_replace(true);
     }
@@ -174,7 +174,7 @@ impl Cluster {
         self.servers[0].loopback(UserInfo::master("test"))
     }
 
-    /// Knows all masters.
+    /// Returns a client that is configured with all masters.
     pub(crate) fn https(&self) -> HttpsClient {
         let gates: Vec<SocketAddr> = self.gates.iter().map(|gate| gate.address).collect();
         HttpsClient::new(settings(&self.pki, &gates)).unwrap()

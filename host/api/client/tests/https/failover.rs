@@ -1,4 +1,4 @@
-//! Masters come and go, and nobody notices.
+//! Tests that failover between masters is transparent to callers.
 
 use super::cluster::{CONFIG_MAPS, Cluster, config_map, settings};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-/// Counts how often each object was told to be new.
+/// Counts how often each object was reported as new.
 struct Following {
     cache: orlop_client::Cache,
     news: Arc<Mutex<HashMap<String, u32>>>,
@@ -31,11 +31,11 @@ impl Drop for Following {
 async fn follow(client: &HttpsClient) -> Following {
     let options = ListOptions { namespace: "default".into(), ..ListOptions::default() };
     let news: Arc<Mutex<HashMap<String, u32>>> = Arc::default();
-    let told = news.clone();
+    let on_change = news.clone();
     let informer = Informer::new(Arc::new(client.clone()), CONFIG_MAPS.clone(), options).with_handler(
         Box::new(move |delta| {
             if let Some(object) = &delta.new {
-                *told.lock().entry(object.name().to_owned()).or_default() += 1;
+                *on_change.lock().entry(object.name().to_owned()).or_default() += 1;
             }
         }),
     );
@@ -83,7 +83,7 @@ async fn a_master_dies_under_writes_and_a_watch() {
 }
 
 #[tokio::test]
-async fn a_silent_master_is_left_within_seconds() {
+async fn an_unresponsive_master_is_abandoned_within_seconds() {
     let cluster = Cluster::start(2).await;
     let client = cluster.https();
     let following = follow(&client).await;
@@ -98,9 +98,9 @@ async fn a_silent_master_is_left_within_seconds() {
 }
 
 #[tokio::test]
-async fn the_cluster_names_its_masters() {
+async fn masters_are_discovered_from_the_cluster() {
     let cluster = Cluster::start(2).await;
-    // It knows one of them only.
+    // The client is configured with only one master.
     let client = HttpsClient::new(settings(&cluster.pki, &[cluster.gates[0].address])).unwrap();
     let slices = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
     let port = cluster.gates[1].address.port();
@@ -112,14 +112,14 @@ async fn the_cluster_names_its_masters() {
     client.create(at, Bytes::from(slice.to_string()), &WriteOptions::default()).await.unwrap();
 
     let known: Arc<Mutex<Vec<ServerAddress>>> = Arc::default();
-    let told = known.clone();
+    let on_change = known.clone();
     let cancel = CancellationToken::new();
-    let follow = client.follow_masters(move |masters| *told.lock() = masters.to_vec(), cancel.clone());
+    let follow = client.follow_masters(move |masters| *on_change.lock() = masters.to_vec(), cancel.clone());
     let follow = tokio::spawn(follow);
     let second = ServerAddress::new(super::cluster::LOCAL, port);
     eventually("the second master is known", || known.lock().contains(&second)).await.unwrap();
     cluster.gates[0].kill();
-    // The first write might have been under way.
+    // The first write could have been in flight.
     client.get(at).await.unwrap();
     create(&client, "by-another").await.unwrap();
     cancel.cancel();
@@ -141,7 +141,7 @@ async fn nothing_outlives_the_last_user_of_a_connection() {
 }
 
 #[tokio::test]
-async fn other_certificates_count_from_the_next_request_on() {
+async fn new_certificates_apply_from_the_next_request() {
     let cluster = Cluster::start(1).await;
     let config = settings(&cluster.pki, &[cluster.gates[0].address]);
     let good = config.tls.clone();

@@ -1,4 +1,4 @@
-//! The API over HTTPS: our own server, several of them, and servers that misbehave.
+//! Tests of the HTTPS client against one server, several servers, and misbehaving servers.
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod behaviour;

@@ -1,4 +1,4 @@
-//! Servers that are slow, sick or no API servers at all, and what a client makes of them.
+//! Tests against servers that are slow, unhealthy or not API servers at all.
 
 use super::cluster::{CONFIG_MAPS, LOCAL, config_map, pki, settings};
 use super::mock::{Mock, Reply, ok};
@@ -43,13 +43,13 @@ fn message(error: &ApiError) -> &str {
     }
 }
 
-/// An address where nobody listens.
+/// Returns an address on which nothing listens.
 async fn nobody() -> SocketAddr {
     TcpListener::bind((LOCAL, 0)).await.unwrap().local_addr().unwrap()
 }
 
 #[tokio::test]
-async fn a_write_is_repeated_only_where_nobody_saw_it() {
+async fn a_write_is_retried_only_if_it_was_not_processed() {
     let directory = tempfile::tempdir().unwrap();
     let pki = pki(&directory);
     let sick = Mock::start(&pki, |what, before| match (what.starts_with("GET"), before) {
@@ -63,17 +63,17 @@ async fn a_write_is_repeated_only_where_nobody_saw_it() {
     one.get(AT).await.unwrap();
     assert_eq!(sick.count("GET"), 2, "reading again does no harm");
 
-    let well = Mock::start(&pki, |_, _| ok(stored("a", 5))).await;
+    let record_success = Mock::start(&pki, |_, _| ok(stored("a", 5))).await;
     for _ in 0..4 {
-        let two = client(&pki, &[nobody().await, well.address], |_| {});
+        let two = client(&pki, &[nobody().await, record_success.address], |_| {});
         create(&two).await.unwrap();
     }
-    let none = client(&pki, &[nobody().await], |c| c.patience = Duration::from_millis(200));
+    let none = client(&pki, &[nobody().await], |c| c.retry_timeout = Duration::from_millis(200));
     assert!(message(&create(&none).await.unwrap_err()).contains("refused"));
 }
 
 #[tokio::test]
-async fn a_server_that_asks_for_patience_gets_it() {
+async fn retry_after_is_honored() {
     let directory = tempfile::tempdir().unwrap();
     let pki = pki(&directory);
     let busy = Mock::start(&pki, |_, before| match before {
@@ -96,10 +96,10 @@ async fn a_server_that_asks_for_patience_gets_it() {
 }
 
 #[tokio::test]
-async fn a_server_that_gives_no_good_answers_is_left() {
+async fn an_unhealthy_server_is_abandoned() {
     let directory = tempfile::tempdir().unwrap();
     let pki = pki(&directory);
-    // Whichever is asked first is the sick one.
+    // The server that receives the first request is the unhealthy one.
     let first = Arc::new(OnceLock::new());
     let mock = async |number: usize| {
         let first = first.clone();
@@ -116,13 +116,13 @@ async fn a_server_that_gives_no_good_answers_is_left() {
     let client = client(&pki, &[mocks[0].address, mocks[1].address], |_| {});
     let mut watch = client.watch(&CONFIG_MAPS, &WatchOptions::default()).await.unwrap();
     create(&client).await.unwrap();
-    let well = &mocks[1 - first.get().unwrap()];
-    assert_eq!(well.count("POST"), 1);
+    let record_success = &mocks[1 - first.get().unwrap()];
+    assert_eq!(record_success.count("POST"), 1);
     assert!(watch.next().await.is_none(), "its watches end, so that they go on elsewhere");
 }
 
 #[tokio::test]
-async fn a_slow_server_is_not_waited_for_for_ever() {
+async fn a_slow_server_times_out() {
     let directory = tempfile::tempdir().unwrap();
     let pki = pki(&directory);
     let slow = Mock::start(&pki, |what, _| match what.contains("configmaps/a") {
@@ -132,17 +132,17 @@ async fn a_slow_server_is_not_waited_for_for_ever() {
     .await;
     let client = client(&pki, &[slow.address], |config| {
         config.deadline = Duration::from_millis(100);
-        config.patience = Duration::from_millis(500);
+        config.retry_timeout = Duration::from_millis(500);
     });
     let begun = Instant::now();
-    assert!(message(&client.get(AT).await.unwrap_err()).contains("no answer within 0.1 s"));
+    assert!(message(&client.get(AT).await.unwrap_err()).contains("no response within 0.1 s"));
     let list = client.list(&CONFIG_MAPS, &ListOptions::default()).await.unwrap_err();
-    assert!(message(&list).contains("nothing more came"), "{list}");
+    assert!(message(&list).contains("timed out reading the response"), "{list}");
     assert!(begun.elapsed() < Duration::from_secs(10));
 }
 
 #[tokio::test]
-async fn a_stranger_is_not_trusted() {
+async fn an_unknown_certificate_is_not_trusted() {
     let (ours, others) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (ours, others) = (pki(&ours), pki(&others));
     let stranger = Mock::start(&others, |_, _| ok(stored("a", 5))).await;
@@ -154,7 +154,7 @@ async fn a_stranger_is_not_trusted() {
 }
 
 #[tokio::test]
-async fn nonsense_is_an_error_in_words() {
+async fn an_invalid_response_is_a_descriptive_error() {
     let directory = tempfile::tempdir().unwrap();
     let pki = pki(&directory);
     let answers = ["", "hello", "[1,", "{\"metadata\":7}", "{\"metadata\":{\"name\":\"a\""];
@@ -187,7 +187,7 @@ async fn broken_watches_end_with_an_error() {
     })
     .await;
     let client = client(&pki, &[odd.address], |_| {});
-    for words in ["within an event", "cannot be read", "expected value", "", "longer than"] {
+    for words in ["middle of an event", "invalid watch stream", "expected value", "", "longer than"] {
         let events = client.watch(&CONFIG_MAPS, &WatchOptions::default()).await.unwrap();
         let events: Vec<_> = events.collect().await;
         let error = events.iter().find_map(|event| event.as_ref().err()).map(ToString::to_string);

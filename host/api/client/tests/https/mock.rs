@@ -1,4 +1,4 @@
-//! A server that answers as a test says, right or wrong.
+//! A mock server whose responses, valid or not, are scripted by the test.
 
 use super::cluster::LOCAL;
 use bytes::Bytes;
@@ -16,19 +16,19 @@ use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
-/// How a request is answered.
+/// The response to a request.
 pub(crate) enum Reply {
     /// Code, headers and body.
     Whole(u16, &'static [(&'static str, &'static str)], String),
-    /// This, and then the stream breaks.
+    /// Sends this body, then breaks the stream.
     Broken(String),
-    /// This, and then nothing.
+    /// Sends this body, then keeps the stream open.
     Held(String),
-    /// The same again and again.
+    /// Repeats this chunk forever.
     Endless(Bytes),
-    /// No answer at all.
+    /// Resets the stream without a response.
     Reset,
-    /// Never.
+    /// Never responds.
     Never,
 }
 
@@ -36,26 +36,26 @@ pub(crate) fn ok(body: impl ToString) -> Reply {
     Reply::Whole(200, &[], body.to_string())
 }
 
-/// A running server and what it was asked: method, path and query.
+/// A running server and the requests that it has received: method, path and query.
 pub(crate) struct Mock {
     pub(crate) address: SocketAddr,
     pub(crate) asked: Arc<Mutex<Vec<String>>>,
 }
 
 impl Mock {
-    /// `answer` gets what is asked, and how many have asked before.
+    /// Starts a server. `script` is called with each request and the number of earlier requests.
     pub(crate) async fn start(
         pki: &Pki,
-        answer: impl Fn(&str, usize) -> Reply + Send + Sync + 'static,
+        script: impl Fn(&str, usize) -> Reply + Send + Sync + 'static,
     ) -> Self {
         let listener = TcpListener::bind((LOCAL, 0)).await.unwrap();
         let mock = Self { address: listener.local_addr().unwrap(), asked: Arc::default() };
         let acceptor = TlsAcceptor::from(pki.server_config().unwrap());
-        let (asked, answer) = (mock.asked.clone(), Arc::new(answer));
+        let (asked, script) = (mock.asked.clone(), Arc::new(script));
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (acceptor, asked, answer) = (acceptor.clone(), asked.clone(), answer.clone());
+                let (acceptor, asked, script) = (acceptor.clone(), asked.clone(), script.clone());
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else { return };
                     let service = service_fn(move |request: http::Request<Incoming>| {
@@ -63,10 +63,10 @@ impl Mock {
                             format!("{} {}", request.method(), request.uri().path_and_query().unwrap());
                         let before = asked.lock().len();
                         asked.lock().push(what.clone());
-                        respond(answer(&what, before))
+                        respond(script(&what, before))
                     });
                     let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-                    // The client ends as the test likes.
+                    // The client may disconnect at any time.
                     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
                 });
             }
@@ -89,7 +89,7 @@ async fn respond(reply: Reply) -> Result<http::Response<Body>, io::Error> {
         Reply::Never => return std::future::pending().await,
         Reply::Whole(code, headers, text) => (code, headers, StreamBody::new(first(text)).boxed_unsync()),
         Reply::Broken(text) => {
-            // After the first part is on its way.
+            // Break the stream only after the first part has been sent.
             let end = stream::once(async move {
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
                 Err(broken())

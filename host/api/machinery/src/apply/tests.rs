@@ -50,7 +50,7 @@ fn apply_records_its_fields() {
 }
 
 #[test]
-fn items_that_stand_twice_are_refused_but_stay_where_they_are_stored() {
+fn duplicate_items_are_rejected_but_stored_duplicates_are_kept() {
     let env = json!([{"name": "MODE", "value": "1"}, {"name": "OTHER"}, {"name": "MODE", "value": "2"}]);
     let config = deployment(1, json!([{"name": "a", "image": "x", "env": env}]));
     let refused = applied(None, &config, "tool", false).unwrap_err().to_string();
@@ -65,12 +65,12 @@ fn items_that_stand_twice_are_refused_but_stay_where_they_are_stored() {
     let labelled = applied(Some(&stored), &label, "labeller", false).unwrap();
     assert_eq!(labelled["metadata"]["labels"], json!({"app": "web", "team": "blue"}));
     assert_eq!(labelled["spec"], stored["spec"]);
-    // Again, and then without the label: nothing else goes.
+    // Apply again, then without the label: nothing else is removed.
     assert_eq!(applied(Some(&labelled), &label, "labeller", false).unwrap(), labelled);
     let bare = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}});
     let bare = applied(Some(&labelled), &bare, "labeller", false).unwrap();
     assert_eq!((&bare["metadata"]["labels"], &bare["spec"]), (&json!({"app": "web"}), &stored["spec"]));
-    // Somebody else's item of the same list leaves both, too.
+    // Another manager's item in the same list also leaves both duplicates in place.
     let more = deployment(1, json!([{"name": "a", "image": "x", "env": [{"name": "MORE", "value": "3"}]}]));
     let more = applied(Some(&stored), &more, "more", false).unwrap();
     let env = more["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
@@ -80,7 +80,7 @@ fn items_that_stand_twice_are_refused_but_stay_where_they_are_stored() {
 }
 
 #[test]
-fn an_object_keeps_its_name_when_nobody_owns_other_metadata() {
+fn name_is_kept_when_no_other_metadata_is_owned() {
     let labelled = json!({"apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {"name": "web", "uid": "u", "annotations": {"a": "b"}}, "spec": {"replicas": 1}});
     let made = applied(None, &labelled, "tool", false).unwrap();
@@ -112,7 +112,7 @@ fn sets_and_items_without_keys_are_checked() {
 }
 
 #[test]
-fn long_lists_take_no_longer_than_they_are() {
+fn long_lists_are_applied_in_linear_time() {
     let list = |from: usize| -> Value {
         (from..from + 20_000).map(|i| json!({"name": format!("N{i}"), "value": "x"})).collect()
     };
@@ -138,9 +138,9 @@ fn update_records_what_changed() {
     let scaled = updated(Some(&created), scaled, "scaler");
     assert_eq!(fields_of(&scaled, "scaler"), json!({"f:spec": {"f:replicas": {}}}));
     assert_eq!(fields_of(&scaled, "kubectl-create")["f:spec"].get("f:replicas"), None);
-    // Nothing changes: nothing is recorded.
+    // An update that changes nothing records nothing.
     assert_eq!(updated(Some(&scaled), scaled.clone(), "idle"), scaled);
-    // A client without managed fields does not lose them; one that resets does.
+    // A client that omits managedFields keeps them; a client that resets them clears them.
     let mut bare = scaled.clone();
     bare["metadata"].as_object_mut().unwrap().remove("managedFields");
     assert_eq!(updated(Some(&scaled), bare, "idle"), scaled);
@@ -150,7 +150,7 @@ fn update_records_what_changed() {
 }
 
 #[test]
-fn conflicts_have_upstreams_words() {
+fn conflict_messages_match_upstream() {
     let live = updated(None, deployment(1, json!([{"name": "a", "image": "x"}])), "kubectl");
     let config = deployment(2, json!([{"name": "a", "image": "x"}]));
     let error = applied(Some(&live), &config, "tool", false).unwrap_err();
@@ -174,7 +174,7 @@ fn conflicts_have_upstreams_words() {
     let forced = applied(Some(&live), &config, "tool", true).unwrap();
     assert_eq!(forced["spec"]["replicas"], 2);
     assert_eq!(fields_of(&forced, "kubectl")["f:spec"].get("f:replicas"), None);
-    // Equal values are shared, not fought for.
+    // Equal values result in shared ownership, not in a conflict.
     let shared =
         applied(Some(&live), &deployment(1, json!([{"name": "a", "image": "x"}])), "tool", false).unwrap();
     assert_eq!(fields_of(&shared, "tool")["f:spec"]["f:replicas"], json!({}));
@@ -182,7 +182,7 @@ fn conflicts_have_upstreams_words() {
 }
 
 #[test]
-fn what_a_manager_gives_up_is_removed_unless_shared() {
+fn released_fields_are_removed_unless_shared() {
     let two = json!([{"name": "a", "image": "x", "command": ["s"]}, {"name": "b", "image": "y"}]);
     let first = applied(None, &deployment(1, two), "one", false).unwrap();
     let mut config = deployment(1, json!([{"name": "b", "image": "y"}]));
@@ -191,7 +191,7 @@ fn what_a_manager_gives_up_is_removed_unless_shared() {
     assert_eq!(second["spec"]["template"]["spec"]["containers"], json!([{"name": "b", "image": "y"}]));
     assert_eq!(second["metadata"].get("labels"), None);
 
-    // Another applier of the same item keeps it, without what was given up.
+    // The item stays for its other applier, without the released fields.
     let theirs = deployment(1, json!([{"name": "a", "tty": true}]));
     let other = applied(Some(&first), &theirs, "other", false).unwrap();
     let third = applied(Some(&other), &config, "one", false).unwrap();
@@ -231,7 +231,7 @@ fn kubectl_takes_over_from_its_client_side_apply() {
     let result = applied(Some(&live), &next, "kubectl", false).unwrap();
     assert_eq!(result["spec"]["template"]["spec"]["containers"][0]["image"], "y");
     assert_eq!(result["metadata"]["annotations"][LAST_APPLIED], format!("{next}\n"));
-    // What somebody else changed meanwhile is a conflict all the same.
+    // A field that another manager has changed since is still a conflict.
     let mut scaled = live.clone();
     scaled["spec"]["replicas"] = 5.into();
     let scaled = updated(Some(&live), scaled, "scaler");
@@ -253,7 +253,7 @@ fn an_empty_section_keeps_its_defaults() {
     let mut live = applied(None, &first, "m", false).unwrap();
     live["spec"]["strategy"]["rollingUpdate"]["maxSurge"] = "25%".into();
     assert_eq!(applied(Some(&live), &first, "m", false).unwrap(), live);
-    // Also while another field is given up.
+    // The same holds when another field is released.
     let next = applied(Some(&live), &config(2, json!({"rollingUpdate": {}})), "m", false).unwrap();
     assert_eq!((&next["spec"]["strategy"], next["spec"].get("paused")), (&live["spec"]["strategy"], None));
 
@@ -323,7 +323,7 @@ fn reset_fields_are_not_owned() {
 }
 
 #[test]
-fn many_update_managers_are_summed_up() {
+fn excess_update_managers_are_merged() {
     let mut live = updated(None, deployment(0, json!([{"name": "a"}])), "m00");
     for at in 1..15 {
         let mut new = live.clone();
@@ -376,7 +376,7 @@ fn config() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn a_lone_applier_gets_exactly_what_it_applies(first in config(), second in config()) {
+    fn a_single_applier_gets_exactly_its_configuration(first in config(), second in config()) {
         let live = applied(None, &first, "m", false).unwrap();
         let result = applied(Some(&live), &second, "m", false).unwrap();
         prop_assert_eq!(without_managed(&result), second.clone());
@@ -384,7 +384,7 @@ proptest! {
     }
 
     #[test]
-    fn field_sets_survive_their_json(config in config()) {
+    fn field_sets_round_trip_through_json(config in config()) {
         let set = typed::field_set(set(), id(DEPLOYMENT), &config);
         prop_assert_eq!(FieldSet::from_value(&set.to_value()).unwrap(), set);
     }

@@ -1,6 +1,6 @@
-//! Lists whose items are told apart by keys or by their values: what an applied configuration may not have in them.
+//! Validates associative lists and sets in an applied configuration.
 //!
-//! Stored objects may have such faults all the same: plain writes are not checked. They stay as they are.
+//! Other writes are not validated this way, so stored objects may contain such errors. They are left unchanged.
 
 use super::field_set::{PathElement, render};
 use super::typed::{self, View, item_element};
@@ -8,10 +8,10 @@ use crate::schema::{SchemaSet, TypeId};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Most faults that are reported of one configuration.
-const MAX_FAULTS: usize = 100;
+/// Maximum number of errors reported for one configuration.
+const MAX_ERRORS: usize = 100;
 
-/// Items that stand twice in one list, and items without any key, in the words of `structured-merge-diff`.
+/// Reports duplicate list items and items without any key, with the messages of `structured-merge-diff`.
 #[must_use]
 pub fn faults(set: &SchemaSet, id: TypeId, value: &Value) -> Vec<String> {
     let mut walk = Walk { set, path: Vec::new(), faults: Vec::new() };
@@ -43,7 +43,7 @@ impl Walk<'_> {
                         (view, element == PathElement::key(Default::default()))
                     {
                         let keys: Vec<String> = merge.keys.iter().map(|key| format!("{key:?}")).collect();
-                        self.fault(&format!(
+                        self.error(&format!(
                             "element {at}: associative list with keys has an element that omits all key fields [{}] \
                              (and doesn't have default values for any key fields)",
                             keys.join(" ")
@@ -51,7 +51,7 @@ impl Walk<'_> {
                         continue;
                     }
                     if seen.contains(&element) {
-                        self.fault(&format!(
+                        self.error(&format!(
                             "duplicate entries for key {}",
                             render(std::slice::from_ref(&element))
                         ));
@@ -68,8 +68,8 @@ impl Walk<'_> {
         }
     }
 
-    fn fault(&mut self, what: &str) {
-        if self.faults.len() < MAX_FAULTS {
+    fn error(&mut self, what: &str) {
+        if self.faults.len() < MAX_ERRORS {
             self.faults.push(format!("{}: {what}", render(&self.path)));
         }
     }

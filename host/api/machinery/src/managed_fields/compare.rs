@@ -1,4 +1,4 @@
-//! What changed between two objects, as field sets.
+//! Computes the difference between two objects as field sets.
 
 use super::field_set::{FieldSet, PathElement};
 use super::typed::{self, View, item_element};
@@ -9,16 +9,16 @@ use std::collections::HashMap;
 /// The difference of two objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {
-    /// Only in the old one.
+    /// Fields that only the old object has.
     pub removed: FieldSet,
-    /// In both, with other values.
+    /// Fields whose value changed.
     pub modified: FieldSet,
-    /// Only in the new one.
+    /// Fields that only the new object has.
     pub added: FieldSet,
 }
 
 impl Comparison {
-    /// Without paths that nobody may own: `exact` alone, `reset` with all that is below.
+    /// Removes the paths that cannot be owned: exactly those in `exact`, and those in `reset` with their descendants.
     #[must_use]
     pub fn without(mut self, exact: &FieldSet, reset: Option<&FieldSet>) -> Self {
         for set in [&mut self.removed, &mut self.modified, &mut self.added] {
@@ -31,9 +31,9 @@ impl Comparison {
     }
 }
 
-/// Compares two objects of a type. `metadata.managedFields` is not looked at.
+/// Compares two objects of one type, ignoring `metadata.managedFields`.
 ///
-/// A field that Go encodes even if it is not set exists wherever its parent does, so nobody adds or removes it.
+/// A field that Go encodes even when unset exists whenever its parent does, so it is never added or removed on its own.
 #[must_use]
 pub fn compare(set: &SchemaSet, id: TypeId, old: &Value, new: &Value) -> Comparison {
     let empty = Map::new();
@@ -41,7 +41,7 @@ pub fn compare(set: &SchemaSet, id: TypeId, old: &Value, new: &Value) -> Compari
     fields(set, typed::root(set, id), Place::Root, Some(old), Some(new))
 }
 
-/// Where a value stands.
+/// The position of a value in the object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Place {
     Root,
@@ -50,7 +50,7 @@ enum Place {
     Other,
 }
 
-/// What became of the path that ends here.
+/// How the value at a path changed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
     None,
@@ -71,7 +71,7 @@ impl Change {
 }
 
 impl Comparison {
-    /// Adds what was found one step further.
+    /// Adds the result of comparing a child.
     fn put(&mut self, element: impl Fn() -> PathElement, (change, below): (Change, Self)) {
         for (set, own, below) in [
             (&mut self.removed, Change::Removed, below.removed),
@@ -108,7 +108,7 @@ fn value(
     if is_empty(old) && is_empty(new) {
         return (Change::of(old, new), below);
     }
-    // A container that comes or goes is itself a change.
+    // Adding or removing a container is itself a change.
     let own = if old.is_some() && new.is_some() { Change::None } else { Change::of(old, new) };
     (own, below)
 }
@@ -123,7 +123,7 @@ fn fields(set: &SchemaSet, view: View<'_>, place: Place, old: Members<'_>, new: 
     let has = |members: Members<'_>, key: &str| members.is_some_and(|members| members.contains_key(key));
     let in_old = old.into_iter().flat_map(Map::keys).map(String::as_str);
     let in_new = new.into_iter().flat_map(Map::keys).map(String::as_str).filter(|key| !has(old, key));
-    // These come and go with their parent.
+    // Fields that Go always encodes are added and removed with their parent.
     let unset = declared.filter(|_| old.is_none() || new.is_none()).into_iter().flat_map(|one| &one.fields);
     let unset = unset.filter(|field| field.unset().is_some()).map(|field| &*field.name);
     let mut result = Comparison::default();
@@ -164,7 +164,7 @@ fn items(set: &SchemaSet, view: View<'_>, old: Option<&Value>, new: Option<&Valu
     result
 }
 
-/// The items of a list by what tells them apart. Several may have the same.
+/// The items of a list, grouped by key. Several items may have the same key.
 #[derive(Default)]
 struct Items<'v> {
     order: Vec<PathElement>,

@@ -1,4 +1,4 @@
-//! Sets of field paths, and their form `FieldsV1`.
+//! Sets of field paths and their `FieldsV1` encoding.
 
 use super::ManagedFieldsError;
 use serde_json::{Map, Value};
@@ -56,7 +56,7 @@ impl PathElement {
         Self::Value(value.to_string().into())
     }
 
-    /// As in `fieldsV1`.
+    /// Encodes the element as in `fieldsV1`.
     fn text(&self) -> String {
         match self {
             Self::Field(name) => ["f:", name].concat(),
@@ -80,7 +80,7 @@ impl PathElement {
     }
 }
 
-/// A path as conflicts name it: `.spec.containers[name="a"].image`.
+/// Formats a path for conflict messages: `.spec.containers[name="a"].image`.
 #[must_use]
 pub fn render(path: &[PathElement]) -> String {
     let mut text = String::new();
@@ -100,7 +100,7 @@ pub fn render(path: &[PathElement]) -> String {
 }
 
 impl FieldSet {
-    /// Whether nothing is in it.
+    /// Returns whether the set has no paths.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -109,7 +109,7 @@ impl FieldSet {
     /// Adds a path; the empty path is not added.
     pub fn insert(&mut self, path: &[PathElement]) {
         if let Some((first, rest)) = path.split_first() {
-            // The steps of a path are there already, but for its last ones.
+            // Usually all but the last elements of a path already exist.
             if !self.entries.contains_key(first) {
                 self.entries.insert(first.clone(), Branch::default());
             }
@@ -128,7 +128,7 @@ impl FieldSet {
         self.insert(&path);
     }
 
-    /// Adds one element at the root, and what is below it.
+    /// Adds a top-level element and its descendants.
     pub(crate) fn put(&mut self, element: PathElement, member: bool, below: Self) {
         if member || !below.is_empty() {
             let branch = self.entries.entry(element).or_default();
@@ -142,7 +142,7 @@ impl FieldSet {
         self.entries.get(element).is_some_and(|b| b.member)
     }
 
-    /// The paths that begin with the element, without it.
+    /// Returns the paths below the element, relative to it.
     pub(crate) fn below(&self, element: &PathElement) -> Option<&Self> {
         self.entries.get(element).map(|b| &b.below).filter(|b| !b.is_empty())
     }
@@ -161,7 +161,7 @@ impl FieldSet {
         }
     }
 
-    /// Paths of either.
+    /// Returns the paths that are in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         let mut result = self.clone();
@@ -184,7 +184,7 @@ impl FieldSet {
         }
     }
 
-    /// Paths of either.
+    /// Like [`Self::union`], but consumes both sets.
     #[must_use]
     pub fn join(self, other: Self) -> Self {
         match (self.is_empty(), other.is_empty()) {
@@ -194,7 +194,7 @@ impl FieldSet {
         }
     }
 
-    /// Takes away the paths of `other`, with what begins with them where `deep`.
+    /// Removes the paths of `other`, and their descendants if `deep` is set.
     pub fn subtract(&mut self, other: &Self, deep: bool) {
         // Returns whether anything is left of the branch.
         let cut = |own: &mut Branch, theirs: &Branch| {
@@ -220,7 +220,7 @@ impl FieldSet {
         }
     }
 
-    /// Paths of both.
+    /// Returns the paths that are in both sets.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         self.combine(other, |own, other| {
@@ -229,7 +229,7 @@ impl FieldSet {
         })
     }
 
-    /// Paths that `other` does not have.
+    /// Returns the paths that are not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let mut left = self.clone();
@@ -274,7 +274,7 @@ impl FieldSet {
         }
     }
 
-    /// As `fieldsV1`.
+    /// Encodes the set as `fieldsV1`.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut object = Map::new();
@@ -291,7 +291,7 @@ impl FieldSet {
         Value::Object(object)
     }
 
-    /// From `fieldsV1`.
+    /// Decodes `fieldsV1`.
     ///
     /// # Errors
     /// [`ManagedFieldsError::Malformed`]

@@ -1,5 +1,5 @@
-//! Values seen through their schema as server-side apply sees them: what is a leaf, how list
-//! items are told apart; field sets of values, removal and merging.
+//! The schema-aware view of values that server-side apply uses: which values are leaves and how list items are
+//! identified. Computes field sets, and removes and merges fields.
 
 use super::field_set::{FieldSet, PathElement};
 use crate::schema::{ListType, Merge, Node, Resolved, SchemaSet, Shape, StructType, TypeId};
@@ -9,12 +9,12 @@ use std::collections::{HashMap, HashSet};
 /// How a value is treated.
 #[derive(Clone, Copy)]
 pub(crate) enum View<'a> {
-    /// One unit, whatever is inside.
+    /// An atomic value, regardless of its contents.
     Leaf,
     Struct(&'a StructType),
-    /// Free keys; `None` where nothing is known of the entries.
+    /// A map with arbitrary keys. `None` if the type of its entries is unknown.
     Map(Option<&'a Node>),
-    /// A list of scalars, each once.
+    /// A list of unique scalars.
     Set,
     /// A list whose items have keys.
     Keyed(&'a Node, &'a Merge),
@@ -24,7 +24,7 @@ pub(crate) fn root(set: &SchemaSet, id: TypeId) -> View<'_> {
     set.get(id).map_or(View::Map(None), View::Struct)
 }
 
-/// How a value in this place is treated.
+/// Returns how a value with this schema node is treated.
 pub(crate) fn view<'a>(set: &'a SchemaSet, node: Option<&'a Node>, value: &Value) -> View<'a> {
     let Some(node) = node else {
         return if value.is_object() { View::Map(None) } else { View::Leaf };
@@ -56,7 +56,7 @@ pub(crate) fn view<'a>(set: &'a SchemaSet, node: Option<&'a Node>, value: &Value
 }
 
 impl<'a> View<'a> {
-    /// The place of a field or entry.
+    /// Returns the schema node of a field or map entry.
     pub(crate) fn child(self, name: &str) -> Option<&'a Node> {
         match self {
             View::Struct(one) => one.field(name).map(|f| &f.node),
@@ -65,7 +65,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// The place of a list's items.
+    /// Returns the schema node of a list's items.
     pub(crate) fn item(self) -> Option<&'a Node> {
         match self {
             View::Keyed(item, _) => Some(item),
@@ -74,7 +74,7 @@ impl<'a> View<'a> {
     }
 }
 
-/// What tells an item of a list apart.
+/// Returns the path element that identifies a list item.
 pub(crate) fn item_element(set: &SchemaSet, view: View<'_>, item: &Value) -> PathElement {
     let View::Keyed(node, merge) = view else { return PathElement::value(item) };
     let one = match set.resolve(&node.shape) {
@@ -134,7 +134,7 @@ pub(crate) fn with_named_fields(set: &SchemaSet, view: View<'_>, fields: &FieldS
             }
             _ => (false, view.item()),
         };
-        // What the values are is told by the node alone here; a free object stands in for them.
+        // Only the schema node determines the view here, so an empty object serves as the value.
         let inner_view = self::view(set, node, &Value::Object(Map::new()));
         let inner = with_named_fields(set, inner_view, inner);
         result.put(element.clone(), member || (named && !inner.is_empty()), inner);
@@ -142,16 +142,16 @@ pub(crate) fn with_named_fields(set: &SchemaSet, view: View<'_>, fields: &FieldS
     result
 }
 
-/// What [`remove`] does with a field of which nothing is left.
+/// What [`remove`] does with a field that becomes empty.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Emptied {
-    /// It is removed too.
+    /// The field is removed too.
     Remove,
-    /// It stays as null, and so in the value's field set.
+    /// The field stays as null, and therefore stays in the value's field set.
     Null,
 }
 
-/// A value without the items of a set; `None` where nothing is left of a value that had something.
+/// Returns the value without the fields in a set, or `None` if a non-empty value becomes empty.
 pub(crate) fn remove(
     set: &SchemaSet,
     view: View<'_>,
@@ -203,7 +203,7 @@ pub(crate) fn remove(
     }
 }
 
-/// `applied` laid over `live`.
+/// Merges `applied` into `live`.
 pub(crate) fn merge(set: &SchemaSet, view: View<'_>, live: &Value, applied: &Value) -> Value {
     match (view, live, applied) {
         (View::Struct(_) | View::Map(_), Value::Object(old), Value::Object(new)) => {
@@ -231,18 +231,18 @@ pub(crate) fn merge(set: &SchemaSet, view: View<'_>, live: &Value, applied: &Val
     }
 }
 
-/// Where each element is first.
-fn first_places(elements: &[PathElement]) -> HashMap<&PathElement, usize> {
+/// Maps each element to the index of its first occurrence.
+fn first_indexes(elements: &[PathElement]) -> HashMap<&PathElement, usize> {
     elements.iter().enumerate().rev().map(|(at, element)| (element, at)).collect()
 }
 
-/// Items of both lists: the applied order among the items that both have, new ones after their
-/// applied predecessor, live-only ones where they were.
+/// Merges two lists. Shared items take the applied order, new items follow their predecessor in the applied list, and
+/// live-only items keep their position.
 fn merge_lists(set: &SchemaSet, view: View<'_>, live: &[Value], applied: &[Value]) -> Vec<Value> {
     let element = |item: &Value| item_element(set, view, item);
     let left: Vec<PathElement> = live.iter().map(element).collect();
     let right: Vec<PathElement> = applied.iter().map(element).collect();
-    let (in_live, in_applied) = (first_places(&left), first_places(&right));
+    let (in_live, in_applied) = (first_indexes(&left), first_indexes(&right));
     let joined = |key: &PathElement| -> Option<Value> {
         let new = applied.get(*in_applied.get(key)?)?;
         Some(match in_live.get(key).and_then(|at| live.get(*at)) {

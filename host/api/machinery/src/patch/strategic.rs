@@ -1,7 +1,7 @@
-//! Strategic merge, after `k8s.io/apimachinery/pkg/util/strategicpatch`.
+//! Strategic merge patch, as in `k8s.io/apimachinery/pkg/util/strategicpatch`.
 //!
-//! Directives: `$patch: replace|delete|merge` in maps and list items, `$retainKeys`,
-//! `$deleteFromPrimitiveList/x`, `$setElementOrder/x`.
+//! Directives: `$patch: replace|delete|merge` in maps and list items, `$retainKeys`, `$deleteFromPrimitiveList/x`,
+//! `$setElementOrder/x`.
 
 use super::{PatchError, Work};
 use crate::schema::{Node, Resolved, SchemaSet, Shape, StructType, TypeId};
@@ -17,11 +17,11 @@ const MERGE_COST: usize = 16;
 
 type Object = Map<String, Value>;
 
-/// What is known of a value's type.
+/// The schema information available for a value.
 #[derive(Clone, Copy)]
 enum Place<'a> {
     Struct(&'a StructType),
-    /// Free keys, all of one type.
+    /// A map with arbitrary keys and values of one type.
     Map(&'a Node),
     Unknown,
 }
@@ -50,7 +50,7 @@ fn is_directive(key: &str) -> bool {
     key == PATCH || key == RETAIN_KEYS || key.starts_with(DELETE_FROM) || key.starts_with(SET_ORDER)
 }
 
-/// A value of a patch that has nothing to merge with: without directives and nulls.
+/// Strips directives and nulls from a patch value that has nothing to merge with.
 fn plain(value: &Value) -> Value {
     match value {
         Value::Object(object) => {
@@ -159,8 +159,7 @@ impl<'a> Merger<'a> {
         Self::child(place, key).is_some_and(|n| n.merge().patch_merge)
     }
 
-    /// `$deleteFromPrimitiveList` and `$setElementOrder`, together with the lists that they are
-    /// about.
+    /// Applies `$deleteFromPrimitiveList` and `$setElementOrder`, and merges the lists that they refer to.
     fn merge_ordered_lists(
         &self,
         place: Place<'a>,
@@ -246,7 +245,7 @@ impl<'a> Merger<'a> {
             return Ok(changes.into_iter().map(|o| plain(&Value::Object(o.clone()))).collect());
         }
         merged.retain(|existing| existing.get(merge_key).is_none_or(|key| !deleted.contains(key)));
-        // Of several with the same key, the first one is changed.
+        // If several items have the same key, the first one is patched.
         let mut places: HashMap<Value, usize> =
             merged.iter().enumerate().rev().map(|(at, item)| (key_of(item), at)).collect();
         for change in &changes {
@@ -268,7 +267,7 @@ impl<'a> Merger<'a> {
             Some(order) => order.iter().map(key_of).collect(),
             None => changes.iter().filter_map(|c| c.get(merge_key).cloned()).collect(),
         };
-        let known = places_of(&wanted);
+        let known = first_indexes(&wanted);
         if order.is_some() && changes.iter().any(|c| c.get(merge_key).is_none_or(|k| !known.contains_key(k)))
         {
             return malformed(format!(
@@ -289,15 +288,14 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Items that the patch names, in the patch's order; the others are inserted where the live order
-/// puts them.
+/// Orders the items that the patch names as in the patch, and inserts the others according to the live order.
 fn arrange(
     merged: Vec<Value>,
     wanted: &[Value],
     live: &[Value],
     key_of: impl Fn(&Value) -> Value,
 ) -> Vec<Value> {
-    let (wanted, live) = (places_of(wanted), places_of(live));
+    let (wanted, live) = (first_indexes(wanted), first_indexes(live));
     let keyed = merged.into_iter().map(|item| (key_of(&item), item));
     let (mut named, mut others): (Vec<_>, Vec<_>) = keyed.partition(|(key, _)| wanted.contains_key(key));
     named.sort_by_key(|(key, _)| wanted.get(key));
@@ -317,7 +315,7 @@ fn arrange(
     result
 }
 
-/// Where each value is first.
-fn places_of(values: &[Value]) -> HashMap<&Value, usize> {
+/// Maps each value to the index of its first occurrence.
+fn first_indexes(values: &[Value]) -> HashMap<&Value, usize> {
     values.iter().enumerate().rev().map(|(at, value)| (value, at)).collect()
 }

@@ -46,7 +46,7 @@ fn json_patch_is_atomic() {
 }
 
 #[test]
-fn what_a_failed_move_took_away_is_there_again() {
+fn a_failed_move_is_rolled_back() {
     let mut value = json!({"a": {"b": 1}});
     let before = value.clone();
     let patch =
@@ -56,8 +56,8 @@ fn what_a_failed_move_took_away_is_there_again() {
 }
 
 #[test]
-fn a_patch_cannot_fill_the_memory() {
-    // Twice as much each time.
+fn a_patch_cannot_exhaust_memory() {
+    // Each operation doubles the size.
     let copies: Vec<Value> =
         (0..60).map(|i| json!({"op": "copy", "from": "", "path": format!("/{i}")})).collect();
     let mut value = json!({"x": "y".repeat(1000)});
@@ -71,14 +71,14 @@ fn a_patch_cannot_fill_the_memory() {
 }
 
 #[test]
-fn a_patch_cannot_nest_deeper_than_a_body_may() {
+fn a_patch_cannot_exceed_the_nesting_limit() {
     let mut deep = json!(1);
     for _ in 0..60 {
         deep = json!({"a": deep});
     }
     let mut value = json!({});
     json_patch(&mut value, &json!([{"op": "add", "path": "/a", "value": deep}])).unwrap();
-    // 61 levels into the deepest of 61, and once more.
+    // Copy 61 levels into the deepest of 61 levels, twice.
     let path = "/a".repeat(61);
     let copy = json!([{"op": "copy", "from": "/a", "path": path}]);
     json_patch(&mut value, &copy).unwrap();
@@ -195,7 +195,7 @@ fn kubectl_scale_and_set_image() {
 }
 
 #[test]
-fn malformed_patches_are_named() {
+fn malformed_patches_are_reported() {
     let error =
         strategic(containers(json!([{"name": "a"}])), containers(json!([{"image": "x"}]))).unwrap_err();
     assert_eq!(
@@ -253,7 +253,7 @@ proptest! {
         let once = strategic(target, patch.clone()).unwrap();
         let twice = strategic(once.clone(), patch.clone()).unwrap();
         prop_assert_eq!(&once, &twice);
-        // Whatever the patch names is there.
+        // Every item that the patch names is present.
         for change in patch["spec"]["containers"].as_array().unwrap() {
             let found = once["spec"]["containers"].as_array().unwrap().iter().find(|c| c["name"] == change["name"]);
             prop_assert!(found.is_some_and(|c| change.get("image").is_none_or(|i| &c["image"] == i)));

@@ -10,7 +10,7 @@ fn check(text: &str, canonical: &str, value: i64, milli: i64) {
 }
 
 #[test]
-fn canonical_forms_are_upstreams() {
+fn canonical_forms_match_upstream() {
     check("0", "0", 0, 0);
     check("0Mi", "0", 0, 0);
     check("1", "1", 1, 1000);
@@ -40,7 +40,7 @@ fn canonical_forms_are_upstreams() {
 }
 
 #[test]
-fn faults_have_upstreams_words() {
+fn error_messages_match_upstream() {
     for text in ["", "aoeu", "1 ", "1i", "1.2.3", "--1", "1MiMi", "10Z"] {
         assert!(Quantity::parse(text).is_err(), "{text}");
     }

@@ -1,8 +1,8 @@
-//! JSON bytes → a typed value, with the faults that Go's decoder reports.
+//! Decodes JSON against a schema, with the errors that Go's decoder reports.
 //!
-//! Unknown and duplicate fields are collected (`fieldValidation` decides what they cost) and left
-//! out; wrong types fail. What Go's round trip would drop is dropped: nulls and empty lists and
-//! maps of optional fields. Times and quantities become canonical.
+//! Unknown and duplicate fields are collected and removed; `fieldValidation` decides whether they are errors. Wrong
+//! types always fail. Values that a round trip through Go would drop are dropped: nulls, and empty lists and maps in
+//! optional fields. Times and quantities are canonicalized.
 
 use super::{Resolved, SchemaSet, Shape, StructType, TypeId};
 use crate::extent::{MAX_PATH_BYTES, paths_too_long};
@@ -13,22 +13,22 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt::{self, Write};
 
-/// Most faults that are collected of one body, as upstream.
-const MAX_FAULTS: usize = 100;
+/// Maximum number of errors collected for one body, as upstream.
+const MAX_ERRORS: usize = 100;
 
-/// Why a body cannot be an object of the type. All are answered 400 and are not retryable.
+/// The reason a body cannot be decoded. All variants are returned as 400 and are not retryable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The bytes are no JSON.
+    /// The body is invalid JSON.
     #[error("{message}")]
     Syntax {
-        /// What the parser said.
+        /// The parser's message.
         message: String,
     },
-    /// A value has a wrong type; the words are those of Go's decoder.
+    /// A value has the wrong type.
     #[error("{message}")]
     Type {
-        /// The words.
+        /// The message of Go's decoder.
         message: String,
     },
     /// `fieldValidation=Strict` and there are unknown or duplicate fields.
@@ -50,16 +50,16 @@ pub struct Decoded {
 }
 
 impl Decoded {
-    /// The value, where nothing was unknown or duplicate: `fieldValidation=Strict`.
+    /// Returns the value if it had no unknown or duplicate fields, as `fieldValidation=Strict` requires.
     ///
     /// # Errors
-    /// [`DecodeError::Strict`] with all the faults.
+    /// [`DecodeError::Strict`] lists those fields.
     pub fn strict(self) -> Result<Value, DecodeError> {
         if self.faults.is_empty() { Ok(self.value) } else { Err(DecodeError::Strict { faults: self.faults }) }
     }
 }
 
-/// Parses JSON and reports fields that are there twice; the last one counts.
+/// Parses JSON and reports duplicate fields. The last occurrence wins.
 ///
 /// # Errors
 /// [`DecodeError::Syntax`]
@@ -72,7 +72,7 @@ pub fn parse_json(bytes: &[u8]) -> Result<Decoded, DecodeError> {
     Ok(Decoded { value, faults: scan.into_inner().faults })
 }
 
-/// Both kinds of faults as their fields stand in the text. Unknown fields are not reported as duplicates, too.
+/// Merges duplicate and unknown fields in the order of the input. An unknown field is not also reported as a duplicate.
 fn in_order(bytes: &[u8], duplicates: &[String], unknown: Vec<String>) -> Vec<String> {
     if unknown.is_empty() {
         return duplicates.to_vec();
@@ -86,7 +86,7 @@ fn in_order(bytes: &[u8], duplicates: &[String], unknown: Vec<String>) -> Vec<St
     let mut faults: Vec<String> = duplicates.iter().filter(is_known).cloned().collect();
     faults.extend(unknown);
     let scan = RefCell::new(Scan { order, ..Scan::default() });
-    // It was read before.
+    // The input has already been parsed successfully.
     let _ = Seed { scan: &scan }.deserialize(&mut serde_json::Deserializer::from_slice(bytes));
     let order = scan.into_inner().order;
     faults.sort_by_key(|fault| order.get(field(fault)).copied());
@@ -103,7 +103,7 @@ impl SchemaSet {
         let mut decoded = parse_json(bytes)?;
         let unknown = self.normalize(id, &mut decoded.value)?;
         decoded.faults = in_order(bytes, &decoded.faults, unknown);
-        decoded.faults.truncate(MAX_FAULTS);
+        decoded.faults.truncate(MAX_ERRORS);
         Ok(decoded)
     }
 
@@ -126,7 +126,7 @@ impl SchemaSet {
 struct Scan {
     path: Vec<Step>,
     faults: Vec<String>,
-    /// Fields of which one wants to know the place, with that place: how many fields are before them.
+    /// For each field of interest, the number of fields that precede it.
     order: HashMap<String, usize>,
     fields: usize,
     /// Length of the keys in `path`.
@@ -251,7 +251,7 @@ impl<'de> Visitor<'de> for Seed<'_> {
                 scan.path.push(Step::Field(key.clone()));
                 scan.path_length += key.len();
                 scan.note_place();
-                if object.contains_key(&key) && scan.faults.len() < MAX_FAULTS {
+                if object.contains_key(&key) && scan.faults.len() < MAX_ERRORS {
                     let fault = format!("duplicate field \"{}\"", render(scan.path.iter()));
                     if !scan.faults.contains(&fault) {
                         scan.faults.push(fault);
@@ -272,17 +272,17 @@ impl<'de> Visitor<'de> for Seed<'_> {
 
 struct Walk<'a> {
     set: &'a SchemaSet,
-    /// Paths of unknown fields, relative to the object in hand; parents prefix them.
+    /// Paths of unknown fields, relative to the current object. Each parent adds its prefix.
     unknown: Vec<String>,
 }
 
-/// A wrong type on its way up; every struct on the way adds its field.
-enum Fault {
+/// A type error being propagated. Each enclosing struct adds its field name.
+enum TypeError {
     Mismatch { found: String, wanted: String, owner: Option<String>, fields: Vec<String> },
     Custom(String),
 }
 
-impl Fault {
+impl TypeError {
     fn mismatch(value: &Value, wanted: impl Into<String>) -> Self {
         Self::Mismatch { found: describe(value), wanted: wanted.into(), owner: None, fields: Vec::new() }
     }
@@ -296,16 +296,16 @@ impl Fault {
     }
 }
 
-impl From<Fault> for DecodeError {
-    fn from(fault: Fault) -> Self {
+impl From<TypeError> for DecodeError {
+    fn from(fault: TypeError) -> Self {
         let message = match fault {
-            Fault::Custom(message) => message,
-            Fault::Mismatch { found, wanted, owner: Some(owner), mut fields } => {
+            TypeError::Custom(message) => message,
+            TypeError::Mismatch { found, wanted, owner: Some(owner), mut fields } => {
                 fields.reverse();
                 let path = fields.join(".");
                 format!("json: cannot unmarshal {found} into Go struct field {owner}.{path} of type {wanted}")
             }
-            Fault::Mismatch { found, wanted, owner: None, .. } => {
+            TypeError::Mismatch { found, wanted, owner: None, .. } => {
                 format!("json: cannot unmarshal {found} into Go value of type {wanted}")
             }
         };
@@ -313,7 +313,7 @@ impl From<Fault> for DecodeError {
     }
 }
 
-/// What Go calls the JSON value.
+/// Returns Go's name for the type of a JSON value.
 fn describe(value: &Value) -> String {
     match value {
         Value::Null => "null".to_owned(),
@@ -326,7 +326,7 @@ fn describe(value: &Value) -> String {
     }
 }
 
-/// Go's name of a struct type: the package is the version.
+/// Returns Go's name for a struct type, whose package is the API version.
 fn go_struct(one: &StructType) -> String {
     let mut parts = one.name.rsplit('.');
     let short = parts.next().unwrap_or_default();
@@ -357,7 +357,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Prefixes what was found since `before`.
+    /// Prefixes the unknown fields found since index `before`.
     fn prefix(&mut self, before: usize, step: &str) {
         for path in self.unknown.iter_mut().skip(before) {
             let dot = if path.starts_with('[') { "" } else { "." };
@@ -365,11 +365,11 @@ impl Walk<'_> {
         }
     }
 
-    fn object(&mut self, one: &StructType, value: &mut Value) -> Result<(), Fault> {
+    fn object(&mut self, one: &StructType, value: &mut Value) -> Result<(), TypeError> {
         let Some(object) = value.as_object_mut() else {
-            return Err(Fault::mismatch(value, go_struct(one)));
+            return Err(TypeError::mismatch(value, go_struct(one)));
         };
-        // Mostly there are none.
+        // Usually no field is dropped.
         let mut dropped = Vec::new();
         for (key, value) in object.iter_mut() {
             if !self.member(one, key, value)? {
@@ -382,10 +382,10 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Whether a member of a struct stays.
-    fn member(&mut self, one: &StructType, key: &str, value: &mut Value) -> Result<bool, Fault> {
+    /// Checks a member of a struct and returns whether to keep it.
+    fn member(&mut self, one: &StructType, key: &str, value: &mut Value) -> Result<bool, TypeError> {
         let Some(field) = one.field(key) else {
-            if !one.open && self.unknown.len() < MAX_FAULTS {
+            if !one.open && self.unknown.len() < MAX_ERRORS {
                 self.unknown.push(key.to_owned());
             }
             return Ok(one.open);
@@ -404,7 +404,7 @@ impl Walk<'_> {
         Ok(!empty || field.required || one.open || matches!(field.node.shape, Shape::Any))
     }
 
-    fn shape(&mut self, shape: &Shape, value: &mut Value) -> Result<(), Fault> {
+    fn shape(&mut self, shape: &Shape, value: &mut Value) -> Result<(), TypeError> {
         match shape {
             Shape::Any => {}
             Shape::String | Shape::Duration if value.is_string() => {}
@@ -412,7 +412,7 @@ impl Walk<'_> {
             Shape::Number if value.is_number() => {}
             Shape::Int32 if value.as_i64().is_some_and(|n| i32::try_from(n).is_ok()) => {}
             Shape::Int32 if value.is_i64() => {
-                return Err(Fault::Mismatch {
+                return Err(TypeError::Mismatch {
                     found: format!("number {value}"),
                     wanted: "int32".to_owned(),
                     owner: None,
@@ -424,13 +424,13 @@ impl Walk<'_> {
             Shape::Quantity => quantity(value)?,
             Shape::Bytes if value.is_string() => {
                 base64(value.as_str().unwrap_or_default())
-                    .map_err(|at| Fault::Custom(format!("illegal base64 data at input byte {at}")))?;
+                    .map_err(|at| TypeError::Custom(format!("illegal base64 data at input byte {at}")))?;
             }
             Shape::Time => time(value, "2006-01-02T15:04:05Z07:00", "%Y-%m-%dT%H:%M:%SZ")?,
             Shape::MicroTime => time(value, "2006-01-02T15:04:05.000000Z07:00", "%Y-%m-%dT%H:%M:%S.%6fZ")?,
             Shape::List(item) => {
                 let Some(items) = value.as_array_mut() else {
-                    return Err(Fault::mismatch(value, self.go_type(shape)));
+                    return Err(TypeError::mismatch(value, self.go_type(shape)));
                 };
                 for (at, inner) in items.iter_mut().enumerate() {
                     let before = self.unknown.len();
@@ -442,7 +442,7 @@ impl Walk<'_> {
             }
             Shape::Map(item) => {
                 let Some(entries) = value.as_object_mut() else {
-                    return Err(Fault::mismatch(value, self.go_type(shape)));
+                    return Err(TypeError::mismatch(value, self.go_type(shape)));
                 };
                 for (key, inner) in entries.iter_mut() {
                     let before = self.unknown.len();
@@ -454,13 +454,13 @@ impl Walk<'_> {
                 Resolved::Struct(_, one) => self.object(one, value)?,
                 Resolved::Shape(alias) => self.shape(alias, value)?,
             },
-            _ => return Err(Fault::mismatch(value, self.go_type(shape))),
+            _ => return Err(TypeError::mismatch(value, self.go_type(shape))),
         }
         Ok(())
     }
 
-    /// An item of a list or map, where null is Go's zero value.
-    fn element(&mut self, shape: &Shape, value: &mut Value) -> Result<(), Fault> {
+    /// Checks an item of a list or map. Null becomes Go's zero value.
+    fn element(&mut self, shape: &Shape, value: &mut Value) -> Result<(), TypeError> {
         if value.is_null() {
             match self.set.resolve(shape) {
                 Resolved::Struct(..) | Resolved::Shape(Shape::Map(_)) => *value = Value::Object(Map::new()),
@@ -475,37 +475,39 @@ impl Walk<'_> {
     }
 }
 
-fn int_or_string(value: &Value) -> Result<(), Fault> {
+fn int_or_string(value: &Value) -> Result<(), TypeError> {
     if value.is_string() || value.as_i64().is_some_and(|n| i32::try_from(n).is_ok()) {
         return Ok(());
     }
     let found = if value.is_number() { format!("number {value}") } else { describe(value) };
-    Err(Fault::Custom(format!("json: cannot unmarshal {found} into Go value of type int32")))
+    Err(TypeError::Custom(format!("json: cannot unmarshal {found} into Go value of type int32")))
 }
 
-fn quantity(value: &mut Value) -> Result<(), Fault> {
+fn quantity(value: &mut Value) -> Result<(), TypeError> {
     let parsed = match &*value {
         Value::String(text) => Quantity::parse(text.trim()),
         Value::Number(number) => Quantity::parse(&number.to_string()),
         _ => Err(crate::quantity::QuantityError::Format),
     };
-    *value = Value::String(parsed.map_err(|fault| Fault::Custom(fault.to_string()))?.to_string());
+    *value = Value::String(parsed.map_err(|fault| TypeError::Custom(fault.to_string()))?.to_string());
     Ok(())
 }
 
-fn time(value: &mut Value, layout: &str, format: &str) -> Result<(), Fault> {
+fn time(value: &mut Value, layout: &str, format: &str) -> Result<(), TypeError> {
     let Some(text) = value.as_str() else {
         let found = describe(value);
-        return Err(Fault::Custom(format!("json: cannot unmarshal {found} into Go value of type string")));
+        return Err(TypeError::Custom(format!(
+            "json: cannot unmarshal {found} into Go value of type string"
+        )));
     };
     let parsed: jiff::Timestamp = text.parse().map_err(|_| {
-        Fault::Custom(format!("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\""))
+        TypeError::Custom(format!("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\""))
     })?;
     *value = Value::String(parsed.strftime(format).to_string());
     Ok(())
 }
 
-/// Checks standard base64 with padding, line breaks allowed; `Err` is the offset that Go names.
+/// Validates padded standard base64, allowing line breaks. The error is the offset that Go reports.
 fn base64(text: &str) -> Result<(), usize> {
     let mut count = 0_usize;
     let mut padding = 0_usize;

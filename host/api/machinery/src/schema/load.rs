@@ -1,17 +1,17 @@
-//! Reads structure files; the format is described beside `tools/schemagen`.
+//! Loads structure files. The format is documented with `tools/schemagen`.
 
 use super::{Field, Kind, ListType, Merge, Node, SchemaSet, Shape, StructType, Text, TypeId, Unset, Wire};
 use crate::gvk::Gvk;
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-/// A structure file is wrong: a fault of the build, not of the user.
+/// A structure file is invalid. This is a bug in the build, not a user error.
 #[derive(Debug, thiserror::Error)]
 #[error("schema file, line `{line}`: {fault}")]
 pub struct LoadError {
     /// The line.
     pub line: String,
-    /// What is wrong with it.
+    /// A description of the error.
     pub fault: &'static str,
 }
 
@@ -20,7 +20,7 @@ struct Types {
 }
 
 pub(super) fn load(files: &[&'static str]) -> Result<SchemaSet, LoadError> {
-    // Types refer to each other in any order, so names come first.
+    // Types may refer to later types, so collect all names first.
     let mut types = Types { names: HashMap::new() };
     let mut next = 0;
     for (package, line) in lines(files) {
@@ -28,7 +28,7 @@ pub(super) fn load(files: &[&'static str]) -> Result<SchemaSet, LoadError> {
             let name = head.split(' ').next().unwrap_or_default();
             let full = Cow::Owned(format!("{package}.{name}"));
             if types.names.insert(full, TypeId(next)).is_some() {
-                return Err(fail(line, "the type is there twice"));
+                return Err(fail(line, "duplicate type"));
             }
             next += 1;
         }
@@ -41,10 +41,10 @@ pub(super) fn load(files: &[&'static str]) -> Result<SchemaSet, LoadError> {
             current = Some(types.open(package, head)?);
             continue;
         }
-        let one = current.as_mut().ok_or_else(|| fail(line, "no type is open"))?;
+        let one = current.as_mut().ok_or_else(|| fail(line, "the line is outside a type"))?;
         if let Some(kind) = line.strip_prefix("kind ").filter(|rest| rest.split(' ').count() == 4) {
             let id = TypeId(u32::try_from(set.types.len()).unwrap_or(u32::MAX));
-            let kind = parse_kind(package, kind).ok_or_else(|| fail(line, "not a kind"))?;
+            let kind = parse_kind(package, kind).ok_or_else(|| fail(line, "invalid kind"))?;
             set.kinds.insert(kind.gvk.clone(), id);
             one.kind = Some(Box::new(kind));
         } else {
@@ -60,7 +60,7 @@ pub(super) fn load(files: &[&'static str]) -> Result<SchemaSet, LoadError> {
     Ok(set)
 }
 
-/// All lines with the package that they are in.
+/// Iterates over all lines, each with its package.
 fn lines<'a>(files: &'a [&'static str]) -> impl Iterator<Item = (&'static str, &'static str)> + 'a {
     files
         .iter()
@@ -94,7 +94,7 @@ fn parse_kind(package: &'static str, line: &'static str) -> Option<Kind> {
     })
 }
 
-/// Groups are named in full by clients but not in packages.
+/// Expands a package name to the full API group that clients use.
 fn gvk_of(package: &'static str, kind: &'static str) -> Option<Gvk> {
     let (rest, version) = package.rsplit_once('.')?;
     let short = rest.rsplit('.').next()?;
@@ -152,7 +152,7 @@ impl Types {
             (Some("atomic"), _) => one.atomic = true,
             (Some("open"), _) => one.open = true,
             (Some("alias"), Some(expression)) => one.alias = Some(self.shape(package, expression, head)?),
-            _ => return Err(fail(head, "unknown property of a type")),
+            _ => return Err(fail(head, "unknown type property")),
         }
         Ok(one)
     }
@@ -160,7 +160,7 @@ impl Types {
     fn field(&self, package: &'static str, line: &'static str) -> Result<Field, LoadError> {
         let mut words = line.split(' ');
         let (Some(name), Some(expression)) = (words.next(), words.next()) else {
-            return Err(fail(line, "not a field"));
+            return Err(fail(line, "invalid field"));
         };
         let (name, required) = match name.strip_suffix('!') {
             Some(name) => (name, true),
@@ -171,7 +171,7 @@ impl Types {
         let mut on_wire = Wire::default();
         for attribute in words {
             if let Some(value) = attribute.strip_prefix("pb=") {
-                let numbers = wire(value).ok_or_else(|| fail(line, "not a protobuf number"))?;
+                let numbers = wire(value).ok_or_else(|| fail(line, "invalid protobuf number"))?;
                 on_wire = Wire { unset: on_wire.unset, ..numbers };
                 continue;
             }

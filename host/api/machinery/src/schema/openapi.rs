@@ -1,7 +1,6 @@
 //! Renders types as OpenAPI v3 component schemas or v2 definitions.
 //!
-//! Nothing is kept: a document is rendered when it is asked for, from the set and the embedded
-//! descriptions.
+//! Nothing is cached: each document is rendered on request from the schema set and the embedded descriptions.
 
 use super::{Kind, ListType, Node, SchemaSet, Shape, StructType, TypeId};
 use crate::gvk::Gvk;
@@ -17,10 +16,10 @@ pub enum Dialect {
     V3,
 }
 
-/// Descriptions of types and fields, indexed by type for as long as this lives.
+/// An index of the descriptions of types and fields.
 #[derive(Debug, Default)]
 pub struct Docs {
-    /// Full type name → its block: the type's own text, then one line per field.
+    /// Maps a full type name to its block: the type's description, then one line per field.
     blocks: HashMap<String, &'static str>,
 }
 
@@ -117,7 +116,7 @@ pub fn full_name(name: &str) -> String {
     }
 }
 
-/// Where special types that fields hold by value are defined in OpenAPI.
+/// The OpenAPI names of special types that fields hold by value.
 const TIME: &str = "apimachinery.pkg.apis.meta.v1.Time";
 const MICRO_TIME: &str = "apimachinery.pkg.apis.meta.v1.MicroTime";
 const QUANTITY: &str = "apimachinery.pkg.api.resource.Quantity";
@@ -184,7 +183,7 @@ impl<F: FnMut(TypeId)> Renderer<'_, F> {
 
     fn property(&mut self, node: &Node, description: String) -> Value {
         let mut schema = self.shape(&node.shape);
-        // In v3 a reference must stand alone, so that its siblings count.
+        // OpenAPI v3 ignores the siblings of `$ref`, so the reference must be wrapped.
         if self.dialect == Dialect::V3 && schema.get("$ref").is_some() {
             schema = json!({"allOf": [schema]});
         }

@@ -1,8 +1,8 @@
-//! Kubernetes' protobuf → the JSON value of a type, by the field numbers in the schema.
+//! Decodes Kubernetes protobuf into JSON values, using the field numbers in the schema.
 //!
-//! Typed Go clients send their bodies so. Go's plain fields are on the wire even where they are
-//! zero, its pointers only where they are set; the schema tells them apart ([`super::Wire`]), and
-//! zeros of plain fields are dropped, as Go's JSON does, but for required ones.
+//! Typed Go clients send protobuf bodies. Go encodes plain fields even if they are zero, but pointers only if they are
+//! set. The schema distinguishes the two ([`super::Wire`]). Zeros of plain fields are dropped, as in Go's JSON, unless
+//! the field is required.
 //!
 //! Source: `k8s.io/apimachinery/pkg/runtime/serializer/protobuf`.
 
@@ -16,30 +16,30 @@ use crate::gvk::Gvk;
 use either::Either;
 use serde_json::{Map, Value};
 
-/// Begins every body; `runtime.Unknown` follows.
+/// The prefix of every body. `runtime.Unknown` follows it.
 const MAGIC: &[u8] = b"k8s\0";
 
-/// Deepest nesting that is read; built-in types but JSON schemas stay far below.
-const DEEPEST: usize = 64;
+/// Maximum nesting depth. Among built-in types, only JSON schemas can come close.
+const MAX_DEPTH: usize = 64;
 
-/// Why bytes are no object. Answered 400.
+/// The reason a protobuf body cannot be decoded. Returned as 400.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProtobufError {
     /// The four magic bytes are missing.
     #[error("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")]
     NoPrefix,
-    /// The bytes end too early, or a field has another form than its type.
+    /// The input is truncated, or a field has the wrong wire type.
     #[error("proto: illegal wireType or unexpected EOF in {place}")]
     Malformed {
-        /// Type or field in which it was.
+        /// The type or field that was being decoded.
         place: String,
     },
 }
 
-/// What is around an object on the wire.
+/// The `runtime.Unknown` wrapper around an encoded object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Envelope<'a> {
-    /// As the sender says.
+    /// The kind that the sender declared.
     pub gvk: Gvk,
     /// The object's own message.
     pub raw: &'a [u8],
@@ -49,7 +49,7 @@ fn malformed(place: &str) -> ProtobufError {
     ProtobufError::Malformed { place: place.to_owned() }
 }
 
-/// Opens `runtime.Unknown`.
+/// Decodes `runtime.Unknown`.
 ///
 /// # Errors
 /// [`ProtobufError`]
@@ -76,8 +76,8 @@ pub fn envelope(bytes: &[u8]) -> Result<Envelope<'_>, ProtobufError> {
 }
 
 impl SchemaSet {
-    /// Reads an object's message (without envelope) as JSON. `apiVersion` and `kind` are not in
-    /// it. The value must still be normalised.
+    /// Decodes an object's message, without its envelope, to JSON. The result has no `apiVersion` and `kind`, and the
+    /// caller must still normalize it.
     ///
     /// # Errors
     /// [`ProtobufError::Malformed`]
@@ -99,7 +99,7 @@ enum Wire<'a> {
     Bytes(&'a [u8]),
 }
 
-/// The fields of a message; an item is `None` where the bytes are broken, and the last one then.
+/// Iterates over the fields of a message. On malformed input, it yields `None` and then ends.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -166,8 +166,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    /// Reads a message into `object`: the type's own, or that of a struct that is embedded in it
-    /// under the numbers `embedded`.
+    /// Decodes a message into `object`. `embedded` holds the field numbers of the embedded struct that the message
+    /// encodes, if it is not the type's own message.
     fn message(
         &self,
         one: &StructType,
@@ -176,7 +176,7 @@ impl Reader<'_> {
         object: &mut Map<String, Value>,
         depth: usize,
     ) -> Result<(), ProtobufError> {
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             return Err(malformed(&one.name));
         }
         for entry in Fields(raw) {
@@ -235,7 +235,7 @@ impl Reader<'_> {
                 }
             }
             (Resolved::Struct(_, one), Wire::Bytes(raw)) => {
-                // A message that comes twice is merged, as protobuf demands.
+                // Protobuf requires that a repeated occurrence of a message is merged.
                 let inner = object.entry(name).or_insert_with(|| Value::Object(Map::new()));
                 if let Some(inner) = inner.as_object_mut() {
                     self.message(one, &[], raw, inner, depth + 1)?;
@@ -253,7 +253,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// A map's list is a message with the items as field 1 (`ExtraValue`).
+    /// Decodes a map value. A list in a map is a message with the items in field 1 (`ExtraValue`).
     fn map_value(
         &self,
         shape: &Shape,
@@ -319,7 +319,7 @@ fn only<'a>(raw: &'a [u8], name: &str) -> Result<Option<&'a [u8]>, ProtobufError
     Ok(found)
 }
 
-/// Seconds and nanoseconds; both zero is Go's zero time, which JSON leaves out.
+/// Decodes seconds and nanoseconds. If both are zero, this is Go's zero time, which JSON omits.
 fn time(raw: &[u8], micro: bool, name: &str) -> Result<Value, ProtobufError> {
     let (mut seconds, mut nanos) = (0_i64, 0_i64);
     for part in Fields(raw) {

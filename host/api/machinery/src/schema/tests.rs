@@ -2,7 +2,7 @@ use super::*;
 use serde_json::json;
 use std::sync::OnceLock;
 
-/// The files that the API server embeds, as far as the tests of this crate need them.
+/// The subset of the API server's schema files that these tests need.
 pub(crate) fn set() -> &'static SchemaSet {
     static SET: OnceLock<SchemaSet> = OnceLock::new();
     SET.get_or_init(|| {
@@ -30,7 +30,7 @@ fn deployment() -> TypeId {
 }
 
 #[test]
-fn kinds_and_names_lead_to_types() {
+fn types_are_found_by_kind_and_name() {
     assert_eq!(id("io.k8s.api.apps.v1.Deployment"), deployment());
     let kind = set().get(deployment()).unwrap().kind.as_deref().unwrap();
     assert_eq!(
@@ -48,7 +48,7 @@ fn mistyped(body: Value, message: &str) {
 }
 
 #[test]
-fn wrong_types_are_worded_as_go_does() {
+fn type_errors_match_go() {
     mistyped(
         json!({"spec": {"replicas": "x"}}),
         "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32",
@@ -136,14 +136,14 @@ fn values_become_canonical() {
 }
 
 #[test]
-fn defaults_of_list_keys_are_there() {
+fn list_keys_are_defaulted() {
     let mut pod = json!({"spec": {"containers": [{"ports": [{"containerPort": 80}]}]}});
     set().apply_defaults(id("api.core.v1.Pod"), &mut pod);
     assert_eq!(pod["spec"]["containers"][0]["ports"][0]["protocol"], "TCP");
 }
 
 #[test]
-fn openapi_is_upstreams() {
+fn openapi_matches_upstream() {
     let docs = openapi::Docs::index(&[
         include_str!("../../../registry/data/docs/core_v1.txt"),
         include_str!("../../../registry/data/docs/apps_v1.txt"),
@@ -174,7 +174,7 @@ fn openapi_is_upstreams() {
         v3["io.k8s.apimachinery.pkg.api.resource.Quantity"]["oneOf"],
         json!([{"type": "string"}, {"type": "number"}])
     );
-    // Every reference is there.
+    // Every reference resolves.
     let text = serde_json::to_string(&v3).unwrap();
     for reference in text.split("#/components/schemas/").skip(1) {
         let name = reference.split('"').next().unwrap();

@@ -1,7 +1,7 @@
-//! Fields that are not set, as Go encodes them.
+//! Encodes unset fields as Go does.
 //!
-//! Stored objects leave such fields out. Go writes some of them as `null`, `0`, `""` or `{}`, and clients in other
-//! languages rely on the keys being there. It also leaves out zeros that a stored `status` may contain.
+//! Stored objects omit unset fields. Go writes some of them as `null`, `0`, `""` or `{}`, and clients in other
+//! languages rely on those keys. Go also omits zeros that a stored `status` may contain.
 
 use super::{Field, Resolved, SchemaSet, Shape, StructType, TypeId, Unset};
 use crate::raw;
@@ -20,8 +20,8 @@ impl SchemaSet {
         (writer.at == json.len()).then_some(writer.out)
     }
 
-    /// Where `new` and `old` differ only in whether an unset field is written out, makes `new` agree with `old`. An
-    /// object that a client reads and sends back is then unchanged.
+    /// If `new` and `old` differ only in whether an unset field is written out, makes `new` match `old`. An object that
+    /// a client reads and sends back is then unchanged.
     pub fn align_unset(&self, id: TypeId, new: &mut Value, old: &Value) {
         self.align(&Shape::Struct(id), new, old);
     }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_text_is_not_encoded() {
+    fn malformed_json_is_not_encoded() {
         for text in ["", "{", "{\"spec\":{\"ports\":[", "{\"spec\":{\"ports\":[}}", "{ }", "{}x", "[]"] {
             assert_eq!(set().encode_json(id("api.core.v1.Service"), text.as_bytes(), false), None, "{text}");
         }
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_and_sent_back_is_unchanged() {
+    fn an_object_read_and_sent_back_is_unchanged() {
         let env = |source: Value| json!({"name": "c", "env": [{"name": "A", "valueFrom": {"resourceFieldRef": source}}]});
         let absent = env(json!({"resource": "limits.cpu"}));
         let zero = env(json!({"resource": "limits.cpu", "divisor": "0"}));

@@ -1,13 +1,14 @@
-//! One spelling for what Go cannot tell apart: `hostNetwork: false` is no `hostNetwork`, and no `resources` is `resources: {}`.
+//! Normalizes values that Go cannot distinguish: `hostNetwork: false` equals an absent `hostNetwork`, and an absent
+//! `resources` equals `resources: {}`.
 //!
-//! Clients in Go send back what they have read in their own spelling. Without this it would count as a change: of a field that
-//! may not change, or of a template, which starts a rollout.
+//! Go clients send objects back in their own encoding. Without normalization, that would count as a change to an
+//! immutable field, or to a pod template, which starts a rollout.
 
 use super::{Resolved, SchemaSet, Shape, StructType, TypeId};
 use serde_json::{Map, Value};
 
 impl SchemaSet {
-    /// Spells an object as Go would, but for its `metadata` and `status`, where nothing depends on it.
+    /// Normalizes zero values as Go would, except in `metadata` and `status`, where nothing depends on it.
     pub fn settle_zeros(&self, id: TypeId, object: &mut Value) {
         if let (Some(one), Value::Object(fields)) = (self.get(id), object) {
             self.settle_struct(one, fields, &["metadata", "status"]);
@@ -33,7 +34,7 @@ impl SchemaSet {
                     false
                 }
             };
-            // Types without numbers were never written in Go.
+            // Types without protobuf numbers have no Go type.
             !is_zero || field.required || field.wire.optional || field.wire.path == [0; 3]
         });
     }

@@ -21,10 +21,10 @@ pub struct FieldSelector {
 }
 
 impl FieldSelector {
-    /// Parses the query parameter. `\,`, `\=` and `\\` stand for the plain character in a value.
+    /// Parses the query parameter. In a value, `\,`, `\=` and `\\` are escapes.
     ///
     /// # Errors
-    /// [`SelectorError`] with upstream's text.
+    /// [`SelectorError`] with upstream's message.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         let mut requirements = Vec::new();
         for part in terms(text) {
@@ -56,19 +56,19 @@ impl FieldSelector {
         self.requirements.is_empty()
     }
 
-    /// The value that `field` must have, where the selector says so; for indexes.
+    /// Returns the value that the selector requires `field` to equal, if any. Used for index lookups.
     #[must_use]
     pub fn exact(&self, field: &str) -> Option<&str> {
         self.requirements.iter().find(|r| !r.negated && r.field.as_ref() == field).map(|r| r.value.as_ref())
     }
 
-    /// Whether fields that `get` looks up are selected; `get` answers empty for an unset field.
+    /// Returns whether the fields that `get` looks up match. `get` must return an empty string for an unset field.
     #[must_use]
     pub fn matches_with<S: AsRef<str>>(&self, get: impl Fn(&str) -> S) -> bool {
         self.requirements.iter().all(|r| (get(&r.field).as_ref() == r.value.as_ref()) != r.negated)
     }
 
-    /// The first field that `known` does not list: such a selector must be refused.
+    /// Returns the first field that is not in `known`. The caller must reject such a selector.
     #[must_use]
     pub fn unknown_field(&self, known: &[&str]) -> Option<&str> {
         self.requirements.iter().map(|r| r.field.as_ref()).find(|field| !known.contains(field))

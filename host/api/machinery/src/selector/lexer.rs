@@ -72,7 +72,7 @@ struct Parser {
     tokens: std::vec::IntoIter<Lexeme>,
 }
 
-/// Where operators' words may be values: `in` is a fine label value.
+/// Whether keywords are treated as values: `in` is a valid label value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Context {
     Values,
@@ -213,7 +213,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Requirement>, SelectorError> {
             (Token::Identifier | Token::Not, _) => {
                 let requirement = parser
                     .requirement()
-                    .map_err(|fault| SelectorError(format!("unable to parse requirement: {fault}")))?;
+                    .map_err(|error| SelectorError(format!("unable to parse requirement: {error}")))?;
                 requirements.push(requirement);
                 match parser.take(Context::Values) {
                     (Token::End, _) => return Ok(requirements),

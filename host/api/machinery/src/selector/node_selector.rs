@@ -116,7 +116,7 @@ impl NodeSelectorTerm {
             && self.fields.iter().all(is_name_field)
     }
 
-    /// Whether a node of this name and labels fits the term.
+    /// Returns whether a node with this name and these labels matches the term.
     #[must_use]
     pub fn matches<'a>(&self, name: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         (!self.expressions.is_empty() || !self.fields.is_empty())
@@ -126,7 +126,7 @@ impl NodeSelectorTerm {
 }
 
 impl NodeSelector {
-    /// From `requiredDuringSchedulingIgnoredDuringExecution` and the like.
+    /// Parses a selector such as `requiredDuringSchedulingIgnoredDuringExecution`.
     ///
     /// # Errors
     /// [`SelectorError`] for an unknown operator.
@@ -135,7 +135,7 @@ impl NodeSelector {
         Ok(Self { terms: terms.map(NodeSelectorTerm::from_value).collect::<Result<_, _>>()? })
     }
 
-    /// Whether a node of this name and labels fits one of the terms.
+    /// Returns whether a node with this name and these labels matches any term.
     #[must_use]
     pub fn matches<'a>(&self, name: &str, label: impl Fn(&str) -> Option<&'a str>) -> bool {
         self.terms.iter().any(|term| term.matches(name, &label))

@@ -43,7 +43,7 @@ fn refuse(selector: &str, message: &str) {
 }
 
 #[test]
-fn faults_have_upstreams_words() {
+fn error_messages_match_upstream() {
     refuse("x=a y", "found 'y', expected: ',' or 'end of string'");
     refuse(",", "found ',', expected: !, identifier, or 'end of string'");
     refuse("x,", "found '', expected: identifier after ','");

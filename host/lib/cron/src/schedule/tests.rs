@@ -1,4 +1,4 @@
-//! Schedules as upstream's parser reads them, with its cases for summer time.
+//! Compares schedules with upstream's parser, including its daylight saving time cases.
 
 use super::*;
 
@@ -52,7 +52,7 @@ fn one_of_two_restricted_days_is_enough() {
     check("0 0 1,15 * Fri", &both);
     check("0 0 1,15 * *", &[("2012-07-15T00:00:00Z", "2012-08-01T00:00:00Z")]);
     check("0 0 * * Fri", &[("2012-07-14T00:00:00Z", "2012-07-20T00:00:00Z")]);
-    // A star with a step restricts, too.
+    // A star with a step also counts as a restriction.
     check(
         "0 0 */10 * Sun",
         &[("2012-07-11T00:00:00Z", "2012-07-15T00:00:00Z"), ("2012-07-15T00:00:00Z", "2012-07-21T00:00:00Z")],
@@ -60,7 +60,7 @@ fn one_of_two_restricted_days_is_enough() {
 }
 
 #[test]
-fn schedules_with_a_name() {
+fn predefined_schedules() {
     let after = "2026-03-04T05:06:07.5Z";
     for (name, expected) in [
         ("@yearly", "2027-01-01T00:00:00Z"),
@@ -78,7 +78,7 @@ fn schedules_with_a_name() {
 }
 
 #[test]
-fn clocks_that_change_skip_a_time_or_show_it_twice() {
+fn daylight_saving_time_skips_or_repeats_a_run() {
     let new_york = |fields: &str| format!("TZ=America/New_York {fields}");
     check(&new_york("30 2 11 Mar ?"), &[("2012-03-11T00:00:00-05:00", "2013-03-11T02:30:00-04:00")]);
     check(
@@ -93,7 +93,7 @@ fn clocks_that_change_skip_a_time_or_show_it_twice() {
     );
     check(&new_york("0 2 * * ?"), &[("2012-03-11T00:00:00-05:00", "2012-03-12T02:00:00-04:00")]);
     check(&new_york("0 1 * * ?"), &[("2012-11-04T01:00:00-05:00", "2012-11-05T01:00:00-05:00")]);
-    // There is no midnight on the day on which summer time begins.
+    // Midnight does not exist on the day on which daylight saving time begins.
     check(
         "CRON_TZ=America/Sao_Paulo 0 9 10 * ?",
         &[("2018-10-17T05:00:00-04:00", "2018-11-10T06:00:00-05:00")],
@@ -106,14 +106,14 @@ fn clocks_that_change_skip_a_time_or_show_it_twice() {
 }
 
 #[test]
-fn what_never_comes_is_none() {
+fn an_impossible_date_has_no_next_run() {
     for never in ["0 0 31 2 *", "0 0 30 Feb ?", "59 23 31 Apr ?", ", * * * *"] {
         assert_eq!(next(never, "2012-07-09T23:35:00Z"), None, "{never}");
     }
 }
 
 #[test]
-fn faults_are_in_upstreams_words() {
+fn error_messages_match_upstream() {
     for (schedule, why) in [
         ("", "empty spec string"),
         ("bad", "expected exactly 5 fields, found 1: [bad]"),

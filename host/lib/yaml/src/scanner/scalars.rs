@@ -14,7 +14,7 @@ fn fold(text: &mut String, breaks: &str) {
     }
 }
 
-/// Takes line breaks and the blanks after each, and returns the breaks.
+/// Consumes line breaks and the blanks after each, and returns the breaks.
 fn breaks(at: &mut Cursor<'_>) -> String {
     let mut breaks = String::new();
     while let Some(c) = at.line_break() {
@@ -54,7 +54,7 @@ impl<'t> Scanner<'t> {
         !self.is_in_flow() && self.at.column < self.inner_column()
     }
 
-    /// Takes what the current line has of a plain scalar, and the blanks after that.
+    /// Consumes the current line's part of a plain scalar and the blanks after it.
     fn plain_line(&mut self) -> &'t str {
         let (start, is_in_flow) = (self.at, self.is_in_flow());
         let mut follows_blank = true;
@@ -132,7 +132,7 @@ impl<'t> Scanner<'t> {
         let widest = self.empty_lines(explicit, &mut breaks)?;
         let indent = explicit.unwrap_or(widest.max(outer + 1));
         let mut text = String::new();
-        // Of the last line with content: whether a break after it may be folded.
+        // Whether the break after the last non-empty line may be folded.
         let mut last = None;
         while self.at.column == indent && self.at.peek().is_some() {
             let is_foldable = is_folded && !self.at.peek().is_some_and(is_blank);
@@ -155,7 +155,7 @@ impl<'t> Scanner<'t> {
         Ok(text)
     }
 
-    /// Takes the empty lines of a block scalar and the indentation after them, and returns the widest indentation.
+    /// Consumes the empty lines of a block scalar and the indentation after them, and returns the widest indentation.
     fn empty_lines(&mut self, indent: Option<usize>, breaks: &mut String) -> Result<usize, Error> {
         let mut widest = 0;
         loop {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 /// The values are those of `sigs.k8s.io/yaml`.
 #[test]
-fn what_go_yaml_accepts_has_the_same_value() {
+fn input_that_go_yaml_accepts_has_the_same_value() {
     for (text, value) in [
         ("a:\n  b: \"one\ntwo\"\n", json!({"a": {"b": "one two"}})),
         ("a:\n  b: 'one\n\ttwo\n\n'\n", json!({"a": {"b": "one two\n"}})),
@@ -58,7 +58,7 @@ fn errors_name_their_line() {
         ("a: 1\nb: \"\\d\"", "line 2: found unknown escape character"),
         ("a: 1\nb: \u{1b}", "line 2: control characters"),
         ("a: [1\nb: 2", "did not find expected ',' or ']'"),
-        // A file is never read in part.
+        // A file is never parsed only partially.
         (" a: 1\nb: 2", "line 2: did not find expected <document start>"),
     ] {
         let found: Result<Value, _> = read(text);

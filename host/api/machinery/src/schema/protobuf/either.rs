@@ -1,19 +1,20 @@
-//! Types of `apiextensions.k8s.io` that are one thing or another in JSON, and messages with a field for each in protobuf.
+//! Union types of `apiextensions.k8s.io`. In JSON they are one of several alternatives; in protobuf they have a field
+//! for each.
 
 use super::{Fields, ProtobufError, Reader, Wire, malformed, utf8};
 use crate::schema::{SchemaSet, Shape};
 use serde_json::{Map, Value};
 
-/// What they may all be.
+/// The alternative that all of these types share.
 pub(super) const SCHEMA: &str = "apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
 
-/// The numbers of the fields; 0 for none.
+/// The field number of each alternative, or 0 if the type lacks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Either {
     pub(super) allows: u32,
     pub(super) schema: u32,
     pub(super) list: u32,
-    /// Whether the items of the list are texts, and not schemas.
+    /// Whether the list's items are strings rather than schemas.
     pub(super) is_text: bool,
 }
 

@@ -1,7 +1,7 @@
-//! The canonical JSON of an object → Kubernetes' protobuf, by the field numbers in the schema.
+//! Encodes an object's canonical JSON as Kubernetes protobuf, using the field numbers in the schema.
 //!
-//! The text is read once, from its first byte to its last, and no tree is built: a list of thousands of pods is written
-//! as fast as its text can be read. What JSON leaves out is left out here, too: Go reads both as zero.
+//! The JSON is read in one pass without building a tree, so a list of thousands of pods is encoded as fast as it can be
+//! read. Fields that the JSON omits are omitted here too, because Go reads both as zero.
 
 use super::MAGIC;
 use super::either::{Either, SCHEMA};
@@ -9,11 +9,11 @@ use crate::gvk::Gvk;
 use crate::schema::{Field, Resolved, SchemaSet, Shape, StructType, TypeId};
 use std::borrow::Cow;
 
-/// Why a text is no message: it is not canonical JSON of the type. A fault of this server.
+/// The input is not canonical JSON of the type. This is a bug in the server.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the JSON cannot be written as protobuf at byte {at}")]
 pub struct EncodeError {
-    /// Where reading ended.
+    /// The offset at which encoding stopped.
     pub at: usize,
 }
 
@@ -41,7 +41,7 @@ impl SchemaSet {
     }
 }
 
-/// What stands in a body before and behind an object's message of that length.
+/// Returns the bytes that precede and follow an object's message of the given length in a body.
 #[must_use]
 pub fn around(gvk: &Gvk, length: usize) -> (Vec<u8>, &'static [u8]) {
     let (version, kind) = (gvk.api_version(), &*gvk.kind);
@@ -52,7 +52,7 @@ pub fn around(gvk: &Gvk, length: usize) -> (Vec<u8>, &'static [u8]) {
     put_bytes(&mut head, 1, &meta);
     put_tag(&mut head, 2, BYTES);
     put_varint(&mut head, length as u64);
-    // As Go writes them: plain strings are there even where they are empty.
+    // Go encodes plain strings even if they are empty.
     (head, &[3 << 3 | 2, 0, 4 << 3 | 2, 0])
 }
 
@@ -82,7 +82,7 @@ struct Writer<'a> {
     out: Vec<u8>,
 }
 
-/// Every step is `None` where the text is not what it must be.
+/// Every method returns `None` if the input does not have the expected form.
 impl<'a> Writer<'a> {
     fn peek(&self) -> Option<u8> {
         self.text.get(self.at).copied()
@@ -98,7 +98,7 @@ impl<'a> Writer<'a> {
         self.take(byte).then_some(())
     }
 
-    /// What stands between the quotes of a string, and whether it has escapes.
+    /// Reads a string and returns its raw content and whether it has escapes.
     fn quoted(&mut self) -> Option<(&'a [u8], bool)> {
         self.expect(b'"')?;
         let start = self.at;
@@ -126,7 +126,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// The text of the value that begins here.
+    /// Reads the raw text of the next value.
     fn value(&mut self) -> Option<&'a [u8]> {
         let start = self.at;
         let mut depth = 0_usize;
@@ -166,11 +166,11 @@ impl<'a> Writer<'a> {
         is
     }
 
-    /// Writes a field whose length is known when `inner` has written it.
+    /// Writes a length-delimited field whose length is known only after `inner` has written it.
     fn nested(&mut self, number: u32, inner: impl FnOnce(&mut Self) -> Option<()>) -> Option<()> {
         put_tag(&mut self.out, number, BYTES);
         let start = self.out.len();
-        // Most messages are short.
+        // Reserve one byte for the length, because most messages are short.
         self.out.push(0);
         inner(self)?;
         let mut length = Vec::new();
@@ -182,7 +182,7 @@ impl<'a> Writer<'a> {
         Some(())
     }
 
-    /// The items of a list, or the members of an object.
+    /// Calls `one` for each item of a list or member of an object.
     fn each(&mut self, open: u8, close: u8, mut one: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
         self.expect(open)?;
         if self.take(close) {
@@ -198,7 +198,7 @@ impl<'a> Writer<'a> {
 
     fn message(&mut self, one: &'a StructType) -> Option<()> {
         let mut next = 0;
-        // Structs that are embedded are messages of their own; their fields stand among the others in JSON.
+        // Embedded structs are separate messages, although JSON inlines their fields.
         let mut embedded: Vec<([u8; 2], Vec<u8>)> = Vec::new();
         self.each(b'{', b'}', |writer| {
             let key = writer.string()?;
@@ -261,7 +261,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// One value; null is an empty one, so that a list keeps its length.
+    /// Writes one value. Null is written as an empty value, so that a list keeps its length.
     fn single(&mut self, shape: &'a Shape, number: u32) -> Option<()> {
         if let Some(either) = Either::of(self.set, shape) {
             return self.either(either, number);
@@ -292,7 +292,7 @@ impl<'a> Writer<'a> {
             Shape::Time | Shape::MicroTime => return self.nested(number, Self::time),
             Shape::Duration => return self.nested(number, Self::duration),
             Shape::Quantity => {
-                // Numbers are quantities, too, as long as nobody has made texts of them.
+                // A quantity that has not been normalized may be a JSON number.
                 let text =
                     if self.peek() == Some(b'"') { self.string()? } else { Cow::Borrowed(self.value()?) };
                 return self.nested(number, |writer| {
@@ -331,7 +331,7 @@ impl<'a> Writer<'a> {
 
     fn integer(&mut self) -> Option<i64> {
         let text = std::str::from_utf8(self.value()?).ok()?;
-        // Large ones may have been written as floats.
+        // Large integers may have been written as floats.
         text.parse().ok().or_else(|| text.parse::<f64>().ok().map(|value| value as i64))
     }
 
@@ -371,7 +371,7 @@ impl<'a> Writer<'a> {
         Some(())
     }
 
-    /// A schema, or what may stand for one.
+    /// Writes a schema or one of its alternatives.
     fn either(&mut self, either: Either, number: u32) -> Option<()> {
         let schema = self.set.by_name(SCHEMA).and_then(|id| self.set.get(id))?;
         self.nested(number, |writer| {
@@ -405,7 +405,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// The field of a key. Keys come in the order of the fields, so that the search goes on where it ended.
+/// Finds the field for a key. Keys are sorted like the fields, so the search resumes at `next`.
 fn find<'a>(one: &'a StructType, next: &mut usize, key: &[u8]) -> Option<&'a Field> {
     while let Some(field) = one.fields.get(*next) {
         match field.name.as_bytes().cmp(key) {
@@ -414,7 +414,7 @@ fn find<'a>(one: &'a StructType, next: &mut usize, key: &[u8]) -> Option<&'a Fie
             std::cmp::Ordering::Greater => break,
         }
     }
-    // Where they do not, each is looked for.
+    // Fall back to a lookup for keys that are out of order.
     one.field(std::str::from_utf8(key).ok()?)
 }
 

@@ -28,7 +28,7 @@ fn varint(mut value: u64, out: &mut Vec<u8>) {
 }
 
 #[test]
-fn envelopes_open() {
+fn envelopes_are_decoded() {
     let meta = [bytes(1, b"apps/v1"), bytes(2, b"Deployment")].concat();
     let body = [MAGIC.to_vec(), bytes(1, &meta), bytes(2, b"raw"), bytes(3, b""), bytes(4, b"")].concat();
     let opened = envelope(&body).unwrap();
@@ -97,13 +97,13 @@ fn secrets_and_negative_numbers() {
 }
 
 #[test]
-fn zero_is_kept_where_it_is_not_absence() {
+fn zero_is_kept_for_optional_fields() {
     let read = |name: &str, raw: &[u8]| set().decode_protobuf(id(name), raw).unwrap();
     assert_eq!(read("api.storage.v1.CSIDriverSpec", &int(1, 0)), json!({"attachRequired": false}));
     assert_eq!(read("api.storage.v1.CSIDriverSpec", b""), json!({}));
     let port = [bytes(1, b""), int(2, 0), int(3, 80), bytes(4, b"TCP"), bytes(5, b"")].concat();
     assert_eq!(read("api.core.v1.ContainerPort", &port), json!({"containerPort": 80, "protocol": "TCP"}));
-    // No class at all is another wish than the default class.
+    // An empty class name differs from an unset one, which selects the default class.
     let claim = bytes(5, b"");
     assert_eq!(read("api.core.v1.PersistentVolumeClaimSpec", &claim), json!({"storageClassName": ""}));
     let toleration = [bytes(1, b"k"), int(5, 0)].concat();
@@ -111,7 +111,7 @@ fn zero_is_kept_where_it_is_not_absence() {
 }
 
 #[test]
-fn structs_may_be_embedded_in_embedded_ones() {
+fn embedded_structs_may_be_nested() {
     let rule = [bytes(1, b""), bytes(3, b"pods"), bytes(4, b"*")].concat();
     let raw = [bytes(1, b"web"), bytes(2, &[bytes(1, b"CREATE"), bytes(2, &rule)].concat())].concat();
     assert_eq!(

@@ -3,8 +3,8 @@ use super::*;
 use crate::schema::tests::{id, set};
 use serde_json::{Value, json};
 
-/// What the decoder reads of the written message.
-fn again(name: &str, value: &Value) -> Value {
+/// Encodes the value and decodes it again.
+fn round_trip(name: &str, value: &Value) -> Value {
     let mut raw = Vec::new();
     set().encode_protobuf(id(name), value.to_string().as_bytes(), &mut raw).unwrap();
     let mut read = set().decode_protobuf(id(name), &raw).unwrap();
@@ -13,7 +13,7 @@ fn again(name: &str, value: &Value) -> Value {
 }
 
 #[test]
-fn a_pod_is_read_as_it_was_written() {
+fn a_pod_round_trips() {
     let long = "x".repeat(300);
     let pod = json!({
         "metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": {"app": "w\u{e4}b \"1\"\n", "b": ""},
@@ -33,33 +33,36 @@ fn a_pod_is_read_as_it_was_written() {
             "volumes": [{"name": "e", "emptyDir": {}}, {"name": "s", "secret": {"secretName": "s", "defaultMode": 420}}]},
         "status": {"phase": "Running", "podIPs": [{"ip": "10.0.0.1"}]},
     });
-    assert_eq!(again("api.core.v1.Pod", &pod), pod);
+    assert_eq!(round_trip("api.core.v1.Pod", &pod), pod);
 }
 
 #[test]
 fn fields_of_every_form_are_written() {
     let secret = json!({"data": {"a": "aGk=", "b": "+/8=", "c": "aGkh", "d": ""}, "type": "Opaque"});
-    assert_eq!(again("api.core.v1.Secret", &secret), secret);
+    assert_eq!(round_trip("api.core.v1.Secret", &secret), secret);
     let rule = json!({"resourceNames": ["web"], "operations": ["CREATE"], "apiGroups": [""], "resources": ["pods"], "scope": "*"});
-    assert_eq!(again("api.admissionregistration.v1.NamedRuleWithOperations", &rule), rule);
+    assert_eq!(round_trip("api.admissionregistration.v1.NamedRuleWithOperations", &rule), rule);
     let lease = json!({"spec": {"renewTime": "2026-01-01T00:00:00.123456Z", "leaseDurationSeconds": 15}});
-    assert_eq!(again("api.coordination.v1.Lease", &lease), lease);
+    assert_eq!(round_trip("api.coordination.v1.Lease", &lease), lease);
     let review = json!({"spec": {"user": "u", "extra": {"k": ["a", "b"]}}, "status": {"allowed": true}});
-    assert_eq!(again("api.authorization.v1.SubjectAccessReview", &review), review);
+    assert_eq!(round_trip("api.authorization.v1.SubjectAccessReview", &review), review);
     let deployment = json!({"spec": {"replicas": 0, "strategy": {"rollingUpdate": {"maxSurge": "25%", "maxUnavailable": 1}},
         "selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {}, "spec": {"containers": [{"name": "a"}]}}}, "status": {}, "metadata": {}});
-    assert_eq!(again("api.apps.v1.Deployment", &deployment)["spec"], deployment["spec"]);
+    assert_eq!(round_trip("api.apps.v1.Deployment", &deployment)["spec"], deployment["spec"]);
 }
 
 #[test]
-fn schemas_may_be_texts_lists_or_answers() {
+fn schema_unions_round_trip() {
     let schema = json!({"type": "object", "additionalProperties": {"type": "string"}, "maximum": 1.5,
         "properties": {"a": {"type": "array", "items": {"type": "string", "default": "x"}},
             "b": {"type": "object", "additionalProperties": false}, "c": {"enum": ["x", 1, {"y": null}]}}});
-    assert_eq!(again("apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps", &schema), schema);
+    assert_eq!(
+        round_trip("apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps", &schema),
+        schema
+    );
     let subresources = json!({"status": {}});
     let name = "apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceSubresources";
-    assert_eq!(again(name, &subresources), subresources);
+    assert_eq!(round_trip(name, &subresources), subresources);
 }
 
 #[test]
@@ -72,7 +75,7 @@ fn a_body_names_its_kind() {
 }
 
 #[test]
-fn what_is_no_object_of_the_type_is_refused() {
+fn json_of_another_type_is_rejected() {
     for text in ["", "[]", "{\"metadata\":{\"name\":1}}", "{\"spec\":{\"containers\":[{]}}", "{} "] {
         let mut out = vec![7];
         assert!(set().encode_protobuf(id("api.core.v1.Pod"), text.as_bytes(), &mut out).is_err(), "{text}");

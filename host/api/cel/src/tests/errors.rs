@@ -1,4 +1,4 @@
-//! What is told of expressions that are wrong.
+//! Tests of compile errors.
 
 use super::env;
 use serde_json::json;
@@ -9,7 +9,7 @@ fn told(source: &str) -> String {
 }
 
 #[test]
-fn a_fault_points_to_its_place() {
+fn an_error_points_to_its_position() {
     assert_eq!(
         told("self.replicas > 'x'"),
         "ERROR: <input>:1:15: found no matching overload for '_>_' applied to '(int, string)'\n \
@@ -26,8 +26,8 @@ fn a_fault_points_to_its_place() {
 }
 
 #[test]
-fn faults_are_worded_as_upstream() {
-    for (source, why) in [
+fn error_messages_match_upstream() {
+    for (source, reason) in [
         (
             "1 +",
             "Syntax error: mismatched input '<EOF>' expecting {'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}",
@@ -61,12 +61,12 @@ fn faults_are_worded_as_upstream() {
         ("true ? 1 : 'a'", "found no matching overload for '_?_:_' applied to '(bool, int, string)'"),
     ] {
         let told = told(source);
-        assert!(told.contains(&format!(": {why}\n")), "{source}\n{told}");
+        assert!(told.contains(&format!(": {reason}\n")), "{source}\n{told}");
     }
 }
 
 #[test]
-fn what_is_made_has_a_type_of_its_own() {
+fn object_literals_have_their_own_types() {
     let env = env(&json!({"type": "object"})).making_objects();
     let run = |program| crate::Activation::new(Vec::new()).run(program, 1000).0.unwrap();
     let program = env.compile("Object{spec: Object.spec{replicas: 3, ?x: optional.none()}}").unwrap();
@@ -80,6 +80,9 @@ fn what_is_made_has_a_type_of_its_own() {
         env.compile("[JSONPatch{op: 'test', path: '/a', value: 1}]").unwrap().output().to_string(),
         "list(JSONPatch)"
     );
-    let why = env.compile("JSONPatch{op: 1}").unwrap_err().to_string();
-    assert!(why.contains("expected type of field 'op' is 'string' but provided type is 'int'"), "{why}");
+    let reason = env.compile("JSONPatch{op: 1}").unwrap_err().to_string();
+    assert!(
+        reason.contains("expected type of field 'op' is 'string' but provided type is 'int'"),
+        "{reason}"
+    );
 }

@@ -1,4 +1,4 @@
-//! `workqueue_*` of a queue that has a name.
+//! The `workqueue_*` metrics of a named queue.
 
 use orlop_telemetry::metrics::{
     Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, counters, exponential, gauges,
@@ -20,21 +20,30 @@ struct Families {
 static ALL: LazyLock<Families> = LazyLock::new(|| {
     let (name, buckets) = (&["name"], &exponential(1e-4, 10.0, 8));
     Families {
-        adds: counters("workqueue_adds_total", "Keys that were added.", name),
-        retries: counters("workqueue_retries_total", "Keys that were added again after a failure.", name),
-        waited: histograms("workqueue_queue_duration_seconds", "How long keys waited.", name, buckets),
-        worked: histograms("workqueue_work_duration_seconds", "How long keys were worked on.", name, buckets),
-        depth: gauges("workqueue_depth", "Keys that wait.", name),
-        unfinished: gauges("workqueue_unfinished_work_seconds", "The age of all work that goes on.", name),
+        adds: counters("workqueue_adds_total", "Number of keys added to the queue.", name),
+        retries: counters("workqueue_retries_total", "Number of keys added again after a failure.", name),
+        waited: histograms(
+            "workqueue_queue_duration_seconds",
+            "Time that keys spent in the queue before processing.",
+            name,
+            buckets,
+        ),
+        worked: histograms("workqueue_work_duration_seconds", "Time spent processing a key.", name, buckets),
+        depth: gauges("workqueue_depth", "Number of keys in the queue.", name),
+        unfinished: gauges(
+            "workqueue_unfinished_work_seconds",
+            "Total time spent so far on the keys being processed.",
+            name,
+        ),
         longest: gauges(
             "workqueue_longest_running_processor_seconds",
-            "The age of the oldest work that goes on.",
+            "Time spent so far on the oldest key being processed.",
             name,
         ),
     }
 });
 
-pub(super) struct Measures {
+pub(super) struct QueueMetrics {
     pub(super) adds: IntCounter,
     pub(super) retries: IntCounter,
     pub(super) waited: Histogram,
@@ -42,7 +51,7 @@ pub(super) struct Measures {
     levels: [Gauge; 3],
 }
 
-impl Measures {
+impl QueueMetrics {
     pub(super) fn new(name: &str) -> Self {
         let name = &[name];
         Self {
@@ -54,7 +63,7 @@ impl Measures {
         }
     }
 
-    /// `held` says since when each key is worked on.
+    /// Updates the gauges. `held` yields the start time of each key being processed.
     pub(super) fn show<'a>(&self, depth: usize, held: impl Iterator<Item = &'a Instant>) {
         let ages = held.map(|since| since.elapsed().as_secs_f64());
         let (sum, most) = ages.fold((0.0, 0.0), |(sum, most), age| (sum + age, age.max(most)));
@@ -62,7 +71,7 @@ impl Measures {
     }
 }
 
-impl Drop for Measures {
+impl Drop for QueueMetrics {
     fn drop(&mut self) {
         self.show(0, std::iter::empty());
     }
