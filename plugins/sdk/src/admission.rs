@@ -1,4 +1,4 @@
-//! Admission plugins: implement [`AdmissionPlugin`], then hand the type to
+//! Admission plugins: implement [`AdmissionPlugin`], then pass the type to
 //! [`export_admission!`](crate::export_admission).
 //!
 //! ```
@@ -29,31 +29,31 @@ mod request;
 pub use patch::Patch;
 pub use request::{Operation, Outcome, Request, Response, UserInfo};
 
-/// What an admission plugin does. One value per instance; calls do not overlap.
+/// An admission plugin. Each instance has one value of this type, and calls never overlap.
 pub trait AdmissionPlugin: 'static {
-    /// Reads the configuration: the JSON object of `spec.config`, `{}` where there is none.
+    /// Creates the plugin from the JSON object in `spec.config`, or from `{}` if that is unset.
     ///
     /// # Errors
-    /// A message for the user; the configuration is refused.
+    /// A message for the user. The host rejects the configuration.
     fn new(config: &[u8]) -> Result<Self, String>
     where
         Self: Sized;
 
-    /// Checks what can be checked without input.
+    /// Runs checks that need no input.
     ///
     /// # Errors
-    /// A message for the user; the plugin is not activated.
+    /// A message for the user. The host does not activate the plugin.
     fn self_test(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// May change or refuse a request. Called only with `mutate` among the manifest's phases.
+    /// Patches or denies a request. Called only if the manifest lists the `mutate` phase.
     fn mutate(&self, request: &Request) -> Response {
         let _ = request;
         Response::allow()
     }
 
-    /// May refuse a request. Called only with `validate` among the manifest's phases.
+    /// Allows or denies a request. Called only if the manifest lists the `validate` phase.
     fn validate(&self, request: &Request) -> Response {
         let _ = request;
         Response::allow()
@@ -78,7 +78,7 @@ pub mod glue;
 
 /// Exports a type that implements [`AdmissionPlugin`] as the plugin, and embeds `manifest.json`.
 ///
-/// Takes the name of a type that is in scope. Expands to nothing but the manifest natively.
+/// Takes the name of a type that is in scope. In native builds, it expands to the manifest only.
 #[macro_export]
 macro_rules! export_admission {
     ($plugin:ident) => {

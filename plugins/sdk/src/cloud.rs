@@ -1,6 +1,6 @@
-//! Cloud plugins: implement [`Cloud`], then hand the type to [`export_cloud!`](crate::export_cloud).
+//! Cloud plugins: implement [`Cloud`], then pass the type to [`export_cloud!`](crate::export_cloud).
 //!
-//! The operations, and what each must keep to, are described in `wit/cloud/cloud.wit`.
+//! `wit/cloud/cloud.wit` describes the operations and their contracts.
 
 mod types;
 
@@ -12,13 +12,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// Why an operation is not done. It is asked again in both cases.
+/// The reason an operation did not complete. The host retries it in both cases.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Stop {
-    /// The provider is at work.
+    /// The provider is still working on it.
     Wait(String),
-    /// The provider refuses, or cannot be reached; the user is told.
+    /// The provider rejected the request or is unreachable. The host reports this to the user.
     Error(String),
 }
 
@@ -34,7 +34,7 @@ impl From<&str> for Stop {
     }
 }
 
-/// How an operation ends.
+/// The result of an operation.
 pub type Outcome<T> = Result<T, Stop>;
 
 /// A request to the provider.
@@ -42,22 +42,22 @@ pub type Outcome<T> = Result<T, Stop>;
 pub struct Request {
     /// `GET`, `POST`, `PUT`, `PATCH` or `DELETE`.
     pub method: String,
-    /// At or below one of [`Context::endpoints`].
+    /// Must be one of [`Context::endpoints`] or a URL below one.
     pub url: String,
-    /// Without credentials, which the host adds.
+    /// Request headers, without credentials. The host adds those.
     pub headers: Vec<(String, String)>,
-    /// May be empty.
+    /// Request body; may be empty.
     pub body: Vec<u8>,
 }
 
-/// What the provider says.
+/// A response from the provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
-    /// Such as 200.
+    /// HTTP status code.
     pub status: u16,
-    /// With names in lower case.
+    /// Response headers, with lowercase names.
     pub headers: Vec<(String, String)>,
-    /// May be empty.
+    /// Response body; may be empty.
     pub body: Vec<u8>,
 }
 
@@ -68,31 +68,31 @@ impl Response {
         self.status / 100 == 2
     }
 
-    /// The body; null where it is no JSON.
+    /// Parses the body as JSON. Returns null if it is invalid.
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 }
 
-/// Sends a request; the host's `https.send`, or what a test puts in its place.
+/// Sends a request: the host's `https.send`, or a mock in tests.
 pub type Https<'a> = &'a dyn Fn(Request) -> Result<Response, String>;
 
-/// What every operation has.
+/// The context that is passed to every operation.
 pub struct Context<'a> {
-    /// What this cluster alone is called. Mark what you make with it, and delete nothing else.
+    /// The unique ID of this cluster. Tag the resources that you create with it, and delete no others.
     pub cluster: String,
-    /// The URLs below which requests may go, without a slash at the end.
+    /// The URL prefixes that requests may use, without a trailing slash.
     pub endpoints: Vec<String>,
-    /// The way out.
+    /// Sends a request to the provider.
     pub send: Https<'a>,
 }
 
 impl Context<'_> {
-    /// Sends JSON, or nothing where `body` is null.
+    /// Sends a request with a JSON body, or with no body if `body` is null.
     ///
     /// # Errors
-    /// Where there is no response; one with any status is no error.
+    /// Fails if no response arrives. An HTTP error status is not a failure.
     pub fn json(&self, method: &str, url: &str, body: &Value) -> Outcome<Response> {
         let mut request = Request { method: method.into(), url: url.into(), ..Request::default() };
         request.headers.push(("accept".into(), "application/json".into()));
@@ -105,60 +105,62 @@ impl Context<'_> {
 }
 
 fn lacks<T>(feature: &str) -> Outcome<T> {
-    Err(format!("the plugin has `{feature}` in its manifest, and not in its code").into())
+    Err(format!("the plugin's manifest declares `{feature}`, but the plugin does not implement it").into())
 }
 
-/// What a cloud plugin does. Implement the methods of the features that the manifest names.
-#[allow(clippy::missing_errors_doc, reason = "all end in an Outcome")]
+/// A cloud plugin. Implement the methods of the features that the manifest declares.
+#[allow(clippy::missing_errors_doc, reason = "every method returns an Outcome")]
 pub trait Cloud: 'static {
-    /// Reads the configuration: the JSON object of `spec.config`, `{}` where there is none. An error refuses it.
+    /// Creates the plugin from the JSON object in `spec.config`, or from `{}` if that is unset. An error rejects the
+    /// configuration.
     fn new(config: &[u8]) -> Result<Self, String>
     where
         Self: Sized;
 
-    /// All instances that may be nodes, whoever made them.
+    /// Lists all instances that may be nodes, regardless of who created them.
     fn list_instances(&self, cx: &Context<'_>) -> Outcome<Vec<Instance>>;
 
-    /// `None` only where the provider says that it does not exist: its Node is then deleted.
+    /// Looks up an instance. Return `None` only if the provider reports that it does not exist, because its Node is
+    /// then deleted.
     fn get_instance(&self, cx: &Context<'_>, id: &str) -> Outcome<Option<Instance>>;
 
-    /// Finds or makes it. It is asked again until it runs.
+    /// Finds or creates an instance. The host calls this repeatedly until the instance is running.
     fn ensure_instance(&self, cx: &Context<'_>, wanted: &NewInstance) -> Outcome<Instance>;
 
-    /// Done once it is gone. `id` is empty where none was answered.
+    /// Deletes an instance; succeeds once it is gone. `id` is empty if the plugin never returned one.
     fn delete_instance(&self, cx: &Context<'_>, name: &str, id: &str) -> Outcome<()>;
 
-    /// Finds or makes it, and gives it just these ports and targets.
+    /// Finds or creates a load balancer, and gives it exactly these ports and targets.
     fn ensure_load_balancer(&self, _cx: &Context<'_>, _wanted: &LoadBalancer) -> Outcome<Vec<Ingress>> {
         lacks("loadBalancers")
     }
 
-    /// Done once it is gone.
+    /// Deletes a load balancer; succeeds once it is gone.
     fn delete_load_balancer(&self, _cx: &Context<'_>, _name: &str) -> Outcome<()> {
         lacks("loadBalancers")
     }
 
-    /// Done once these are all routes within the range of the cluster.
+    /// Reconciles routes; succeeds once these are the only routes within the cluster CIDR.
     fn ensure_routes(&self, _cx: &Context<'_>, _wanted: &Routes) -> Outcome<()> {
         lacks("routes")
     }
 
-    /// Finds or makes it.
+    /// Finds or creates a volume.
     fn create_volume(&self, _cx: &Context<'_>, _wanted: &NewVolume) -> Outcome<Volume> {
         lacks("volumes")
     }
 
-    /// The path of its device on the instance.
+    /// Attaches a volume and returns the path of its device on the instance.
     fn attach_volume(&self, _cx: &Context<'_>, _id: &str, _instance: &str) -> Outcome<String> {
         lacks("volumes")
     }
 
-    /// Done once this instance does not have it.
+    /// Detaches a volume; succeeds once it is no longer attached to this instance.
     fn detach_volume(&self, _cx: &Context<'_>, _id: &str, _instance: &str) -> Outcome<()> {
         lacks("volumes")
     }
 
-    /// Done once it is gone. `id` is empty where none was answered.
+    /// Deletes a volume; succeeds once it is gone. `id` is empty if the plugin never returned one.
     fn delete_volume(&self, _cx: &Context<'_>, _name: &str, _id: &str) -> Outcome<()> {
         lacks("volumes")
     }
@@ -183,10 +185,10 @@ fn answer<T: Serialize>(outcome: Outcome<T>) -> Value {
     outcome.map_or_else(|stop| json!(stop), |result| json!({ "done": result }))
 }
 
-/// Answers a request as the host sends it. The export macro calls it; so do native tests.
+/// Handles a serialized request from the host. The export macro and native tests call this.
 ///
 /// # Errors
-/// Where the request is not what the WIT describes.
+/// Fails if the request does not have the format that the WIT describes.
 pub fn serve(cloud: &dyn Cloud, request: &[u8], send: Https<'_>) -> Result<Vec<u8>, String> {
     let Head { operation, cluster, endpoints, name, id, instance } = read(request)?;
     let cx = &Context { cluster, endpoints, send };
@@ -202,7 +204,7 @@ pub fn serve(cloud: &dyn Cloud, request: &[u8], send: Https<'_>) -> Result<Vec<u
         "attachVolume" => answer(cloud.attach_volume(cx, &id, &instance).map(|it| json!({ "device": it }))),
         "detachVolume" => answer(cloud.detach_volume(cx, &id, &instance)),
         "deleteVolume" => answer(cloud.delete_volume(cx, &name, &id)),
-        other => return Err(format!("there is no operation {other}")),
+        other => return Err(format!("unknown operation {other}")),
     };
     Ok(answer.to_string().into_bytes())
 }
@@ -225,7 +227,7 @@ pub mod glue;
 
 /// Exports a type that implements [`Cloud`] as the plugin, and embeds `manifest.json`.
 ///
-/// Takes the name of a type that is in scope. Natively it expands to the constant `MANIFEST` only.
+/// Takes the name of a type that is in scope. In native builds, it expands to the `MANIFEST` constant only.
 #[macro_export]
 macro_rules! export_cloud {
     ($plugin:ident) => {

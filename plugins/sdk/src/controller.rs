@@ -1,4 +1,4 @@
-//! Controller plugins: implement [`Controller`], then hand the type to
+//! Controller plugins: implement [`Controller`], then pass the type to
 //! [`export_controller!`](crate::export_controller).
 //!
 //! The meaning of keys, inputs, plans and the manifest is described in `wit/controller/controller.wit`.
@@ -16,8 +16,8 @@
 //!     }
 //!
 //!     fn reconcile(&self, item: &Item, _now: i64) -> Plan {
-//!         let there: Vec<orlop_sdk::controller::Meta> = item.metas("greeting");
-//!         if item.is_absent() || !there.is_empty() {
+//!         let existing: Vec<orlop_sdk::controller::Meta> = item.metas("greeting");
+//!         if item.is_absent() || !existing.is_empty() {
 //!             return Plan::default();
 //!         }
 //!         let body = json!({"metadata": {"name": "greeting"}, "data": {"hello": "world"}});
@@ -40,43 +40,44 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
-/// What a controller plugin does. One value per instance; calls do not overlap.
+/// A controller plugin. Each instance has one value of this type, and calls never overlap.
 pub trait Controller: 'static {
-    /// Reads the configuration: the JSON object of `spec.config`, `{}` where there is none.
+    /// Creates the plugin from the JSON object in `spec.config`, or from `{}` if that is unset.
     ///
     /// # Errors
-    /// A message for the user; the configuration is refused.
+    /// A message for the user. The host rejects the configuration.
     fn new(config: &[u8]) -> Result<Self, String>
     where
         Self: Sized;
 
-    /// Checks what can be checked without input.
+    /// Runs checks that need no input.
     ///
     /// # Errors
-    /// A message for the user; the plugin is not activated.
+    /// A message for the user. The host does not activate the plugin.
     fn self_test(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Decides about one key. `now` is in milliseconds since 1970. The same arguments give the same plan.
+    /// Computes the plan for one key. `now` is in milliseconds since the Unix epoch. The same arguments must yield the
+    /// same plan.
     fn reconcile(&self, item: &Item, now: i64) -> Plan;
 }
 
-/// What a key names.
+/// Identifies the object to reconcile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Key {
-    /// With the rule `ownership`: `v1` or `apps/v1`.
+    /// API version, such as `v1` or `apps/v1`. Set only by the `ownership` rule.
     pub api_version: String,
-    /// With the rule `ownership`: plural name.
+    /// Plural resource name. Set only by the `ownership` rule.
     pub resource: String,
-    /// Empty for cluster-scoped objects.
+    /// Namespace; empty for cluster-scoped objects.
     pub namespace: String,
     /// Name.
     pub name: String,
 }
 
-/// How a write of the key's last plan failed.
+/// The failure of a write in the key's previous plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct Failure {
@@ -86,11 +87,11 @@ pub struct Failure {
     pub resource: String,
     /// `Status.reason`.
     pub reason: String,
-    /// For a reader.
+    /// A human-readable message.
     pub message: String,
 }
 
-/// One key with its object and inputs, parsed when asked for.
+/// One key with its object and inputs, which are parsed on demand.
 #[derive(Debug, Deserialize)]
 #[serde(bound = "'de: 'a")]
 pub struct Item<'a> {
@@ -100,13 +101,13 @@ pub struct Item<'a> {
     object: Option<&'a RawValue>,
     #[serde(borrow, default)]
     inputs: BTreeMap<String, Vec<&'a RawValue>>,
-    /// Failures of this key in a row.
+    /// The number of consecutive failures of this key.
     #[serde(default)]
     pub attempt: u32,
-    /// How the last plan failed, if it did.
+    /// The failure of the previous plan, if it failed.
     #[serde(default)]
     pub failure: Option<Failure>,
-    /// What the last plan noted.
+    /// The `memo` of the previous plan.
     #[serde(default)]
     pub memo: Value,
 }
@@ -118,39 +119,39 @@ impl Item<'_> {
         self.object.is_none()
     }
 
-    /// The key's object; `None` where it does not exist.
+    /// Parses the key's object. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// What does not fit `T`, for the plan's `error`.
+    /// Fails if the object does not deserialize as `T`. Use the message as the plan's `error`.
     pub fn object<T: DeserializeOwned>(&self) -> Result<Option<T>, String> {
         let Some(raw) = self.object else { return Ok(None) };
         serde_json::from_str(raw.get()).map(Some).map_err(|e| format!("object of {}: {e}", self.key.name))
     }
 
-    /// The key's object as it stands; null where it does not exist.
+    /// Returns the key's object as untyped JSON, or null if it does not exist.
     #[must_use]
     pub fn raw_object(&self) -> Value {
         self.object.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
     }
 
-    /// The objects of an input; empty for one that is not declared.
+    /// Parses the objects of an input. An undeclared input is empty.
     ///
     /// # Errors
-    /// What does not fit `T`, for the plan's `error`.
+    /// Fails if an object does not deserialize as `T`. Use the message as the plan's `error`.
     pub fn input<T: DeserializeOwned>(&self, name: &str) -> Result<Vec<T>, String> {
         let raw = self.inputs.get(name).map(Vec::as_slice).unwrap_or_default();
         raw.iter().map(|r| serde_json::from_str(r.get()).map_err(|e| format!("input {name}: {e}"))).collect()
     }
 
-    /// The first object of an input.
+    /// Parses the first object of an input.
     ///
     /// # Errors
-    /// As [`Item::input`].
+    /// See [`Item::input`].
     pub fn first<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, String> {
         Ok(self.input(name)?.into_iter().next())
     }
 
-    /// Only the metadata of an input's objects.
+    /// Parses only the metadata of an input's objects.
     #[must_use]
     pub fn metas(&self, name: &str) -> Vec<Meta> {
         self.input::<MetaOnly>(name).unwrap_or_default().into_iter().map(|o| o.metadata).collect()
@@ -176,10 +177,10 @@ struct Response {
     plans: Vec<Plan>,
 }
 
-/// Answers a request as the host sends it. The export macro calls it; so do native tests.
+/// Handles a serialized request from the host. The export macro and native tests call this.
 ///
 /// # Errors
-/// Where the request is not what the WIT describes.
+/// Fails if the request does not have the format that the WIT describes.
 pub fn serve(controller: &dyn Controller, request: &[u8]) -> Result<Vec<u8>, String> {
     let request: Request<'_> = serde_json::from_slice(request).map_err(|e| format!("request: {e}"))?;
     let plans = request.items.iter().map(|item| controller.reconcile(item, request.now)).collect();
@@ -204,7 +205,7 @@ pub mod glue;
 
 /// Exports a type that implements [`Controller`] as the plugin, and embeds `manifest.json`.
 ///
-/// Takes the name of a type that is in scope. Natively it expands to the constant `MANIFEST` only.
+/// Takes the name of a type that is in scope. In native builds, it expands to the `MANIFEST` constant only.
 #[macro_export]
 macro_rules! export_controller {
     ($plugin:ident) => {

@@ -1,13 +1,12 @@
-//! For authors of plugins, in Rust.
+//! The Rust SDK for Orlop plugins.
 //!
-//! A plugin is a crate of type `["cdylib", "rlib"]` with a `manifest.json` beside its `Cargo.toml`,
-//! logic in modules that know nothing of WebAssembly, and a `src/lib.rs` that hands a type to one of
-//! the export macros. The macros expand to nothing but on WebAssembly, so the logic is tested
-//! natively with `cargo test`.
+//! A plugin is a crate of type `["cdylib", "rlib"]` with a `manifest.json` next to its `Cargo.toml`. Keep the logic in
+//! modules that do not depend on WebAssembly, and pass one type to an export macro in `src/lib.rs`. The macros generate
+//! exports only when compiling to WebAssembly, so you can test the logic natively with `cargo test`.
 //!
-//! Build: `orlop plugin build` in a folder that `orlop plugin new` made. It runs
-//! `cargo build --release --target wasm32-unknown-unknown`, whose module carries its manifest and is a loadable plugin as it
-//! is, and then checks it as a cluster would.
+//! To build a plugin, run `orlop plugin build` in a directory created by `orlop plugin new`. This runs `cargo build
+//! --release --target wasm32-unknown-unknown` and then validates the result as a cluster would. The module embeds its
+//! manifest and can be loaded without further processing.
 
 pub mod admission;
 pub mod cloud;
@@ -24,9 +23,9 @@ pub use serde_json;
 #[doc(hidden)]
 pub use wit_bindgen;
 
-/// Embeds `manifest.json`, which lies beside the crate's `Cargo.toml`, into the plugin.
+/// Embeds the `manifest.json` next to the crate's `Cargo.toml` in the plugin.
 ///
-/// The export macros call it; call it yourself only where you write the exports by hand.
+/// The export macros call this. Call it yourself only if you write the exports by hand.
 #[macro_export]
 macro_rules! embed_manifest {
     () => {
@@ -50,10 +49,10 @@ macro_rules! embed_manifest {
     };
 }
 
-/// Reads a configuration; the empty one where there is none.
+/// Parses a plugin's configuration. Empty input is treated as `{}`.
 ///
 /// # Errors
-/// A message for the user that says which field is wrong.
+/// A message for the user that names the invalid field.
 pub fn parse_config<C: serde::de::DeserializeOwned>(json: &[u8]) -> Result<C, String> {
     let json = if json.is_empty() { b"{}" } else { json };
     serde_json::from_slice(json).map_err(|e| format!("config: {e}"))

@@ -1,8 +1,8 @@
-//! Bindings of `orlop:types/lifecycle`, which every world exports.
+//! Bindings for `orlop:types/lifecycle`, which every world exports.
 //!
-//! They are generated once, and each world's bindings hold only what is its own: generated export
-//! macros live at the root of the crate, where the same one may not be defined twice. The parts
-//! are joined to the whole world when the module is made a component.
+//! They are generated once and left out of each world's bindings, because generated export macros live at the crate
+//! root, where a macro cannot be defined twice. The parts are merged into a complete world when the module is converted
+//! to a component.
 
 #[allow(
     unsafe_code,

@@ -1,18 +1,18 @@
-//! The log: on WebAssembly the host's, natively standard error.
+//! Logging. Messages go to the host's log on WebAssembly, and to standard error in native builds.
 
-/// How bad it is; the numbers are those of `orlop:types/log`.
+/// The severity of a message. The numbers match `orlop:types/log`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Level {
-    /// Somebody must act.
+    /// A human must act.
     Error = 0,
-    /// Degraded, and heals itself.
+    /// The plugin is degraded but will recover by itself.
     Warn = 1,
     /// State changed.
     Info = 2,
-    /// For the author.
+    /// Diagnostics for the plugin's author.
     Debug = 3,
-    /// For the author, in bulk.
+    /// High-volume diagnostics for the plugin's author.
     Trace = 4,
 }
 
@@ -28,8 +28,8 @@ pub fn write(level: Level, message: &str) {
     eprintln!("{level:?}: {message}");
 }
 
-/// Makes a panic write its message to the host's log, from where it gets into the failure that the
-/// user sees. The export macros call it once per instance.
+/// Sends panic messages to the host's log, so that they appear in the failure that the user sees. The export macros
+/// call this once per instance.
 pub fn install_panic_hook() {
     #[cfg(target_family = "wasm")]
     std::panic::set_hook(Box::new(|info| write(Level::Error, &info.to_string())));

@@ -1,14 +1,14 @@
-//! Scheduler plugins, at two heights.
+//! Scheduler plugins, with a per-node API and a batch API.
 //!
-//! Simple: implement [`NodePlugin`] and export it with
-//! [`export_scheduler!`](crate::export_scheduler)`(per_node MyPlugin)`. You judge one pod and one
-//! node; the SDK keeps the mirror, loops, packs and explains.
+//! The per-node API is the simpler one: implement [`NodePlugin`] and export it with
+//! [`export_scheduler!`](crate::export_scheduler)`(per_node MyPlugin)`. Your code evaluates one pod against
+//! one node. The SDK maintains the mirror, iterates over nodes, packs the results and collects the reasons.
 //!
 //! ```
 //! use orlop_sdk::scheduler::{Node, NodePlugin, Preparation, Reason};
 //! use orlop_sdk::serde_json::Value;
 //!
-//! /// A pod that names a disk type fits only where the node's label says the same.
+//! /// A pod that names a disk type fits only nodes with a matching label.
 //! struct DiskType;
 //!
 //! impl NodePlugin for DiskType {
@@ -32,8 +32,8 @@
 //! }
 //! ```
 //!
-//! Fast: implement [`BatchPlugin`], which is the WIT in Rust's terms, over a [`Mirror`] of your own.
-//! Both are tested natively: feed them [`Delta`]s by hand, or with [`testing`].
+//! The batch API is faster: implement [`BatchPlugin`], which maps the WIT to Rust, over your own [`Mirror`].
+//! You can test both natively by passing them [`Delta`]s that you build by hand or with [`testing`].
 
 mod answer;
 mod batch;
@@ -76,12 +76,12 @@ pub mod bindings;
 #[doc(hidden)]
 pub mod glue;
 
-/// Exports a type as the plugin, and embeds `manifest.json`: `export_scheduler!(T)` where `T`
-/// implements [`BatchPlugin`](crate::scheduler::BatchPlugin), `export_scheduler!(per_node T)` where
-/// it implements [`NodePlugin`](crate::scheduler::NodePlugin).
+/// Exports a type as the plugin, and embeds `manifest.json`. Use `export_scheduler!(T)` if `T` implements
+/// [`BatchPlugin`](crate::scheduler::BatchPlugin), and `export_scheduler!(per_node T)` if it implements
+/// [`NodePlugin`](crate::scheduler::NodePlugin).
 ///
-/// The plugin exports every interface of `orlop:scheduler/scheduler-full@2.0.0`; the host calls those
-/// whose hooks the manifest declares. Expands to nothing but the manifest natively.
+/// The plugin exports every interface of `orlop:scheduler/scheduler-full@2.0.0`, but the host calls only the hooks that
+/// the manifest declares. In native builds, the macro expands to the manifest only.
 #[macro_export]
 macro_rules! export_scheduler {
     (per_node $plugin:ident) => {

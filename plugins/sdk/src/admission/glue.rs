@@ -1,4 +1,4 @@
-//! Between the generated exports and [`AdmissionPlugin`].
+//! Adapts [`AdmissionPlugin`] to the generated exports.
 
 use super::bindings::exports::orlop::admission::plugin as wit;
 use super::{AdmissionPlugin, Operation, Outcome, Request, Response};
@@ -36,7 +36,7 @@ impl<P: AdmissionPlugin> wit::Guest for Glue<P> {
     }
 }
 
-#[expect(clippy::panic, reason = "the host broke the order of calls; a trap is the answer")]
+#[expect(clippy::panic, reason = "traps if the host calls out of order")]
 fn with<R>(f: impl FnOnce(&dyn AdmissionPlugin) -> R) -> R {
     PLUGIN.with_borrow(|plugin| match plugin {
         Some(plugin) => f(plugin.as_ref()),

@@ -1,4 +1,4 @@
-//! JSON Patch (RFC 6902), as far as plugins need to make it.
+//! Builds JSON Patches (RFC 6902) with the operations that plugins need.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -19,21 +19,20 @@ struct Operation {
 }
 
 impl Patch {
-    /// No change.
+    /// Creates an empty patch.
     #[must_use]
     pub const fn new() -> Self {
         Self { operations: Vec::new() }
     }
 
-    /// Whether nothing changes.
+    /// Whether the patch has no operations.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.operations.is_empty()
     }
 
-    /// Sets the field at `path` (names of object fields, or indexes of existing items), and makes
-    /// the objects above it that `object` does not have. For several fields below an
-    /// object that does not exist, set that object as a whole.
+    /// Sets the field at `path` (field names, or indexes of existing items) and creates any parent objects that are
+    /// missing from `object`. To set several fields under a missing parent, set the parent as a whole.
     pub fn set(&mut self, object: &Value, path: &[&str], value: Value) {
         let mut at = Some(object);
         for depth in 0..path.len() {
@@ -60,7 +59,7 @@ impl Patch {
         self.operations.push(Operation { op: "add", path: pointer(path), value: Some(value) });
     }
 
-    /// Appends to a list; makes the list where `object` has none.
+    /// Appends to a list, creating the list if `object` does not have it.
     pub fn append(&mut self, object: &Value, path: &[&str], values: Vec<Value>) {
         let mut at = Some(object);
         for name in path {
@@ -82,7 +81,7 @@ impl Patch {
         self.operations.push(Operation { op: "remove", path: pointer(path), value: None });
     }
 
-    /// As JSON; empty for no change.
+    /// Serializes the patch as JSON. An empty patch yields no bytes.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         if self.is_empty() { Vec::new() } else { serde_json::to_vec(&self).unwrap_or_default() }
@@ -111,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn set_makes_the_parents_that_are_missing() {
+    fn set_creates_missing_parents() {
         let object = json!({ "metadata": {} });
         let mut patch = Patch::new();
         patch.set(&object, &["metadata", "labels", "a/b"], json!("c"));
@@ -125,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn append_makes_the_list_or_extends_it() {
+    fn append_creates_or_extends_the_list() {
         let mut patch = Patch::new();
         patch.append(&json!({ "spec": {} }), &["spec", "l"], vec![json!(1), json!(2)]);
         assert_eq!(text(patch), json!([{ "op": "add", "path": "/spec/l", "value": [1, 2] }]));
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn no_change_is_no_bytes() {
+    fn empty_patch_serializes_to_no_bytes() {
         assert!(Patch::new().into_bytes().is_empty());
     }
 }

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// What a request does.
+/// The operation of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     /// POST
@@ -17,12 +17,12 @@ pub enum Operation {
     Delete,
     /// exec, attach, port-forward, proxy
     Connect,
-    /// A code that this SDK does not know: allow it.
+    /// A code that this SDK does not know. Plugins should allow such requests.
     Other(u32),
 }
 
 impl Operation {
-    /// From the code of `orlop:admission`.
+    /// Converts an operation code of `orlop:admission`.
     #[must_use]
     pub const fn from_code(code: u32) -> Self {
         match code {
@@ -38,7 +38,7 @@ impl Operation {
 /// One request. See `wit/admission/admission.wit` for every field.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// What is done.
+    /// The requested operation.
     pub operation: Operation,
     /// API group; empty for the core group.
     pub group: String,
@@ -46,44 +46,44 @@ pub struct Request {
     pub version: String,
     /// Plural name.
     pub resource: String,
-    /// Empty for the object itself.
+    /// Subresource; empty for the main resource.
     pub subresource: String,
     /// Kind of the object.
     pub kind: String,
-    /// Empty for cluster-scoped objects.
+    /// Namespace; empty for cluster-scoped objects.
     pub namespace: String,
-    /// Empty where it is still to be generated.
+    /// Name; empty if it has not been generated yet.
     pub name: String,
-    /// Nothing will be stored.
+    /// Whether this is a dry run, which stores nothing.
     pub dry_run: bool,
-    /// The object, projected; null for delete.
+    /// The object, reduced to the declared fields; null for a delete.
     pub object: Value,
-    /// The stored object, projected; null for create and where not declared.
+    /// The stored object, reduced to the declared fields; null for a create, or if the manifest does not declare it.
     pub old_object: Value,
-    /// One per context object of the manifest.
+    /// One value for each context object in the manifest.
     pub context: Vec<Value>,
     /// JSON with `user` and `options`.
     pub attributes: Vec<u8>,
-    /// A random number of this request.
+    /// A random number that is specific to this request.
     pub seed: u64,
 }
 
-/// Who asks.
+/// The user who sent a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct UserInfo {
     /// User name.
     pub username: String,
-    /// Empty where unknown.
+    /// User ID; empty if unknown.
     pub uid: String,
     /// Groups.
     pub groups: Vec<String>,
-    /// Further facts.
+    /// Additional attributes from the authenticator.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl Request {
-    /// A request for tests; set what matters with struct update syntax.
+    /// Creates a request for tests. Set other fields with struct update syntax.
     #[must_use]
     pub fn new(operation: Operation, gvr: &Gvr, kind: &str, namespace: &str, object: Value) -> Self {
         let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -105,7 +105,7 @@ impl Request {
         }
     }
 
-    /// The resource of the URL.
+    /// Returns the resource in the request URL.
     #[must_use]
     pub fn gvr(&self) -> Gvr {
         Gvr {
@@ -115,7 +115,7 @@ impl Request {
         }
     }
 
-    /// Who asks; the default where the host does not say.
+    /// Returns the requesting user, or the default value if the host did not provide one.
     #[must_use]
     pub fn user(&self) -> UserInfo {
         #[derive(Default, Deserialize)]
@@ -126,13 +126,13 @@ impl Request {
         serde_json::from_slice::<Attributes>(&self.attributes).unwrap_or_default().user
     }
 
-    /// One context object by its place in the manifest; null where there is none.
+    /// Returns a context object by its index in the manifest, or null if there is none.
     #[must_use]
     pub fn context(&self, at: usize) -> &Value {
         self.context.get(at).unwrap_or(&Value::Null)
     }
 
-    /// `pods "name" is forbidden: why`, with the name, or the `generateName` where it is still empty.
+    /// Builds the status `pods "name" is forbidden: why`. Uses `generateName` if the name is still empty.
     #[must_use]
     pub fn forbidden(&self, why: &str) -> Status {
         let generate =
@@ -142,50 +142,50 @@ impl Request {
     }
 }
 
-/// What becomes of a request.
+/// The result of admitting a request.
 #[derive(Debug)]
 pub struct Response {
     /// The decision.
     pub outcome: Outcome,
-    /// Shown to the client; at most 16 of at most 256 bytes.
+    /// Warnings for the client: at most 16, of at most 256 bytes each.
     pub warnings: Vec<String>,
 }
 
 /// The decision.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It passes, changed by the patch.
+    /// The request is allowed, with the patch applied.
     Allow(Patch),
-    /// It is refused.
+    /// The request is denied.
     Deny(Box<Status>),
 }
 
 impl Response {
-    /// It passes unchanged.
+    /// Allows the request unchanged.
     #[must_use]
     pub const fn allow() -> Self {
         Self::patch(Patch::new())
     }
 
-    /// It passes, changed.
+    /// Allows the request and applies `patch`.
     #[must_use]
     pub const fn patch(patch: Patch) -> Self {
         Self { outcome: Outcome::Allow(patch), warnings: Vec::new() }
     }
 
-    /// It is refused.
+    /// Denies the request.
     #[must_use]
     pub fn deny(status: Status) -> Self {
         Self { outcome: Outcome::Deny(Box::new(status)), warnings: Vec::new() }
     }
 
-    /// Adds an annotation to the request's audit event, as `<Plugin object>/<key>`. It counts as one of the warnings, and
-    /// the client does not see it.
+    /// Adds an annotation to the request's audit event, as `<Plugin object>/<key>`. It counts toward the limit on
+    /// warnings, but the client does not see it.
     pub fn annotate(&mut self, key: &str, value: &str) {
         self.warnings.push(format!("orlop.dev/audit-annotation:{key}={value}"));
     }
 
-    /// The refusal, if it is one.
+    /// Returns the status if the request was denied.
     #[must_use]
     pub fn denied(&self) -> Option<&Status> {
         match &self.outcome {

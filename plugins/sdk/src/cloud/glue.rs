@@ -1,4 +1,4 @@
-//! Between the generated imports and exports and [`Cloud`].
+//! Adapts [`Cloud`] to the generated imports and exports.
 
 use super::bindings::exports::orlop::cloud::provider as wit;
 use super::bindings::orlop::cloud::https;

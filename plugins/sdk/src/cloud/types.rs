@@ -1,30 +1,30 @@
-//! What operations are given, and what they answer.
+//! The arguments and results of cloud operations.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Whether a machine is on.
+/// The power state of an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum State {
-    /// It is on.
+    /// Powered on.
     Running,
-    /// It is off.
+    /// Powered off.
     Stopped,
-    /// It is between the two, or does not say.
+    /// In transition, or not reported.
     #[default]
     Unknown,
 }
 
-/// A machine of the provider.
+/// A virtual or physical machine at the provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Instance {
     /// `SCHEME://ANYTHING`; becomes the `providerID` of its Node.
     pub id: String,
-    /// Of its Node.
+    /// The name of its Node.
     pub name: String,
-    /// Whether it is on.
+    /// The power state.
     pub state: State,
     /// For the label `node.kubernetes.io/instance-type`.
     #[serde(rename = "type", skip_serializing_if = "String::is_empty")]
@@ -37,19 +37,19 @@ pub struct Instance {
     pub zone: String,
 }
 
-/// A machine that shall run.
+/// The desired state of an instance.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NewInstance {
-    /// Of the Instance object.
+    /// The name of the Instance object.
     pub name: String,
-    /// What was answered before; empty at first.
+    /// The ID that the plugin returned earlier; empty on the first call.
     pub id: String,
-    /// The ids of other Instances, while `id` is empty.
+    /// The IDs of other Instances. Set only while `id` is empty.
     pub taken: Vec<String>,
     /// `spec.parameters`
     pub parameters: Value,
-    /// For the machine's first start. Send it as it is: the host puts in the token.
+    /// User data for the first boot. Send it unchanged: the host inserts the join token.
     pub user_data: String,
 }
 
@@ -59,94 +59,95 @@ pub struct NewInstance {
 pub struct Port {
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: String,
-    /// Where it listens.
+    /// The port to listen on.
     pub port: u16,
-    /// Where it sends to.
+    /// The node port to forward to.
     pub node_port: u16,
 }
 
-/// What a Service asks for.
+/// The desired state of a Service's load balancer.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct LoadBalancer {
-    /// Unique, also among clusters.
+    /// A name that is unique across clusters.
     pub name: String,
-    /// All that it has.
+    /// The complete list of ports.
     pub ports: Vec<Port>,
-    /// The ids of its targets.
+    /// The IDs of the target instances.
     pub instances: Vec<String>,
-    /// Where nodes say by HTTP, at `/healthz`, whether they have a pod; 0 where all nodes may be sent to.
+    /// The port on which nodes report, by HTTP at `/healthz`, whether they have a local endpoint; 0 if traffic may go
+    /// to any node.
     pub health_check_node_port: u16,
-    /// Who may connect; everybody where it is empty.
+    /// The source CIDRs that may connect. An empty list allows all.
     pub source_ranges: Vec<String>,
     /// `None` or `ClientIP`.
     pub session_affinity: String,
-    /// The address that it asks for, if any.
+    /// The requested IP address, if any.
     #[serde(rename = "loadBalancerIP")]
     pub load_balancer_ip: String,
-    /// Of the Service.
+    /// The annotations of the Service.
     pub annotations: BTreeMap<String, String>,
 }
 
-/// Where a load balancer is reached.
+/// An address of a load balancer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Ingress {
-    /// Its address,
+    /// The IP address, if it has one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ip: String,
-    /// or its name.
+    /// The hostname, as an alternative to `ip`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub hostname: String,
-    /// With `ip`: `Proxy` where it makes connections of its own to the nodes, else `VIP`.
+    /// Only with `ip`: `Proxy` if the load balancer opens its own connections to the nodes, otherwise `VIP`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ip_mode: String,
 }
 
-/// The way to the pods of one node.
+/// The route to the pods of one node.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Route {
-    /// Their range.
+    /// The node's pod CIDR.
     pub destination: String,
     /// The node's address.
     pub gateway: String,
-    /// Its id.
+    /// The node's instance ID.
     pub instance: String,
 }
 
-/// The ways to all pods.
+/// The routes to all pods.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Routes {
-    /// Routes to other places are not the cluster's.
+    /// The cluster CIDR. Routes to other destinations do not belong to the cluster.
     #[serde(rename = "clusterCIDR")]
     pub cluster_cidr: String,
-    /// One for each node.
+    /// One route for each node.
     pub routes: Vec<Route>,
 }
 
-/// What a claim asks for.
+/// The volume that a PersistentVolumeClaim requests.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct NewVolume {
-    /// Unique, also among clusters.
+    /// A name that is unique across clusters.
     pub name: String,
-    /// At least so many.
+    /// The minimum size.
     pub bytes: u64,
-    /// The id of the instance that needs it first; may be empty.
+    /// The ID of the first instance that needs the volume; may be empty.
     pub instance: String,
-    /// Of the StorageClass.
+    /// The parameters of the StorageClass.
     pub parameters: BTreeMap<String, String>,
 }
 
-/// A volume of the provider.
+/// A volume at the provider.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Volume {
-    /// What the provider calls it.
+    /// The provider's ID for the volume.
     pub id: String,
-    /// Its size.
+    /// The actual size.
     pub bytes: u64,
-    /// Labels of the nodes that can have it.
+    /// The labels of the nodes that the volume can be attached to.
     pub topology: BTreeMap<String, String>,
 }

@@ -1,4 +1,4 @@
-//! Between the generated exports and [`Controller`].
+//! Adapts [`Controller`] to the generated exports.
 
 use super::Controller;
 use super::bindings::exports::orlop::controller::reconciler as wit;
@@ -32,7 +32,7 @@ impl<P: Controller> wit::Guest for Glue<P> {
     }
 }
 
-#[expect(clippy::panic, reason = "the host broke the order of calls; a trap is the answer")]
+#[expect(clippy::panic, reason = "traps if the host calls out of order")]
 fn with<R>(f: impl FnOnce(&dyn Controller) -> R) -> R {
     PLUGIN.with_borrow(|plugin| match plugin {
         Some(plugin) => f(plugin.as_ref()),

@@ -1,18 +1,18 @@
-//! The parts of an object that every controller reads, slim.
+//! Lightweight types for the parts of an object that every controller reads.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// `metadata`, as far as controllers read it.
+/// The fields of `metadata` that controllers read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Meta {
     /// Name.
     pub name: String,
-    /// Empty for cluster-scoped objects.
+    /// Namespace; empty for cluster-scoped objects.
     pub namespace: String,
-    /// Uid.
+    /// UID.
     pub uid: String,
     /// Opaque revision.
     pub resource_version: String,
@@ -32,9 +32,9 @@ pub struct Meta {
     pub finalizers: Vec<String>,
     /// RFC 3339.
     pub creation_timestamp: Option<String>,
-    /// RFC 3339; there while it is being deleted.
+    /// RFC 3339; set while the object is being deleted.
     pub deletion_timestamp: Option<String>,
-    /// Seconds.
+    /// The grace period of the deletion, in seconds.
     pub deletion_grace_period_seconds: Option<i64>,
 }
 
@@ -49,19 +49,19 @@ impl Meta {
         self.deletion_timestamp.is_some()
     }
 
-    /// The value of an annotation.
+    /// Returns the value of an annotation.
     #[must_use]
     pub fn annotation(&self, key: &str) -> Option<&str> {
         self.annotations.get(key).map(String::as_str)
     }
 
-    /// Whether this finalizer holds it.
+    /// Whether the object has this finalizer.
     #[must_use]
     pub fn has_finalizer(&self, finalizer: &str) -> bool {
         self.finalizers.iter().any(|own| own == finalizer)
     }
 
-    /// Whether `owner` manages it.
+    /// Whether `owner` is the object's controller.
     #[must_use]
     pub fn is_controlled_by(&self, owner: &Self) -> bool {
         self.controller().is_some_and(|reference| reference.uid == owner.uid)
@@ -73,13 +73,13 @@ impl Meta {
         self.owner_references.iter().find(|r| r.controller == Some(true))
     }
 
-    /// When it was created, in milliseconds since 1970; 0 where unknown.
+    /// Returns the creation time in milliseconds since the Unix epoch, or 0 if it is unknown.
     #[must_use]
     pub fn created(&self) -> i64 {
         self.creation_timestamp.as_deref().and_then(super::parse_time).unwrap_or(0)
     }
 
-    /// The labels in the form that `orlop_apimachinery::Selector` matches: sorted pairs.
+    /// Returns the labels as sorted pairs, the form that `orlop_apimachinery::Selector` matches.
     #[must_use]
     pub fn label_pairs(&self) -> Vec<(Box<str>, Box<str>)> {
         self.labels.iter().map(|(k, v)| (k.as_str().into(), v.as_str().into())).collect()
@@ -96,9 +96,9 @@ pub struct OwnerReference {
     pub kind: String,
     /// Name.
     pub name: String,
-    /// Uid.
+    /// UID.
     pub uid: String,
-    /// Whether it manages the dependent.
+    /// Whether the owner is the dependent's controller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub controller: Option<bool>,
     /// Whether foreground deletion of the owner waits for the dependent.
@@ -107,7 +107,7 @@ pub struct OwnerReference {
 }
 
 impl OwnerReference {
-    /// The reference by which `owner` manages a dependent.
+    /// Builds the reference that makes `owner` the controller of a dependent.
     #[must_use]
     pub fn controller_of(api_version: &str, kind: &str, owner: &Meta) -> Self {
         Self {
@@ -121,7 +121,7 @@ impl OwnerReference {
     }
 }
 
-/// An object whose spec and status are of types of the plugin's choice.
+/// An object whose spec and status types are chosen by the plugin.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Object<S, T = Value> {
@@ -142,22 +142,22 @@ pub struct Condition {
     pub kind: String,
     /// `True`, `False` or `Unknown`.
     pub status: String,
-    /// When anything about it was last written, for types that have it.
+    /// When the condition was last updated, for types that have this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_update_time: Option<String>,
-    /// When the kubelet last wrote it, for nodes.
+    /// When the kubelet last reported the condition; only for nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_heartbeat_time: Option<String>,
     /// When the status last changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_transition_time: Option<String>,
-    /// CamelCase word.
+    /// A machine-readable reason in CamelCase.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// For a reader.
+    /// A human-readable message.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// The rest.
+    /// All other fields.
     #[serde(flatten)]
     pub other: BTreeMap<String, Value>,
 }

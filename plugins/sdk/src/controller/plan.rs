@@ -1,4 +1,4 @@
-//! Plans and writes, and short ways to make them.
+//! Plans, writes and their builders.
 
 use super::Meta;
 use serde::Serialize;
@@ -9,51 +9,51 @@ fn is_false(b: &bool) -> bool {
     !*b
 }
 
-/// What shall happen for one key; the default is nothing.
+/// The actions to take for one key. The default plan does nothing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
     /// Applied in order; the first failure ends the plan.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub writes: Vec<Write>,
-    /// Look again after so much time.
+    /// Requeues the key after this delay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after_milliseconds: Option<u64>,
-    /// Why nothing could be decided; retried with back-off.
+    /// The reason that reconciliation failed. The key is retried with backoff.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error: String,
-    /// Comes back with the key's next item.
+    /// State that the host passes back in the key's next item.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub memo: Value,
 }
 
 impl Plan {
-    /// One write.
+    /// Creates a plan with one write.
     #[must_use]
     pub fn write(write: Write) -> Self {
         Self { writes: vec![write], ..Self::default() }
     }
 
-    /// Writes in order.
+    /// Creates a plan whose writes are applied in order.
     #[must_use]
     pub fn writes(writes: Vec<Write>) -> Self {
         Self { writes, ..Self::default() }
     }
 
-    /// No decision.
+    /// Creates a plan that reports an error.
     #[must_use]
     pub fn error(message: impl Into<String>) -> Self {
         Self { error: message.into(), ..Self::default() }
     }
 
-    /// Looks again when `milliseconds` have passed, or earlier if that was asked for already.
+    /// Requeues the key after `milliseconds`, unless an earlier requeue was already requested.
     pub fn look_again(&mut self, milliseconds: i64) {
         let wanted = u64::try_from(milliseconds).unwrap_or(0).max(1);
         self.after_milliseconds = Some(self.after_milliseconds.map_or(wanted, |known| known.min(wanted)));
     }
 }
 
-/// One write; see the WIT for what each field means.
+/// One write to the API. The WIT describes each field in detail.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Write {
@@ -65,46 +65,46 @@ pub struct Write {
     /// Plural name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resource: String,
-    /// Empty for cluster-scoped objects.
+    /// Namespace; empty for cluster-scoped objects.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     /// Name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// `status` …
+    /// Subresource, such as `status`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub subresource: String,
     /// Object or patch.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub body: Value,
-    /// So many creations.
+    /// The number of objects to create.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count: Option<usize>,
-    /// Precondition.
+    /// Precondition on the object's UID.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// Precondition.
+    /// Precondition on the object's `resourceVersion`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub resource_version: String,
     /// The body is a JSON patch.
     #[serde(skip_serializing_if = "is_false")]
     pub json_patch: bool,
-    /// Of a deletion.
+    /// The grace period of a deletion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grace_period_seconds: Option<i64>,
-    /// Of a deletion.
+    /// The propagation policy of a deletion.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub propagation: &'static str,
-    /// Together with its neighbours.
+    /// Whether the write may run concurrently with adjacent parallel writes.
     #[serde(skip_serializing_if = "is_false")]
     pub parallel: bool,
-    /// Reasons that are no failures.
+    /// `Status` reasons that do not count as failures.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ignore: Vec<&'static str>,
-    /// After success.
+    /// The event to record on success.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub event: Option<Event>,
-    /// After failure.
+    /// The event to record on failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure_event: Option<Event>,
 }
@@ -121,26 +121,27 @@ impl Write {
         }
     }
 
-    /// POST; the body names the object or has `generateName`.
+    /// Creates an object (POST). The body must set `name` or `generateName`.
     #[must_use]
     pub fn create(api_version: &str, resource: &str, namespace: &str, body: Value) -> Self {
         Self { body, ..Self::new("create", api_version, resource, namespace, "") }
     }
 
-    /// PUT; the body has the resourceVersion that it was made from.
+    /// Replaces an object (PUT). The body must have the `resourceVersion` that it is based on.
     #[must_use]
     pub fn update(api_version: &str, resource: &str, meta: &Meta, body: Value) -> Self {
         Self { body, ..Self::new("update", api_version, resource, &meta.namespace, &meta.name) }
     }
 
-    /// A merge patch of the very object that was seen: its uid is a precondition.
+    /// Applies a merge patch, with the observed UID as a precondition.
     #[must_use]
     pub fn patch(api_version: &str, resource: &str, meta: &Meta, body: Value) -> Self {
         let new = Self::new("patch", api_version, resource, &meta.namespace, &meta.name);
         Self { body, uid: meta.uid.clone(), ..new }
     }
 
-    /// Gives an object a finalizer, or takes it away, unless the object has changed or gone since it was seen.
+    /// Adds a finalizer if `holds` is true and removes it otherwise, unless the object was changed or deleted since it
+    /// was observed.
     #[must_use]
     pub fn finalizer(api_version: &str, resource: &str, meta: &Meta, finalizer: &str, holds: bool) -> Self {
         let others = meta.finalizers.iter().map(String::as_str).filter(|own| *own != finalizer);
@@ -149,47 +150,47 @@ impl Write {
         Self::patch(api_version, resource, meta, body).at_revision(meta).ignoring("NotFound")
     }
 
-    /// A deletion of the very object that was seen: its uid is a precondition. Absence is no failure.
+    /// Deletes an object, with the observed UID as a precondition. A missing object is not a failure.
     #[must_use]
     pub fn delete(api_version: &str, resource: &str, meta: &Meta) -> Self {
         let new = Self::new("delete", api_version, resource, &meta.namespace, &meta.name);
         Self { uid: meta.uid.clone(), ignore: vec!["NotFound"], ..new }
     }
 
-    /// A deletion of all objects of a resource in a namespace.
+    /// Deletes all objects of a resource in a namespace.
     #[must_use]
     pub fn delete_collection(api_version: &str, resource: &str, namespace: &str) -> Self {
         Self::new("deleteCollection", api_version, resource, namespace, "")
     }
 
-    /// An Event and nothing else.
+    /// Only records an Event.
     #[must_use]
     pub fn event(event: Event) -> Self {
         Self { op: "event", event: Some(event), ..Self::default() }
     }
 
-    /// Of a subresource.
+    /// Directs the write to a subresource.
     #[must_use]
     pub fn subresource(mut self, subresource: &str) -> Self {
         self.subresource = subresource.into();
         self
     }
 
-    /// Only if the object is at the revision that was seen.
+    /// Adds the observed `resourceVersion` as a precondition.
     #[must_use]
     pub fn at_revision(mut self, meta: &Meta) -> Self {
         self.resource_version.clone_from(&meta.resource_version);
         self
     }
 
-    /// Together with its neighbours.
+    /// Lets the write run concurrently with adjacent parallel writes.
     #[must_use]
     pub const fn in_parallel(mut self) -> Self {
         self.parallel = true;
         self
     }
 
-    /// A reason that is no failure.
+    /// Treats a `Status` reason as success.
     #[must_use]
     pub fn ignoring(mut self, reason: &'static str) -> Self {
         self.ignore.push(reason);
@@ -218,29 +219,29 @@ pub struct Event {
     /// `Normal` or `Warning`.
     #[serde(rename = "type")]
     pub kind: &'static str,
-    /// CamelCase word.
+    /// A machine-readable reason in CamelCase.
     pub reason: String,
-    /// `{name}` and `{error}` are replaced.
+    /// The message. The host replaces `{name}` and `{error}`.
     pub message: String,
-    /// The key's object by default.
+    /// The involved object. Defaults to the key's object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub about: Option<Reference>,
 }
 
 impl Event {
-    /// All is well.
+    /// Creates a `Normal` event.
     #[must_use]
     pub fn normal(reason: &str, message: impl Into<String>) -> Self {
         Self { kind: "Normal", reason: reason.into(), message: message.into(), about: None }
     }
 
-    /// Somebody should look.
+    /// Creates a `Warning` event.
     #[must_use]
     pub fn warning(reason: &str, message: impl Into<String>) -> Self {
         Self { kind: "Warning", reason: reason.into(), message: message.into(), about: None }
     }
 
-    /// About another object than the key's.
+    /// Attaches the event to an object other than the key's.
     #[must_use]
     pub fn about(mut self, api_version: &str, kind: &str, meta: &Meta) -> Self {
         self.about = Some(Reference {
@@ -254,7 +255,7 @@ impl Event {
     }
 }
 
-/// What an [`Event`] is about.
+/// The object that an [`Event`] is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Reference {
@@ -262,12 +263,12 @@ pub struct Reference {
     pub api_version: String,
     /// Kind.
     pub kind: String,
-    /// Empty for cluster-scoped objects.
+    /// Namespace; empty for cluster-scoped objects.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub namespace: String,
     /// Name.
     pub name: String,
-    /// Uid.
+    /// UID.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
 }

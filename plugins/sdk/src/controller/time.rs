@@ -1,8 +1,8 @@
-//! Time as Kubernetes writes it, without a time library: guests stay small.
+//! Formats and parses Kubernetes timestamps without a time library, to keep plugins small.
 
 const DAY: i64 = 86_400;
 
-/// `now` (milliseconds since 1970) as `meta/v1.Time`: whole seconds, UTC.
+/// Formats `now` (milliseconds since the Unix epoch) as a `meta/v1.Time`: whole seconds, in UTC.
 #[must_use]
 pub fn now_text(now: i64) -> String {
     let seconds = now.div_euclid(1000);
@@ -11,7 +11,7 @@ pub fn now_text(now: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", rest / 3600, rest / 60 % 60, rest % 60)
 }
 
-/// Milliseconds since 1970 of an RFC 3339 time; `None` where it is none.
+/// Parses an RFC 3339 timestamp into milliseconds since the Unix epoch. Returns `None` if it is invalid.
 #[must_use]
 pub fn parse_time(text: &str) -> Option<i64> {
     let bytes = text.as_bytes();
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_what_it_reads() {
+    fn timestamps_round_trip() {
         for text in
             ["1970-01-01T00:00:00Z", "2024-02-29T23:59:59Z", "2026-12-31T12:00:00Z", "1969-12-31T00:00:01Z"]
         {

@@ -1,59 +1,60 @@
-//! What a plugin answers about pods and nodes.
+//! The results that a plugin returns for pods and nodes.
 
 use super::pack;
 
-/// Why a node, or all of them, are rejected.
+/// The reason for rejecting one node, or all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Reason {
-    /// What the user reads after the number of nodes.
+    /// The text that the user sees after the node count.
     pub text: String,
-    /// Whether evicting pods cannot help.
+    /// Whether preemption cannot make the pod fit.
     pub unresolvable: bool,
 }
 
 impl Reason {
-    /// Evicting pods could help.
+    /// Creates a reason that preemption might resolve.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), unresolvable: false }
     }
 
-    /// Evicting pods cannot help.
+    /// Creates a reason that preemption cannot resolve.
     pub fn unresolvable(text: impl Into<String>) -> Self {
         Self { text: text.into(), unresolvable: true }
     }
 }
 
-/// What `prepare` answers. The default asks the plugin about everything.
+/// The result of `prepare`. With the default value, the host calls every declared hook.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Prepared {
-    /// Every node passes.
+    /// Skips `filter`: every node passes.
     pub skip_filter: bool,
-    /// The score is 0 everywhere.
+    /// Skips scoring: every node scores 0.
     pub skip_score: bool,
-    /// Both hold until [`Synced::stale`](super::Synced::stale) names the class, which is prepared again then.
+    /// Both skips apply only until [`Synced::stale`](super::Synced::stale) names the class. The host then prepares the
+    /// class again.
     pub until_stale: bool,
-    /// The hooks from `reserve` to `post_bind` are not to be called for pods of this class.
+    /// Skips the hooks from `reserve` to `post_bind` for pods of this class.
     pub skip_placing: bool,
-    /// The answer depends on watched objects: `prepare` is called again after they changed.
+    /// The result depends on watched objects, so the host calls `prepare` again when they change.
     pub reads_objects: bool,
-    /// No node fits, whatever its state.
+    /// Rejects every node, regardless of its state.
     pub rejected: Option<Reason>,
 }
 
 impl Prepared {
-    /// The plugin has nothing to say about these pods.
+    /// Skips the plugin for these pods.
     #[must_use]
     pub fn skip() -> Self {
         Self { skip_filter: true, skip_score: true, skip_placing: true, ..Self::default() }
     }
 
-    /// No node fits, whatever its state.
+    /// Rejects every node, regardless of its state.
     #[must_use]
     pub fn reject(reason: Reason) -> Self {
         Self { rejected: Some(reason), ..Self::default() }
     }
 
-    /// Bits as on the wire.
+    /// Encodes the flags as the WIT defines them.
     #[must_use]
     pub fn flags(&self) -> u32 {
         let rejected = self.rejected.as_ref();
@@ -72,12 +73,12 @@ impl Prepared {
     }
 }
 
-/// Collects the reasons of several rows.
+/// Collects the rejection reasons of several rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
-    /// Each reason once.
+    /// The distinct reasons.
     pub reasons: Vec<Reason>,
-    /// One more than rows.
+    /// The start of each row in `refs`, followed by the end of the last row.
     pub offsets: Vec<u32>,
     /// Indexes into `reasons`.
     pub refs: Vec<u32>,
@@ -90,7 +91,7 @@ impl Default for Explanation {
 }
 
 impl Explanation {
-    /// Adds a reason to the row that is being explained.
+    /// Adds a reason to the current row.
     pub fn because(&mut self, reason: Reason) {
         let at = self.reasons.iter().position(|r| *r == reason).unwrap_or_else(|| {
             self.reasons.push(reason);
@@ -99,29 +100,29 @@ impl Explanation {
         self.refs.push(u32::try_from(at).unwrap_or(0));
     }
 
-    /// Ends the row.
+    /// Ends the current row.
     pub fn end_row(&mut self) {
         self.offsets.push(u32::try_from(self.refs.len()).unwrap_or(u32::MAX));
     }
 }
 
-/// The rows of a question: those named, or all slots where none is.
+/// The rows that a call covers: either a list of slots, or all slots.
 #[derive(Clone, Copy, Debug)]
 pub enum Asked<'a> {
-    /// Slots from 0 to this.
+    /// All slots from 0 up to this count.
     All(usize),
     /// These slots.
     Rows(&'a [u32]),
 }
 
 impl<'a> Asked<'a> {
-    /// As the host asks: an empty list means all.
+    /// Interprets the host's argument, in which an empty list means all slots.
     #[must_use]
     pub const fn new(rows: &'a [u32], slots: usize) -> Self {
         if rows.is_empty() { Self::All(slots) } else { Self::Rows(rows) }
     }
 
-    /// How many answers are due.
+    /// Returns the number of results that the host expects.
     #[must_use]
     pub const fn len(&self) -> usize {
         match self {
@@ -130,19 +131,19 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// Whether none is due.
+    /// Whether the host expects no results.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// One answer per row.
+    /// Computes one value per row.
     pub fn map<T>(&self, mut f: impl FnMut(usize) -> T) -> Vec<T> {
         match self {
             Self::All(slots) => {
                 let mut answers = Vec::with_capacity(*slots);
                 let mut at = 0;
-                // Eight per step: each step of a loop costs a look at the clock.
+                // Unrolled eight times, because every loop iteration includes a deadline check.
                 while at + 8 <= *slots {
                     answers.extend(std::array::from_fn::<T, 8, _>(|i| f(at + i)));
                     at += 8;
@@ -154,7 +155,7 @@ impl<'a> Asked<'a> {
         }
     }
 
-    /// One bit per row.
+    /// Computes one bit per row.
     pub fn mask(&self, mut f: impl FnMut(usize) -> bool) -> Vec<u64> {
         match self {
             Self::All(slots) => pack(*slots, f),

@@ -7,10 +7,10 @@ use super::{
 use crate::controller::Write;
 use serde_json::Value;
 
-/// The batch interface: the interfaces of `orlop:scheduler` in Rust's terms. One value per instance.
+/// The batch interface: the `orlop:scheduler` interfaces as a Rust trait. Each instance has one value.
 ///
-/// Order and meaning of the calls are those of `wit/scheduler/scheduler.wit`. A hook is called only
-/// where the manifest declares it: implement those, and leave the others at their defaults.
+/// `wit/scheduler/scheduler.wit` defines the order and meaning of the calls. The host calls a hook only
+/// if the manifest declares it. Implement those hooks, and keep the defaults for the others.
 ///
 /// ```
 /// use orlop_sdk::scheduler::{
@@ -19,7 +19,7 @@ use serde_json::Value;
 /// use orlop_sdk::serde_json::Value;
 /// use std::time::Duration;
 ///
-/// /// Pods fit where less than ten pods are; each waits until a second one comes to its node.
+/// /// A pod fits nodes with fewer than ten pods, and waits until a second pod is placed on its node.
 /// #[derive(Default)]
 /// struct Pairs {
 ///     mirror: Mirror,
@@ -52,7 +52,7 @@ use serde_json::Value;
 ///             Some(at) => (Verdict::Allow, vec![Decision::allow(self.waiting.swap_remove(at).pod)]),
 ///             None => {
 ///                 self.waiting.push(placement);
-///                 (Verdict::wait(Duration::from_secs(60), "waits for a second pod"), Vec::new())
+///                 (Verdict::wait(Duration::from_secs(60), "waiting for a second pod"), Vec::new())
 ///             }
 ///         }
 ///     }
@@ -64,59 +64,59 @@ use serde_json::Value;
 /// }
 /// ```
 pub trait BatchPlugin: 'static {
-    /// Reads the arguments: a JSON object.
+    /// Creates the plugin from its arguments, a JSON object.
     ///
     /// # Errors
-    /// A message for the user; the arguments are refused.
+    /// A message for the user. The host rejects the arguments.
     fn new(args: &[u8]) -> Result<Self, String>
     where
         Self: Sized;
 
-    /// Checks what can be checked without input.
+    /// Runs checks that need no input.
     ///
     /// # Errors
-    /// A message for the user; the plugin is not activated.
+    /// A message for the user. The host does not activate the plugin.
     fn self_test(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Brings the mirror up to date.
+    /// Applies changes of the node table to the plugin's mirror.
     fn sync(&mut self, delta: Delta) -> Synced;
 
-    /// Introduces a class.
+    /// Registers a pod class, given one of its pods.
     ///
     /// # Errors
-    /// A message for the user; pods of the class stay Pending with it.
+    /// A message for the user. Pods of the class stay Pending with this message.
     fn prepare(&mut self, class: u32, pod: &Value) -> Result<Prepared, String>;
 
-    /// Forgets a class.
+    /// Drops the state of a class.
     fn release(&mut self, class: u32);
 
-    /// One bit per row asked for, or per slot where `rows` is empty.
+    /// Returns one bit per requested row, or per slot if `rows` is empty. A set bit means that the pod fits.
     fn filter(&mut self, class: u32, rows: &[u32]) -> Vec<u64> {
         let _ = (class, rows);
         Vec::new()
     }
 
-    /// 0 to 100 per row asked for, or per slot where `rows` is empty.
+    /// Returns a score from 0 to 100 per requested row, or per slot if `rows` is empty.
     fn score(&mut self, class: u32, rows: &[u32]) -> Vec<u8> {
         let _ = (class, rows);
         Vec::new()
     }
 
-    /// As `score`, before the normalisation that the manifest names.
+    /// Like `score`, but returns values before the normalization that the manifest specifies.
     fn score_raw(&mut self, class: u32, rows: &[u32]) -> Vec<i64> {
         let _ = (class, rows);
         Vec::new()
     }
 
-    /// The plugin's own normalisation, 0 to 100 per slot.
+    /// Applies the plugin's own normalization, returning 0 to 100 per slot.
     fn normalize(&mut self, class: u32, feasible: &[u64], raw: &[i64]) -> Vec<u8> {
         let _ = (class, feasible, raw);
         Vec::new()
     }
 
-    /// Why `filter` rejected these rows.
+    /// Explains why `filter` rejected these rows.
     fn explain(&mut self, class: u32, rows: &[u32]) -> Explanation {
         let _ = class;
         let mut explanation = Explanation::default();
@@ -124,93 +124,94 @@ pub trait BatchPlugin: 'static {
         explanation
     }
 
-    /// Hook `overlay`: as `filter` for the rows of `delta`, if each of them on its own had these values;
-    /// one bit per row. The mirror stays as it is: see [`Mirror::overlay`](super::Mirror::overlay).
+    /// The `overlay` hook: evaluates `filter` for each row of `delta` as if that row alone had the given values, and
+    /// returns one bit per row. The mirror must not change: see [`Mirror::overlay`](super::Mirror::overlay).
     fn overlay(&mut self, class: u32, delta: Delta) -> Vec<u64> {
         let _ = (class, delta);
         Vec::new()
     }
 
-    /// Takes in what changed of the watched objects; `full`: forget all others first (many come in several
-    /// calls, the first of them with `full`, and nothing is asked before the last). Answers the classes
-    /// for which any row may have a new answer; those that said
-    /// [`reads_objects`](Prepared::reads_objects) are prepared again anyhow.
+    /// Applies changes of watched objects. If `full` is set, discard all earlier objects first. A large set arrives in
+    /// several calls: only the first has `full` set, and the host calls no other hook until the last.
+    ///
+    /// Returns the classes whose result may have changed for any row. Classes that set
+    /// [`reads_objects`](Prepared::reads_objects) are prepared again regardless.
     fn objects(&mut self, full: bool, changes: Vec<ObjectChange>) -> Stale {
         let _ = (full, changes);
         Stale::Nothing
     }
 
-    /// Hook `pre-enqueue`: why the pod may not be tried, where it may not.
+    /// The `pre-enqueue` hook: returns a reason to keep the pod out of the active queue, or `None` to admit it.
     fn pre_enqueue(&mut self, pod: &Value) -> Option<String> {
         let _ = pod;
         None
     }
 
-    /// Hook `queue-sort`: the pod with the lower key is tried first.
+    /// The `queue-sort` hook: the pod with the lower key is scheduled first.
     fn sort_key(&mut self, pod: &Value) -> Vec<i64> {
         let _ = pod;
         Vec::new()
     }
 
-    /// Hook `reserve`: books the pod.
+    /// The `reserve` hook: reserves the plugin's resources for the pod.
     ///
     /// # Errors
-    /// Why the pod goes back to the queue, after [`BatchPlugin::unreserve`].
+    /// The reason for requeuing the pod. The host calls [`BatchPlugin::unreserve`] first.
     fn reserve(&mut self, placement: Placement) -> Result<(), String> {
         let _ = placement;
         Ok(())
     }
 
-    /// Takes `reserve` back, whether it was called for this pod or not; answers what is to become of
-    /// other pods that wait.
+    /// Undoes `reserve`. The host may call this even if it never called `reserve` for this pod. Returns decisions about
+    /// other waiting pods.
     fn unreserve(&mut self, placement: Placement) -> Vec<Decision> {
         let _ = placement;
         Vec::new()
     }
 
-    /// Hook `permit`: whether the pod may be bound now, and what is to become of other pods that wait.
+    /// The `permit` hook: returns whether the pod may be bound now, and decisions about other waiting pods.
     fn permit(&mut self, placement: Placement) -> (Verdict, Vec<Decision>) {
         let _ = placement;
         (Verdict::Allow, Vec::new())
     }
 
-    /// Hook `pre-bind`: what the host has to write before the binding. Asked again after a watched
-    /// object changed where the verdict is to wait.
+    /// The `pre-bind` hook: returns the writes that the host must apply before binding. If the verdict is to wait, the
+    /// host calls it again when a watched object changes.
     fn pre_bind(&mut self, placement: Placement) -> (Verdict, Vec<Write>) {
         let _ = placement;
         (Verdict::Allow, Vec::new())
     }
 
-    /// Hook `bind`: who binds the pod.
+    /// The `bind` hook: selects who binds the pod.
     fn bind(&mut self, placement: Placement) -> Binder {
         let _ = placement;
         Binder::Next
     }
 
-    /// Hook `post-bind`: the pod is bound. For books only.
+    /// The `post-bind` hook: reports that the pod is bound. For bookkeeping only.
     fn post_bind(&mut self, placement: Placement) {
         let _ = placement;
     }
 
-    /// Hook `post-filter`: whether the pod may evict others, and on how many of `nodes` nodes this is
-    /// tried at most. `terminating`: pods of lower priority are being deleted already on the node that
-    /// was nominated for it.
+    /// The `post-filter` hook: decides whether the pod may preempt others, and returns the maximum number of candidates
+    /// to try out of `nodes` nodes. `terminating` is set if lower-priority pods are already being deleted on the pod's
+    /// nominated node.
     ///
     /// # Errors
-    /// Why it may not.
+    /// The reason that the pod may not preempt.
     fn eligible(&mut self, pod: &Value, nodes: u32, terminating: bool) -> Result<u32, String> {
         let _ = (pod, nodes, terminating);
         Err("the plugin does not preempt".to_owned())
     }
 
-    /// Hook `post-filter`: positions of the pods that may be evicted, candidate after candidate, in the
-    /// order in which the host tries to spare them.
+    /// The `post-filter` hook: returns the positions of the pods that may be evicted, grouped by candidate node, in the
+    /// order in which the host should try to reprieve them.
     fn victims(&mut self, pod: &Value, pods: &CandidatePods) -> Vec<u32> {
         let _ = (pod, pods);
         Vec::new()
     }
 
-    /// Hook `post-filter`: position of the best candidate, given the victims that are left on each.
+    /// The `post-filter` hook: returns the position of the best candidate node, given the remaining victims on each.
     fn choose(&mut self, pod: &Value, victims: &CandidatePods) -> u32 {
         let _ = (pod, victims);
         0

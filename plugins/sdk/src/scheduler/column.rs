@@ -1,28 +1,28 @@
-//! Numbers of columns, as in `wit/scheduler/scheduler.wit`.
+//! Column numbers, as defined in `wit/scheduler/scheduler.wit`.
 
-/// Milli-CPU.
+/// Allocatable CPU, in millicores.
 pub const ALLOCATABLE_CPU: u32 = 1;
-/// Bytes.
+/// Allocatable memory, in bytes.
 pub const ALLOCATABLE_MEMORY: u32 = 2;
-/// Bytes.
+/// Allocatable ephemeral storage, in bytes.
 pub const ALLOCATABLE_EPHEMERAL: u32 = 3;
-/// Pods.
+/// The maximum number of pods.
 pub const ALLOCATABLE_PODS: u32 = 4;
-/// Milli-CPU.
+/// Requested CPU, in millicores.
 pub const REQUESTED_CPU: u32 = 5;
-/// Bytes.
+/// Requested memory, in bytes.
 pub const REQUESTED_MEMORY: u32 = 6;
-/// Bytes.
+/// Requested ephemeral storage, in bytes.
 pub const REQUESTED_EPHEMERAL: u32 = 7;
-/// Pods.
+/// The number of pods on the node.
 pub const REQUESTED_PODS: u32 = 8;
-/// Milli-CPU, containers without a request counted with 100.
+/// Requested CPU in millicores, counting 100 for each container without a request.
 pub const NONZERO_CPU: u32 = 9;
-/// Bytes, containers without a request counted with 200 MiB.
+/// Requested memory in bytes, counting 200 MiB for each container without a request.
 pub const NONZERO_MEMORY: u32 = 10;
 /// Entry of [`super::dictionary::NAMES`].
 pub const NAME: u32 = 32;
-/// 1 where unschedulable.
+/// 1 if the node is unschedulable.
 pub const UNSCHEDULABLE: u32 = 33;
 /// Entry of [`super::dictionary::TAINT_SETS`].
 pub const TAINTS: u32 = 34;
@@ -32,13 +32,14 @@ pub const ZONE: u32 = 35;
 pub const LABELS: u32 = 64;
 /// Entries of [`super::dictionary::IMAGES`].
 pub const IMAGES: u32 = 65;
-/// Bytes, in the order of [`IMAGES`].
+/// Image sizes in bytes, in the order of [`IMAGES`].
 pub const IMAGE_SIZES: u32 = 66;
-/// Packed: IP, protocol, port.
+/// Host ports in use, each packed as IP, protocol and port.
 pub const HOST_PORTS: u32 = 67;
 /// Entries of [`super::dictionary::PODS`], one for each placed pod.
 pub const PODS: u32 = 68;
 /// Entries of [`super::dictionary::FEATURES`].
 pub const FEATURES: u32 = 69;
-/// Allocatable units of extended resource 0; requested units follow, then the next resource.
+/// Allocatable units of extended resource 0. The next column holds its requested units, followed by the pair for the
+/// next resource.
 pub const EXTENDED: u32 = 256;

@@ -1,68 +1,68 @@
-//! What the host tells a plugin of the node table, and what the plugin answers.
+//! Updates of the node table from the host, and the plugin's response to them.
 
 /// New entries of a dictionary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DictionaryDelta {
-    /// Its number.
+    /// The dictionary's number.
     pub dictionary: u32,
-    /// Number of the first entry.
+    /// The index of the first new entry.
     pub first: u32,
     /// The entries.
     pub entries: Vec<String>,
 }
 
-/// Cells of a column of lists.
+/// The cells of a list column.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListCells {
-    /// One more than rows.
+    /// The start of each row in `values`, followed by the end of the last row.
     pub offsets: Vec<u32>,
-    /// The cells, one after the other.
+    /// All cells, concatenated.
     pub values: Vec<u64>,
 }
 
-/// What changed in the node table.
+/// A set of changes to the node table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
-    /// Start from nothing.
+    /// Whether to discard all previous state first.
     pub full: bool,
-    /// Number of slots from now on.
+    /// The new number of slots.
     pub slots: u32,
     /// Changed slots, ascending.
     pub rows: Vec<u32>,
-    /// Bit i: `rows[i]` holds a node.
+    /// Bit `i` is set if `rows[i]` holds a node.
     pub live: Vec<u64>,
     /// New dictionary entries.
     pub dictionaries: Vec<DictionaryDelta>,
-    /// Columns of s64 by number, one value per row.
+    /// The `s64` columns by column number, with one value per row.
     pub s64_columns: Vec<(u32, Vec<i64>)>,
-    /// Columns of u32 by number, one value per row.
+    /// The `u32` columns by column number, with one value per row.
     pub u32_columns: Vec<(u32, Vec<u32>)>,
-    /// Columns of lists by number.
+    /// The list columns by column number.
     pub list_columns: Vec<(u32, ListCells)>,
 }
 
 impl Delta {
-    /// Takes the new entries of one dictionary out, for plugins that decode them themselves: a mirror
-    /// that never sees them keeps no copy.
+    /// Removes and returns the new entries of one dictionary. Plugins that decode the entries themselves use this so
+    /// that the mirror does not keep a second copy.
     pub fn take_dictionary(&mut self, dictionary: u32) -> Vec<DictionaryDelta> {
         self.dictionaries.extract_if(.., |d| d.dictionary == dictionary).collect()
     }
 }
 
-/// Classes for which any row may have a new answer.
+/// The classes whose result may have changed for any row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Stale {
-    /// None.
+    /// No class.
     #[default]
     Nothing,
-    /// These.
+    /// The listed classes.
     Classes(Vec<u32>),
-    /// All.
+    /// All classes.
     Everything,
 }
 
 impl Stale {
-    /// As on the wire, where the single entry 0 stands for all.
+    /// Encodes the value as the WIT defines it: the single entry 0 means all classes.
     #[must_use]
     pub fn into_wire(self) -> Vec<u32> {
         match self {
@@ -79,17 +79,17 @@ impl From<Vec<u32>> for Stale {
     }
 }
 
-/// What `sync` answers.
+/// The result of `sync`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Synced {
     /// [`Mirror::checksum`](super::Mirror::checksum), or 0.
     pub checksum: u64,
-    /// Classes whose answers may have changed for other rows than those of the delta.
+    /// The classes whose results may have changed for rows outside the delta.
     pub stale: Stale,
 }
 
 impl Synced {
-    /// Only the rows of the delta may have new answers.
+    /// Reports that only the rows in the delta may have new results.
     #[must_use]
     pub const fn rows(checksum: u64) -> Self {
         Self { checksum, stale: Stale::Nothing }

@@ -1,12 +1,12 @@
-//! Numbers of dictionaries, as in `wit/scheduler/scheduler.wit`.
+//! Dictionary numbers, as defined in `wit/scheduler/scheduler.wit`.
 
 /// Node names.
 pub const NAMES: u32 = 1;
-/// `key=value`
+/// Labels, as `key=value`.
 pub const LABELS: u32 = 2;
 /// JSON arrays of taints.
 pub const TAINT_SETS: u32 = 3;
-/// `region/zone`
+/// Zones, as `region/zone`.
 pub const ZONES: u32 = 4;
 /// Image names.
 pub const IMAGES: u32 = 5;

@@ -1,4 +1,4 @@
-//! Between the generated exports and [`BatchPlugin`].
+//! Adapts [`BatchPlugin`] to the generated exports.
 
 use super::bindings::exports::orlop::scheduler::{
     objects, overlay, placing, plugin as wit, preemption, queue,
@@ -152,7 +152,7 @@ impl<P: BatchPlugin> preemption::Guest for Glue<P> {
     }
 }
 
-#[expect(clippy::panic, reason = "the host broke the order of calls; a trap is the answer")]
+#[expect(clippy::panic, reason = "traps if the host calls out of order")]
 fn with<R>(f: impl FnOnce(&mut dyn BatchPlugin) -> R) -> R {
     PLUGIN.with_borrow_mut(|plugin| match plugin {
         Some(plugin) => f(plugin.as_mut()),
@@ -176,7 +176,7 @@ fn convert(delta: wit::Delta) -> Delta {
     }
 }
 
-#[expect(clippy::panic, reason = "the host sends JSON; a trap is the answer to anything else")]
+#[expect(clippy::panic, reason = "traps if the host sends invalid JSON")]
 fn json(bytes: &[u8]) -> Value {
     match serde_json::from_slice(bytes) {
         Ok(value) => value,

@@ -1,15 +1,15 @@
-//! Arithmetic over whole columns that compilers turn into vector instructions, on WebAssembly and natively.
+//! Column arithmetic that compilers can vectorize, both on WebAssembly and natively.
 //!
-//! `f64::floor`, `f64::min` and `as` are each a branch or a call for one number; what is here is plain arithmetic
-//! and choices, done for several numbers at a time. A last piece that is not full is worked on like a full one.
+//! `f64::floor`, `f64::min` and `as` each cost a branch or a call per number. The functions here use only arithmetic
+//! and selects, so several numbers are processed at once. A partial final chunk is processed like a full one.
 
 /// Slots per step of [`scores`].
 const STEP: usize = 16;
 
-/// From here on neighbouring floating numbers are whole numbers.
+/// From this value on, adjacent floating-point numbers are integers.
 const WHOLE: f64 = (1_u64 << 52) as f64;
 
-/// Rounds down; exact for 0 to 2^51. For other numbers the result means nothing.
+/// Rounds down. The result is exact from 0 to 2^51, and unspecified for other values.
 ///
 /// ```
 /// # use orlop_sdk::scheduler::lanes::floor;
@@ -18,33 +18,33 @@ const WHOLE: f64 = (1_u64 << 52) as f64;
 #[inline]
 #[must_use]
 pub fn floor(x: f64) -> u64 {
-    // The sum is rounded to the nearest whole number, which stands in its low bits.
+    // The sum is rounded to the nearest integer, which ends up in its low bits.
     let nearest = x + WHOLE;
     let above = nearest - WHOLE > x;
     (nearest.to_bits() & ((1 << 52) - 1)).wrapping_sub(u64::from(above))
 }
 
-/// `x`, at least 0. Not [`f64::max`], which is a call of a function on WebAssembly.
+/// Clamps `x` to at least 0. Avoids [`f64::max`], which is a function call on WebAssembly.
 #[inline]
 #[must_use]
 pub fn not_negative(x: f64) -> f64 {
     if x > 0.0 { x } else { 0.0 }
 }
 
-/// `x`, at most 1.
+/// Clamps `x` to at most 1.
 #[inline]
 #[must_use]
 pub fn at_most_one(x: f64) -> f64 {
     if x > 1.0 { 1.0 } else { x }
 }
 
-/// One score per slot from the cells of several columns, which are equally long; of the number that `score` gives
-/// the low byte counts.
+/// Computes one score per slot from several columns of equal length. Only the low byte of the result of `score` is
+/// used.
 ///
 /// ```
 /// # use orlop_sdk::scheduler::lanes::{floor, scores};
-/// let (has, uses) = (vec![4.0; 21], vec![1.0; 21]);
-/// assert_eq!(scores([&has, &uses], |[has, uses]| floor(uses * 100.0 / has)), [25; 21]);
+/// let (capacity, used) = (vec![4.0; 21], vec![1.0; 21]);
+/// assert_eq!(scores([&capacity, &used], |[capacity, used]| floor(used * 100.0 / capacity)), [25; 21]);
 /// ```
 #[inline]
 pub fn scores<const N: usize>(columns: [&[f64]; N], score: impl Fn([f64; N]) -> u64) -> Vec<u8> {
@@ -74,7 +74,7 @@ pub fn scores<const N: usize>(columns: [&[f64]; N], score: impl Fn([f64; N]) -> 
     scores
 }
 
-/// The bits of the slots, 64 at most, where less than `wanted` of `allocatable` is not in `requested`.
+/// Returns a bit for each of up to 64 slots. The bit is set if `allocatable - requested` is less than `wanted`.
 ///
 /// ```
 /// # use orlop_sdk::scheduler::lanes::full;
@@ -91,7 +91,7 @@ pub fn full(wanted: i64, allocatable: &[i64], requested: &[i64]) -> u64 {
         }
         bits
     };
-    // Wraps as the subtraction of vectors does; quantities lie far from there.
+    // Wraps like the vector instruction does. Real quantities are far too small to overflow.
     let lacks = |allocatable: i64, requested: i64| allocatable.wrapping_sub(requested) < wanted;
     let (pieces, rest) = allocatable.as_chunks::<STEP>();
     let (taken, taken_rest) = requested.as_chunks::<STEP>();
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rounds_down_at_and_beside_whole_numbers() {
+    fn floor_is_exact_at_and_near_integers() {
         for whole in 0..=200_u32 {
             let x = f64::from(whole);
             assert_eq!(floor(x), u64::from(whole));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn every_length_is_scored_to_its_end() {
+    fn scores_cover_columns_of_every_length() {
         for slots in 0..70_u32 {
             let column: Vec<f64> = (0..slots).map(f64::from).collect();
             let expected: Vec<u8> = (0..slots).map(|slot| u8::try_from(slot).unwrap()).collect();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn full_slots_are_those_with_too_little() {
+    fn full_marks_slots_without_enough_capacity() {
         for slots in 0..=64_usize {
             let allocatable: Vec<i64> = (0..slots).map(|slot| i64::try_from(slot % 7).unwrap()).collect();
             let requested: Vec<i64> = (0..slots).map(|slot| i64::try_from(slot % 3).unwrap()).collect();

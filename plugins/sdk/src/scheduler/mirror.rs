@@ -3,6 +3,7 @@
 mod overlay;
 
 use super::{Delta, column};
+use orlop_apimachinery::toleration;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -22,20 +23,11 @@ pub struct Taint {
 /// Source: `ToleratesTaint` of `k8s.io/component-helpers`.
 #[must_use]
 pub fn tolerates(tolerations: &Value, taint: &Taint) -> bool {
-    tolerations.as_array().into_iter().flatten().any(|toleration| {
-        let text = |key: &str| toleration.get(key).and_then(Value::as_str).unwrap_or("");
-        let same = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
-        same(text("effect"), &taint.effect)
-            && same(text("key"), &taint.key)
-            && match text("operator") {
-                "" | "Equal" => text("value") == taint.value,
-                "Exists" => true,
-                _ => false,
-            }
-    })
+    let Taint { key, value, effect } = taint;
+    toleration::any_tolerates(tolerations, &toleration::Taint { key, value, effect })
 }
 
-/// The mirror. Columns that were never sent read as 0 and empty.
+/// The plugin's copy of the node table. Columns that were never sent read as 0 or empty.
 #[derive(Debug, Default)]
 pub struct Mirror {
     slots: usize,
@@ -46,7 +38,7 @@ pub struct Mirror {
     lists: Vec<(u32, Vec<Box<[u64]>>)>,
     dictionaries: Vec<Dictionary>,
     taints: Vec<Vec<Taint>>,
-    /// Dictionary of placed pods, decoded; their text is not kept.
+    /// The decoded dictionary of placed pods. The JSON text is not kept.
     pods: Vec<Value>,
     checksum: u64,
 }
@@ -58,25 +50,25 @@ struct Dictionary {
     numbers: HashMap<String, u32>,
 }
 
-/// What a delta replaced, by position of the row.
+/// The values that a delta replaced, indexed by the row's position in the delta.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replaced {
     /// The slots that changed, ascending.
     pub rows: Vec<u32>,
-    /// Whether each of them held a node before.
+    /// Whether each of these slots held a node before.
     pub was_live: Vec<bool>,
     u32s: Vec<(u32, Vec<u32>)>,
     lists: Vec<(u32, Vec<Box<[u64]>>)>,
 }
 
 impl Replaced {
-    /// The cell of a column of u32 before; `None` where the delta did not have the column.
+    /// Returns the previous cell of a `u32` column, or `None` if the delta did not include the column.
     #[must_use]
     pub fn u32(&self, number: u32, position: usize) -> Option<u32> {
         self.u32s.iter().find(|(n, _)| *n == number)?.1.get(position).copied()
     }
 
-    /// The cell of a column of lists before; `None` where the delta did not have the column.
+    /// Returns the previous cell of a list column, or `None` if the delta did not include the column.
     #[must_use]
     pub fn list(&self, number: u32, position: usize) -> Option<&[u64]> {
         self.lists.iter().find(|(n, _)| *n == number)?.1.get(position).map(|cell| &**cell)
@@ -84,13 +76,13 @@ impl Replaced {
 }
 
 impl Mirror {
-    /// Takes in a delta; returns the slots that changed.
+    /// Applies a delta and returns the slots that changed.
     pub fn apply(&mut self, delta: Delta) -> Vec<u32> {
         self.exchange(delta).rows
     }
 
-    /// Takes in a delta; returns what was there before, for plugins that keep sums. After a full
-    /// delta nothing was.
+    /// Applies a delta and returns the previous values, for plugins that maintain totals. After a full delta, the
+    /// previous values are all empty.
     pub fn exchange(&mut self, delta: Delta) -> Replaced {
         if delta.full {
             *self = Self::default();
@@ -201,7 +193,7 @@ impl Mirror {
         self.nodes
     }
 
-    /// The slots that hold a node.
+    /// A bit set of the slots that hold a node.
     #[must_use]
     pub fn live(&self) -> &[u64] {
         &self.live
@@ -213,19 +205,19 @@ impl Mirror {
         test_bit(&self.live, slot)
     }
 
-    /// A column of s64; empty where it was never sent.
+    /// Returns an `s64` column, which is empty if it was never sent.
     #[must_use]
     pub fn s64(&self, number: u32) -> &[i64] {
         self.s64s.iter().find(|(n, _)| *n == number).map_or(&[], |(_, c)| c)
     }
 
-    /// A column of u32; empty where it was never sent.
+    /// Returns a `u32` column, which is empty if it was never sent.
     #[must_use]
     pub fn u32(&self, number: u32) -> &[u32] {
         self.u32s.iter().find(|(n, _)| *n == number).map_or(&[], |(_, c)| c)
     }
 
-    /// A cell of a column of lists.
+    /// Returns one cell of a list column.
     #[must_use]
     pub fn list(&self, number: u32, slot: usize) -> &[u64] {
         let column = self.lists.iter().find(|(n, _)| *n == number);
@@ -238,32 +230,32 @@ impl Mirror {
         self.dictionaries.iter().find(|d| d.number == dictionary).map_or(&[], |d| &d.entries)
     }
 
-    /// An entry of a dictionary; empty where there is none.
+    /// Returns a dictionary entry, or an empty string if it does not exist.
     #[must_use]
     pub fn entry(&self, dictionary: u32, number: u32) -> &str {
         self.entries(dictionary).get(number as usize).map_or("", String::as_str)
     }
 
-    /// The number of an image's or extended resource's name.
+    /// Looks up the index of an image or extended resource by name.
     #[must_use]
     pub fn number(&self, dictionary: u32, entry: &str) -> Option<u32> {
         self.dictionaries.iter().find(|d| d.number == dictionary)?.numbers.get(entry).copied()
     }
 
-    /// Every taint set, by its number.
+    /// Returns all taint sets, indexed by their dictionary number.
     #[must_use]
     pub fn taint_sets(&self) -> &[Vec<Taint>] {
         &self.taints
     }
 
-    /// Every entry of the dictionary of placed pods, decoded. Empty where the plugin took the entries
-    /// out of the deltas (see [`Delta::take_dictionary`]).
+    /// Returns the decoded dictionary of placed pods. It is empty if the plugin removed the entries from the deltas
+    /// (see [`Delta::take_dictionary`]).
     #[must_use]
     pub fn pod_entries(&self) -> &[Value] {
         &self.pods
     }
 
-    /// The pods that are placed in a slot, each cut down to `placedPodFields`; column `node.pods`.
+    /// Returns the pods placed in a slot, reduced to `placedPodFields`. Requires the `node.pods` column.
     pub fn pods(&self, slot: usize) -> impl Iterator<Item = &Value> {
         self.list(column::PODS, slot).iter().filter_map(|n| self.pods.get(usize::try_from(*n).ok()?))
     }
@@ -275,7 +267,7 @@ impl Mirror {
     }
 }
 
-/// Dictionaries that plugins look names up in; for the others an index would be waste.
+/// Whether plugins look up entries of this dictionary by name. The others need no index.
 const fn looked_up(number: u32) -> bool {
     matches!(number, super::dictionary::IMAGES | super::dictionary::EXTENDED | super::dictionary::HOST_IPS)
 }
@@ -294,8 +286,10 @@ fn column_mut<T: Clone + Default>(
 
 fn parse_taints(json: &str) -> Vec<Taint> {
     let Ok(Value::Array(taints)) = serde_json::from_str(json) else { return Vec::new() };
-    let text = |t: &Value, key: &str| t.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
-    let taint = |t: &Value| Taint { key: text(t, "key"), value: text(t, "value"), effect: text(t, "effect") };
+    let taint = |value| {
+        let toleration::Taint { key, value, effect } = toleration::Taint::from_value(value);
+        Taint { key: key.to_owned(), value: value.to_owned(), effect: effect.to_owned() }
+    };
     taints.iter().map(taint).collect()
 }
 
@@ -328,7 +322,7 @@ pub fn set_bit(set: &mut [u64], at: usize, value: bool) {
     }
 }
 
-/// Packs `len` answers into words.
+/// Packs `len` booleans into a bit set.
 pub fn pack(len: usize, mut f: impl FnMut(usize) -> bool) -> Vec<u64> {
     let mut words = Vec::with_capacity(len.div_ceil(64));
     let mut at = 0;
@@ -336,7 +330,7 @@ pub fn pack(len: usize, mut f: impl FnMut(usize) -> bool) -> Vec<u64> {
         let end = (at + 64).min(len);
         let mut word = 0_u64;
         let mut bit = 0;
-        // Eight per step: each step of a loop costs a look at the clock.
+        // Unrolled eight times, because every loop iteration includes a deadline check.
         while at + 8 <= end {
             let mut byte = 0_u64;
             for i in 0..8 {
@@ -354,7 +348,7 @@ pub fn pack(len: usize, mut f: impl FnMut(usize) -> bool) -> Vec<u64> {
     words
 }
 
-/// Clears the bits of those slots whose cell is not good; slots beyond the cells are left alone.
+/// Clears the bit of each slot whose cell fails `good`. Slots beyond the end of `cells` are unchanged.
 ///
 /// ```
 /// # use orlop_sdk::scheduler::narrow;
@@ -366,7 +360,7 @@ pub fn narrow<T>(set: &mut [u64], cells: &[T], good: impl Fn(&T) -> bool) {
     for (word, cells) in set.iter_mut().zip(cells.chunks(64)) {
         let (pieces, rest) = cells.as_chunks::<8>();
         let mut bad = 0;
-        // Eight per step: each step of a loop costs a look at the clock.
+        // Unrolled eight times, because every loop iteration includes a deadline check.
         for (at, piece) in pieces.iter().enumerate() {
             let mut byte = 0;
             for (i, cell) in piece.iter().enumerate() {
@@ -397,7 +391,7 @@ mod tests {
     use super::{narrow, pack};
 
     #[test]
-    fn cells_of_every_number_are_looked_at_to_the_last() {
+    fn narrow_checks_every_cell_for_any_length() {
         for len in 0..=130 {
             let cells: Vec<usize> = (0..len).map(|i| i * 7 % 5).collect();
             let mut set = vec![u64::MAX; 3];

@@ -1,139 +1,90 @@
-//! Node selector terms: requirements that are ANDed, terms that are ORed.
+//! Node selector terms. The requirements of a term are ANDed, and terms are ORed.
 //!
-//! Source: `k8s.io/component-helpers/scheduling/corev1/nodeaffinity`. What cannot be parsed (an
-//! unknown operator, `Gt` without one integer) matches no node.
+//! Evaluates the requirements of `orlop_apimachinery::selector` over a [`Mirror`].
+//!
+//! Source: `k8s.io/component-helpers/scheduling/corev1/nodeaffinity`. An invalid term (an unknown operator, or `Gt`
+//! without exactly one integer) matches no node.
 
 mod postings;
 
 pub use postings::Postings;
 
 use super::{Mirror, Node, column, dictionary, pack};
+use orlop_apimachinery::selector::{NodeRequirement, NodeSelectorTerm, Operator};
 use serde_json::Value;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Operator {
-    In,
-    NotIn,
-    Exists,
-    DoesNotExist,
-    Gt,
-    Lt,
-}
-
-/// One requirement on a label or, in `matchFields`, on `metadata.name`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Requirement {
-    key: String,
-    operator: Operator,
-    values: Vec<String>,
-}
-
-impl Requirement {
-    fn read(value: &Value) -> Option<Self> {
-        let operator = match value.get("operator").and_then(Value::as_str)? {
-            "In" => Operator::In,
-            "NotIn" => Operator::NotIn,
-            "Exists" => Operator::Exists,
-            "DoesNotExist" => Operator::DoesNotExist,
-            "Gt" => Operator::Gt,
-            "Lt" => Operator::Lt,
-            _ => return None,
-        };
-        let values = value.get("values").and_then(Value::as_array).into_iter().flatten();
-        let values: Vec<String> = values.filter_map(|v| v.as_str().map(str::to_owned)).collect();
-        let valid = match operator {
-            Operator::In | Operator::NotIn => !values.is_empty(),
+/// Whether the requirement has a key, and as many values as its operator takes.
+fn is_valid(requirement: &NodeRequirement) -> bool {
+    let values = &requirement.values[..];
+    !requirement.key.is_empty()
+        && match requirement.operator {
+            Operator::In | Operator::NotIn | Operator::Equals | Operator::NotEquals => !values.is_empty(),
             Operator::Exists | Operator::DoesNotExist => values.is_empty(),
-            Operator::Gt | Operator::Lt => matches!(&values[..], [v] if v.parse::<i64>().is_ok()),
-        };
-        let key = value.get("key").and_then(Value::as_str)?.to_owned();
-        valid.then_some(Self { key, operator, values })
-    }
+            Operator::GreaterThan | Operator::LessThan => matches!(values, [v] if v.parse::<i64>().is_ok()),
+        }
+}
 
-    fn equals(key: &str, value: &str) -> Self {
-        Self { key: key.to_owned(), operator: Operator::In, values: vec![value.to_owned()] }
-    }
-
-    /// Whether a node that has the key with this value is picked by the positive form of the
-    /// operator: `In` for `NotIn`, `Exists` for `DoesNotExist`.
-    fn picks(&self, value: &str) -> bool {
-        let number = |text: &str| text.parse::<i64>().ok();
-        let pair = || number(value).zip(self.values.first().and_then(|v| number(v)));
-        match self.operator {
-            Operator::In | Operator::NotIn => self.values.iter().any(|v| v == value),
-            Operator::Exists | Operator::DoesNotExist => true,
-            Operator::Gt => pair().is_some_and(|(l, r)| l > r),
-            Operator::Lt => pair().is_some_and(|(l, r)| l < r),
+/// Clears the bits of slots that do not satisfy a label requirement.
+///
+/// Visits only the nodes whose result differs from that of a node without the label.
+fn narrow_by_label(requirement: &NodeRequirement, mirror: &Mirror, postings: &Postings, mask: &mut [u64]) {
+    let matches_absent = requirement.matches(None);
+    let mut exceptions = vec![0_u64; mask.len()];
+    for (label, value) in postings.with_key(&requirement.key, mirror.entries(dictionary::LABELS)) {
+        if requirement.matches(Some(value)) != matches_absent {
+            postings.collect(label, &mut exceptions);
         }
     }
-
-    const fn is_negated(&self) -> bool {
-        matches!(self.operator, Operator::NotIn | Operator::DoesNotExist)
+    for (word, exceptions) in mask.iter_mut().zip(&exceptions) {
+        *word &= if matches_absent { !exceptions } else { *exceptions };
     }
+}
 
-    /// Clears the bits of slots that do not satisfy it.
-    fn narrow(&self, mirror: &Mirror, postings: &Postings, mask: &mut [u64]) {
-        let mut picked = vec![0_u64; mask.len()];
-        for (label, value) in postings.with_key(&self.key, mirror.entries(dictionary::LABELS)) {
-            if self.picks(value) {
-                postings.collect(label, &mut picked);
-            }
-        }
-        for (word, picked) in mask.iter_mut().zip(&picked) {
-            *word &= if self.is_negated() { !picked } else { *picked };
-        }
-    }
-
-    fn holds(&self, mirror: &Mirror, slot: usize) -> bool {
-        let value = Node::new(mirror, slot).label(&self.key);
-        value.is_some_and(|v| self.picks(v)) != self.is_negated()
-    }
-
-    fn holds_for_name(&self, mirror: &Mirror, slot: usize) -> bool {
-        let name = mirror.u32(column::NAME).get(slot).copied().unwrap_or(u32::MAX);
-        self.picks(mirror.entry(dictionary::NAMES, name)) != self.is_negated()
-    }
+fn matches_name(field: &NodeRequirement, mirror: &Mirror, slot: usize) -> bool {
+    let name = mirror.u32(column::NAME).get(slot).copied().unwrap_or(u32::MAX);
+    field.matches(Some(mirror.entry(dictionary::NAMES, name)))
 }
 
 /// One `NodeSelectorTerm`. Needs the columns `node.labels` and `node.name`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Term {
-    expressions: Vec<Requirement>,
-    fields: Vec<Requirement>,
+    expressions: Vec<NodeRequirement>,
+    fields: Vec<NodeRequirement>,
 }
 
 impl Term {
-    /// Reads a `NodeSelectorTerm`. `None` where it is empty or cannot be parsed: it matches nothing.
+    /// Parses a `NodeSelectorTerm`. Returns `None` if it is empty or invalid; such a term matches nothing.
     #[must_use]
     pub fn read(value: &Value) -> Option<Self> {
-        let list = |key: &str| {
-            let items = value.get(key).and_then(Value::as_array).into_iter().flatten();
-            items.map(Requirement::read).collect::<Option<Vec<_>>>()
-        };
-        let term = Self { expressions: list("matchExpressions")?, fields: list("matchFields")? };
-        let fields_ok = term.fields.iter().all(|f| {
-            f.key == "metadata.name"
+        let NodeSelectorTerm { expressions, fields } = NodeSelectorTerm::from_value(value).ok()?;
+        let fields_ok = fields.iter().all(|f| {
+            &*f.key == "metadata.name"
                 && f.values.len() == 1
                 && matches!(f.operator, Operator::In | Operator::NotIn)
         });
-        (fields_ok && !(term.expressions.is_empty() && term.fields.is_empty())).then_some(term)
+        let is_empty = expressions.is_empty() && fields.is_empty();
+        (fields_ok && !is_empty && expressions.iter().all(is_valid)).then_some(Self { expressions, fields })
     }
 
-    /// A term of a pod's `nodeSelector`; `None` without one.
+    /// Converts a pod's `nodeSelector` to a term. Returns `None` if the pod has none.
     #[must_use]
     pub fn of_selector(selector: Option<&Value>) -> Option<Self> {
         let map = selector?.as_object().filter(|m| !m.is_empty())?;
-        let expressions = map.iter().map(|(k, v)| Requirement::equals(k, v.as_str().unwrap_or(""))).collect();
-        Some(Self { expressions, fields: Vec::new() })
+        let expressions = map.iter().map(|(key, value)| NodeRequirement {
+            key: key.as_str().into(),
+            operator: Operator::In,
+            values: vec![value.as_str().unwrap_or("").into()],
+        });
+        Some(Self { expressions: expressions.collect(), fields: Vec::new() })
     }
 
     /// Clears the bits of slots that the term does not match.
     pub fn narrow(&self, mirror: &Mirror, postings: &Postings, mask: &mut [u64]) {
         for requirement in &self.expressions {
-            requirement.narrow(mirror, postings, mask);
+            narrow_by_label(requirement, mirror, postings, mask);
         }
         for field in &self.fields {
-            let named = pack(mirror.slots(), |slot| field.holds_for_name(mirror, slot));
+            let named = pack(mirror.slots(), |slot| matches_name(field, mirror, slot));
             mask.iter_mut().zip(named).for_each(|(word, named)| *word &= named);
         }
     }
@@ -141,16 +92,16 @@ impl Term {
     /// Whether the term matches one slot.
     #[must_use]
     pub fn matches(&self, mirror: &Mirror, slot: usize) -> bool {
-        self.expressions.iter().all(|r| r.holds(mirror, slot))
-            && self.fields.iter().all(|f| f.holds_for_name(mirror, slot))
+        self.expressions.iter().all(|r| r.matches(Node::new(mirror, slot).label(&r.key)))
+            && self.fields.iter().all(|f| matches_name(f, mirror, slot))
     }
 
-    /// The node name that the term asks for, where it asks for one.
+    /// Returns the node names that the term requires, if it restricts the name.
     #[must_use]
     pub fn names(&self) -> Option<Vec<&str>> {
         let mut named: Option<Vec<&str>> = None;
         for field in self.fields.iter().filter(|f| f.operator == Operator::In) {
-            let values = field.values.iter().map(String::as_str);
+            let values = field.values.iter().map(|value| &**value);
             named = Some(match named {
                 None => values.collect(),
                 Some(before) => values.filter(|v| before.contains(v)).collect(),
@@ -160,12 +111,12 @@ impl Term {
     }
 }
 
-/// What a pod requires of nodes: its `nodeSelector` and the required terms of its node affinity.
+/// A pod's node requirements: its `nodeSelector` and the required terms of its node affinity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequiredNodeAffinity {
-    /// Of `spec.nodeSelector`; `None` without one.
+    /// The term for `spec.nodeSelector`, if the pod has one.
     pub selector: Option<Term>,
-    /// Terms that are ORed, where there are any; no terms match nothing.
+    /// The required terms, which are ORed. `None` matches every node, and an empty list matches none.
     pub terms: Option<Vec<Term>>,
 }
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// An object that appeared, changed or went.
+/// An object that was added, updated or deleted.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ObjectChange {
     /// Position in the manifest's `watches`.
@@ -12,11 +12,11 @@ pub struct ObjectChange {
     pub namespace: String,
     /// `metadata.name`
     pub name: String,
-    /// The object, cut down to the declared fields; `None` where it went.
+    /// The object, reduced to the declared fields; `None` if it was deleted.
     pub object: Option<Value>,
 }
 
-/// Keeps the watched objects.
+/// A cache of the watched objects.
 ///
 /// ```
 /// use orlop_sdk::scheduler::{ObjectChange, Objects};
@@ -35,12 +35,12 @@ pub struct ObjectChange {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
-    /// By watch, namespace, name.
+    /// Indexed by watch, then namespace, then name.
     watches: Vec<BTreeMap<String, BTreeMap<String, Value>>>,
 }
 
 impl Objects {
-    /// Takes in what changed; `full`: `changes` are all there are.
+    /// Applies changes. If `full` is set, `changes` replaces all previous objects.
     pub fn apply(&mut self, full: bool, changes: Vec<ObjectChange>) {
         if full {
             self.watches.clear();
@@ -66,20 +66,20 @@ impl Objects {
         }
     }
 
-    /// One object; `namespace` is empty for cluster-scoped ones.
+    /// Returns one object. `namespace` is empty for cluster-scoped objects.
     #[must_use]
     pub fn get(&self, watch: u32, namespace: &str, name: &str) -> Option<&Value> {
         self.watches.get(watch as usize)?.get(namespace)?.get(name)
     }
 
-    /// All objects of a watch as namespace, name, object; in order of these.
+    /// Iterates over the objects of a watch as `(namespace, name, object)`, sorted by namespace and name.
     pub fn iter(&self, watch: u32) -> impl Iterator<Item = (&str, &str, &Value)> {
         self.watches.get(watch as usize).into_iter().flatten().flat_map(|(namespace, objects)| {
             objects.iter().map(move |(name, object)| (namespace.as_str(), name.as_str(), object))
         })
     }
 
-    /// The objects of a watch in one namespace, in order of their names.
+    /// Iterates over the objects of a watch in one namespace, sorted by name.
     pub fn in_namespace(&self, watch: u32, namespace: &str) -> impl Iterator<Item = (&str, &Value)> {
         let objects = self.watches.get(watch as usize).and_then(|w| w.get(namespace));
         objects.into_iter().flatten().map(|(name, object)| (name.as_str(), object))
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn follows_changes_and_starts_over() {
+    fn applies_changes_and_full_resyncs() {
         let mut objects = Objects::default();
         let all = vec![
             change("b", "x", Some(json!(1))),

@@ -1,4 +1,4 @@
-//! The simple interface: one pod, one node.
+//! The per-node API, which evaluates one pod against one node.
 
 use super::{
     Asked, BatchPlugin, Binder, Decision, Delta, Explanation, Mirror, ObjectChange, Objects, Placement,
@@ -8,22 +8,22 @@ use crate::controller::Write;
 use serde_json::Value;
 use std::collections::HashMap;
 
-/// What becomes of a class.
+/// How the plugin handles a pod class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Preparation<T> {
     /// Filter and score each node.
     Ask(T),
-    /// Only filter; the score is 0 everywhere.
+    /// Only filter. Every node scores 0.
     FilterOnly(T),
     /// Only score; every node passes.
     ScoreOnly(T),
-    /// The plugin has nothing to say about these pods.
+    /// Skip the plugin for these pods.
     Skip,
-    /// No node fits, whatever its state.
+    /// Reject every node, regardless of its state.
     Reject(Reason),
 }
 
-/// One node, as far as the manifest declares its columns.
+/// A view of one node. Only the columns that the manifest declares have data.
 #[derive(Clone, Copy, Debug)]
 pub struct Node<'a> {
     mirror: &'a Mirror,
@@ -74,136 +74,138 @@ impl<'a> Node<'a> {
         self.labels().find(|(k, _)| *k == key).map(|(_, v)| v)
     }
 
-    /// A cell of a column of s64, 0 where there is none.
+    /// Returns the node's cell in an `s64` column, or 0 if there is none.
     #[must_use]
     pub fn s64(&self, number: u32) -> i64 {
         self.mirror.s64(number).get(self.slot).copied().unwrap_or(0)
     }
 
-    /// A cell of a column of u32, 0 where there is none.
+    /// Returns the node's cell in a `u32` column, or 0 if there is none.
     #[must_use]
     pub fn u32(&self, number: u32) -> u32 {
         self.mirror.u32(number).get(self.slot).copied().unwrap_or(0)
     }
 
-    /// A cell of a column of lists.
+    /// Returns the node's cell in a list column.
     #[must_use]
     pub fn list(&self, number: u32) -> &'a [u64] {
         self.mirror.list(number, self.slot)
     }
 
-    /// The pods that are placed there, each cut down to `placedPodFields`; column `node.pods`.
+    /// The pods placed on the node, reduced to `placedPodFields`; column `node.pods`.
     pub fn pods(&self) -> impl Iterator<Item = &'a Value> + use<'a> {
         self.mirror.pods(self.slot)
     }
 
-    /// The mirror, for dictionaries.
+    /// Returns the mirror, for dictionary lookups.
     #[must_use]
     pub const fn mirror(&self) -> &'a Mirror {
         self.mirror
     }
 }
 
-/// A plugin that judges nodes one by one. It must not remember anything between calls that changes
-/// its answers: answers about nodes that did not change are not asked for again.
+/// A plugin that evaluates one node at a time.
+///
+/// Its results must not depend on state kept between calls, because the host caches the results for nodes that did not
+/// change.
 pub trait NodePlugin: 'static {
-    /// What it makes of a class.
+    /// The state that `prepare` computes for a pod class.
     type Prepared: 'static;
 
-    /// Reads the arguments: a JSON object.
+    /// Creates the plugin from its arguments, a JSON object.
     ///
     /// # Errors
-    /// A message for the user; the arguments are refused.
+    /// A message for the user. The host rejects the arguments.
     fn new(args: &[u8]) -> Result<Self, String>
     where
         Self: Sized;
 
-    /// Reads a pod, cut down to the declared fields.
+    /// Prepares a pod class from one of its pods, reduced to the declared fields.
     ///
     /// # Errors
-    /// A message for the user; such pods stay Pending with it.
+    /// A message for the user. Pods of the class stay Pending with this message.
     fn prepare(&self, pod: &Value) -> Result<Preparation<Self::Prepared>, String>;
 
-    /// Whether the pod fits the node.
+    /// Checks whether the pod fits the node.
     ///
     /// # Errors
-    /// The reason, where it does not.
+    /// The reason that it does not fit.
     fn filter(&self, prepared: &Self::Prepared, node: &Node<'_>) -> Result<(), Reason> {
         let _ = (prepared, node);
         Ok(())
     }
 
-    /// How well it fits: 0 to 100, or any number not below 0 where the manifest names a
-    /// normalisation. It is also called for nodes that a filter rejects; those scores are ignored, whatever they are.
+    /// Scores the node from 0 to 100, or with any non-negative number if the manifest specifies a normalization. This
+    /// is also called for nodes that a filter rejects; those scores are ignored, even if they are out of range.
     fn score(&self, prepared: &Self::Prepared, node: &Node<'_>) -> i64 {
         let _ = (prepared, node);
         0
     }
 
-    /// Takes from the watched objects what the plugin needs; called when they are first known and after
-    /// each change. All classes are prepared again afterwards.
+    /// Extracts what the plugin needs from the watched objects. Called after the initial list and after each change.
+    /// All classes are then prepared again.
     fn objects(&mut self, objects: &Objects) {
         let _ = objects;
     }
 
-    /// Hook `pre-enqueue`: why the pod may not be tried, where it may not.
+    /// The `pre-enqueue` hook: returns a reason to keep the pod out of the active queue, or `None` to admit it.
     fn pre_enqueue(&self, pod: &Value) -> Option<String> {
         let _ = pod;
         None
     }
 
-    /// Hook `queue-sort`: the pod with the lower key is tried first.
+    /// The `queue-sort` hook: the pod with the lower key is scheduled first.
     fn sort_key(&self, pod: &Value) -> Vec<i64> {
         let _ = pod;
         Vec::new()
     }
 
-    /// Hook `reserve`: books the pod.
+    /// The `reserve` hook: reserves the plugin's resources for the pod.
     ///
     /// # Errors
-    /// Why the pod goes back to the queue, after [`NodePlugin::unreserve`].
+    /// The reason for requeuing the pod. The host calls [`NodePlugin::unreserve`] first.
     fn reserve(&mut self, placement: Placement) -> Result<(), String> {
         let _ = placement;
         Ok(())
     }
 
-    /// Takes `reserve` back, whether it was called for this pod or not; answers what is to become of
-    /// other pods that wait.
+    /// Undoes `reserve`. The host may call this even if it never called `reserve` for this pod. Returns decisions about
+    /// other waiting pods.
     fn unreserve(&mut self, placement: Placement) -> Vec<Decision> {
         let _ = placement;
         Vec::new()
     }
 
-    /// Hook `permit`: whether the pod may be bound now, and what is to become of other pods that wait.
+    /// The `permit` hook: returns whether the pod may be bound now, and decisions about other waiting pods.
     fn permit(&mut self, placement: Placement) -> (Verdict, Vec<Decision>) {
         let _ = placement;
         (Verdict::Allow, Vec::new())
     }
 
-    /// Hook `pre-bind`: what the host has to write before the binding.
+    /// The `pre-bind` hook: returns the writes that the host must apply before binding.
     fn pre_bind(&mut self, placement: Placement) -> (Verdict, Vec<Write>) {
         let _ = placement;
         (Verdict::Allow, Vec::new())
     }
 
-    /// Hook `bind`: who binds the pod.
+    /// The `bind` hook: selects who binds the pod.
     fn bind(&mut self, placement: Placement) -> Binder {
         let _ = placement;
         Binder::Next
     }
 
-    /// Hook `post-bind`: the pod is bound. For books only.
+    /// The `post-bind` hook: reports that the pod is bound. For bookkeeping only.
     fn post_bind(&mut self, placement: Placement) {
         let _ = placement;
     }
 }
 
-/// Makes a [`BatchPlugin`] of a [`NodePlugin`].
+/// Adapts a [`NodePlugin`] to [`BatchPlugin`].
 pub struct PerNode<P: NodePlugin> {
     plugin: P,
     mirror: Mirror,
     classes: HashMap<u32, P::Prepared>,
-    /// Once the host told of some: the manifest has watches.
+    /// Set once the host sends objects, which it does only if the manifest has watches.
     objects: Option<Objects>,
 }
 
@@ -264,7 +266,7 @@ impl<P: NodePlugin> BatchPlugin for PerNode<P> {
     }
 
     fn score(&mut self, class: u32, rows: &[u32]) -> Vec<u8> {
-        // What is out of range must not look like a score: the host refuses 255.
+        // An out-of-range value must not look like a valid score. The host rejects 255.
         self.scores(class, rows, |score| u8::try_from(score).ok().filter(|s| *s <= 100).unwrap_or(u8::MAX))
     }
 

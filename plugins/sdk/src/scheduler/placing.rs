@@ -1,4 +1,4 @@
-//! From the choice of a node to the binding, and preemption.
+//! Types for the hooks from `reserve` to `post-bind`, and for preemption.
 
 use crate::controller::Write;
 use serde_json::Value;
@@ -8,7 +8,7 @@ use std::time::Duration;
 /// A pod and the node that was chosen for it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Placement {
-    /// Number of the pod: the same in all calls about it, never used again for another.
+    /// The pod's ID. It is the same in all calls about the pod, and is never reused.
     pub pod: u64,
     /// `metadata.namespace`
     pub namespace: String,
@@ -16,7 +16,7 @@ pub struct Placement {
     pub name: String,
     /// `metadata.uid`
     pub uid: String,
-    /// The pod, cut down to the declared `podFields`.
+    /// The pod, reduced to the declared `podFields`.
     pub fields: Value,
     /// Slot of the node.
     pub slot: u32,
@@ -24,84 +24,84 @@ pub struct Placement {
     pub node: String,
 }
 
-/// What is to become of a pod.
+/// The result of `permit` or `pre-bind` for a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// It may go on.
+    /// The pod may proceed.
     #[default]
     Allow,
-    /// It waits.
+    /// The pod waits.
     Wait {
-        /// So long at most, up to fifteen minutes; then it is rejected.
+        /// The maximum wait, up to 15 minutes. The pod is rejected when it expires.
         timeout: Duration,
-        /// Why.
+        /// The reason for waiting.
         message: String,
     },
-    /// It goes back to the queue.
+    /// The pod goes back to the queue.
     Reject {
-        /// Why.
+        /// The reason for the rejection.
         message: String,
     },
 }
 
 impl Verdict {
-    /// It goes back to the queue.
+    /// Sends the pod back to the queue.
     pub fn reject(message: impl Into<String>) -> Self {
         Self::Reject { message: message.into() }
     }
 
-    /// It waits.
+    /// Makes the pod wait for at most `timeout`.
     pub fn wait(timeout: Duration, message: impl Into<String>) -> Self {
         Self::Wait { timeout, message: message.into() }
     }
 }
 
-/// What is to become of another pod that waits in `permit`.
+/// A decision about another pod that is waiting in `permit`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Its number.
+    /// The pod's ID, as in [`Placement::pod`].
     pub pod: u64,
-    /// Why it is rejected; allowed where `None`.
+    /// The reason for rejecting the pod, or `None` to allow it.
     pub rejected: Option<String>,
 }
 
 impl Decision {
-    /// It may go on, as far as this plugin is concerned.
+    /// Allows the pod. Other plugins may still make it wait.
     #[must_use]
     pub const fn allow(pod: u64) -> Self {
         Self { pod, rejected: None }
     }
 
-    /// It goes back to the queue.
+    /// Sends the pod back to the queue.
     pub fn reject(pod: u64, message: impl Into<String>) -> Self {
         Self { pod, rejected: Some(message.into()) }
     }
 }
 
-/// Who binds.
+/// Selects how a pod is bound.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Binder {
-    /// The host, by the subresource `binding`.
+    /// The host binds the pod through the `binding` subresource.
     Host,
-    /// The next plugin.
+    /// The next bind plugin decides.
     #[default]
     Next,
-    /// These writes.
+    /// These writes bind the pod.
     Writes(Vec<Write>),
 }
 
-/// Pods on candidate nodes of a preemption, column by column.
+/// The pods on the candidate nodes of a preemption, stored by column.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CandidatePods {
-    /// Those of candidate i are `offsets[i]..offsets[i + 1]` of the other lists.
+    /// The pods of candidate `i` are at `offsets[i]..offsets[i + 1]` in the other lists.
     pub offsets: Vec<u32>,
     /// `spec.priority`
     pub priorities: Vec<i32>,
-    /// Since when they run, milliseconds since the epoch.
+    /// Start times, in milliseconds since the Unix epoch.
     pub started: Vec<i64>,
-    /// 1 where an eviction now would violate a PodDisruptionBudget.
+    /// 1 if evicting the pod now would violate a PodDisruptionBudget.
     pub violating: Vec<u8>,
-    /// 1 where the pod is being deleted already.
+    /// 1 if the pod is already being deleted.
     pub terminating: Vec<u8>,
 }
 

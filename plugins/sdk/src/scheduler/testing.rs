@@ -1,4 +1,4 @@
-//! For tests of plugins, natively.
+//! Fixtures for native tests of scheduler plugins.
 
 mod cluster;
 
@@ -9,14 +9,14 @@ use super::{
 };
 use serde_json::Value;
 
-/// Builds a full delta of nodes 0, 1, 2 …
+/// Builds a delta for nodes in consecutive slots, starting at 0.
 #[derive(Clone, Debug, Default)]
 pub struct Nodes {
     delta: Delta,
 }
 
 impl Nodes {
-    /// So many nodes without any column.
+    /// Starts a full delta with this many nodes and no columns.
     #[must_use]
     pub fn new(nodes: u32) -> Self {
         let mut live = vec![0; (nodes as usize).div_ceil(64)];
@@ -26,7 +26,7 @@ impl Nodes {
         }
     }
 
-    /// Rows of a table of `slots` slots, all live, for an overlay or a later delta.
+    /// Starts a partial delta or an overlay with these live rows, in a table of `slots` slots.
     #[must_use]
     pub fn rows(slots: u32, rows: &[u32]) -> Self {
         let mut live = vec![0; rows.len().div_ceil(64)];
@@ -34,21 +34,21 @@ impl Nodes {
         Self { delta: Delta { full: false, slots, rows: rows.to_vec(), live, ..Delta::default() } }
     }
 
-    /// A column of s64.
+    /// Adds an `s64` column.
     #[must_use]
     pub fn s64(mut self, column: u32, values: &[i64]) -> Self {
         self.delta.s64_columns.push((column, values.to_vec()));
         self
     }
 
-    /// A column of u32.
+    /// Adds a `u32` column.
     #[must_use]
     pub fn u32(mut self, column: u32, values: &[u32]) -> Self {
         self.delta.u32_columns.push((column, values.to_vec()));
         self
     }
 
-    /// A column of lists.
+    /// Adds a list column.
     #[must_use]
     pub fn lists(mut self, column: u32, cells: &[&[u64]]) -> Self {
         let mut list = ListCells { offsets: vec![0], values: Vec::new() };
@@ -60,7 +60,7 @@ impl Nodes {
         self
     }
 
-    /// A dictionary.
+    /// Adds a dictionary.
     #[must_use]
     pub fn dictionary(mut self, dictionary: u32, entries: &[&str]) -> Self {
         let entries = entries.iter().map(|e| (*e).to_owned()).collect();
@@ -68,26 +68,26 @@ impl Nodes {
         self
     }
 
-    /// The delta.
+    /// Returns the finished delta.
     #[must_use]
     pub fn delta(self) -> Delta {
         self.delta
     }
 }
 
-/// A plugin with one class, number 1.
+/// A test harness that runs a plugin with a single pod class, number 1.
 pub struct Bench<P> {
     /// The plugin.
     pub plugin: P,
-    /// What it made of the pod.
+    /// The result of `prepare` for the pod.
     pub prepared: Prepared,
 }
 
 impl<P: BatchPlugin> Bench<P> {
-    /// Starts the plugin with `args`, shows it the nodes and the pod.
+    /// Creates the plugin with `args`, syncs the nodes and prepares the pod.
     ///
     /// # Errors
-    /// What the plugin says.
+    /// The plugin's error message.
     pub fn new(args: &Value, nodes: Nodes, pod: &Value) -> Result<Self, String> {
         let mut plugin = P::new(args.to_string().as_bytes())?;
         plugin.sync(nodes.delta());
@@ -95,10 +95,10 @@ impl<P: BatchPlugin> Bench<P> {
         Ok(Self { plugin, prepared })
     }
 
-    /// Starts the plugin with `args`, shows it the cluster and the pod.
+    /// Creates the plugin with `args`, syncs the cluster and prepares the pod.
     ///
     /// # Errors
-    /// What the plugin says.
+    /// The plugin's error message.
     pub fn in_cluster(args: &Value, cluster: &mut Cluster, pod: &Value) -> Result<Self, String> {
         let mut plugin = P::new(args.to_string().as_bytes())?;
         plugin.sync(cluster.delta());
@@ -106,31 +106,32 @@ impl<P: BatchPlugin> Bench<P> {
         Ok(Self { plugin, prepared })
     }
 
-    /// Tells the plugin what changed in the cluster.
+    /// Sends the cluster's pending changes to the plugin.
     pub fn sync(&mut self, cluster: &mut Cluster) -> Synced {
         self.plugin.sync(cluster.delta())
     }
 
-    /// Which of the rows would fit with these pods on them.
+    /// Returns whether the pod would fit each row if the row held the given pods.
     pub fn would_fit(&mut self, cluster: &mut Cluster, rows: &[(u32, Vec<Value>)]) -> Vec<bool> {
         let mask = self.plugin.overlay(1, cluster.overlay(rows));
         (0..rows.len()).map(|i| test_bit(&mask, i)).collect()
     }
 
-    /// The scores of `nodes` nodes after the plugin's own normalisation, where those of `feasible` fit.
+    /// Returns the scores of `nodes` nodes after the plugin's own normalization. `feasible` marks the nodes that passed
+    /// filtering.
     pub fn normalized(&mut self, nodes: usize, feasible: &[bool]) -> Vec<u8> {
         let feasible = super::pack(nodes, |i| feasible.get(i).copied().unwrap_or(false));
         let raw = self.plugin.score_raw(1, &[]);
         self.plugin.normalize(1, &feasible, &raw)
     }
 
-    /// Which of `nodes` nodes fit.
+    /// Returns whether the pod fits each of `nodes` nodes.
     pub fn fits(&mut self, nodes: usize) -> Vec<bool> {
         let mask = self.plugin.filter(1, &[]);
         (0..nodes).map(|i| test_bit(&mask, i)).collect()
     }
 
-    /// The texts of the reasons of one node.
+    /// Returns the rejection reasons for one node.
     pub fn reasons(&mut self, slot: u32) -> Vec<String> {
         let Explanation { reasons, refs, .. } = self.plugin.explain(1, &[slot]);
         refs.iter().filter_map(|r| reasons.get(*r as usize)).map(|r| r.text.clone()).collect()

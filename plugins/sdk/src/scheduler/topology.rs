@@ -1,14 +1,14 @@
-//! Domains of nodes: the values of a topology key such as `topology.kubernetes.io/zone`.
+//! Topology domains: the values of a node label such as `topology.kubernetes.io/zone`.
 
 use super::{Mirror, column, dictionary};
 use std::collections::HashMap;
 
-/// Stands for a node without the label.
+/// The domain of a node that does not have the label.
 pub const NO_DOMAIN: u32 = u32::MAX;
 
-/// The domains of those keys that somebody asked for. Follows a [`Mirror`] with column `node.labels`:
-/// call [`Topology::clear`] before a full delta is applied and [`Topology::update`] afterwards, with
-/// the slots whose labels changed or that appeared or went.
+/// The domains of the tracked topology keys, derived from the `node.labels` column of a [`Mirror`].
+/// Call [`Topology::clear`] before applying a full delta. After any delta, call [`Topology::update`] with
+/// the slots that were added, removed or relabeled.
 ///
 /// Domains of a key are numbered from 0 and keep their numbers until `clear`.
 ///
@@ -36,11 +36,11 @@ pub struct Topology {
 #[derive(Debug, Default)]
 struct Key {
     name: String,
-    /// By number of the label: its domain.
+    /// The domain of each label, indexed by label number.
     of_label: Vec<u32>,
-    /// By slot.
+    /// The domain of each slot.
     of_slot: Vec<u32>,
-    /// By domain: how many nodes are in it.
+    /// The number of nodes in each domain.
     nodes: Vec<u32>,
     /// See [`Topology::moves`].
     moves: u64,
@@ -81,7 +81,7 @@ impl Key {
 }
 
 impl Topology {
-    /// Number of a key, which is followed from now on.
+    /// Starts tracking a topology key and returns its index.
     pub fn track(&mut self, mirror: &Mirror, name: &str) -> usize {
         if let Some(key) = self.by_name.get(name) {
             return *key;
@@ -95,7 +95,7 @@ impl Topology {
         self.keys.len() - 1
     }
 
-    /// Forgets all domains, but not the keys.
+    /// Drops all domains but keeps the tracked keys.
     pub fn clear(&mut self) {
         for key in &mut self.keys {
             let moves = key.moves + 1;
@@ -103,7 +103,7 @@ impl Topology {
         }
     }
 
-    /// Takes in new labels, and the labels of `slots` as the mirror has them now.
+    /// Indexes new labels, and rereads the labels of `slots` from the mirror.
     pub fn update(&mut self, mirror: &Mirror, slots: &[u32]) {
         for key in &mut self.keys {
             key.learn(mirror.entries(dictionary::LABELS));
@@ -112,39 +112,39 @@ impl Topology {
         }
     }
 
-    /// The domain of a node; `None` without the label, and for empty slots.
+    /// Returns the domain of a node, or `None` if the slot is empty or the node lacks the label.
     #[must_use]
     pub fn domain(&self, key: usize, slot: usize) -> Option<u32> {
         self.by_slot(key).get(slot).copied().filter(|domain| *domain != NO_DOMAIN)
     }
 
-    /// The domains of all slots; [`NO_DOMAIN`] where there is none.
+    /// Returns the domain of every slot, or [`NO_DOMAIN`] for slots that have none.
     #[must_use]
     pub fn by_slot(&self, key: usize) -> &[u32] {
         self.keys.get(key).map_or(&[], |k| &k.of_slot)
     }
 
-    /// Grows whenever a node of a key comes to another domain: as long as it stays the same, so does [`Topology::by_slot`],
-    /// but for new slots.
+    /// Returns a counter that increases whenever a node moves to another domain of the key. While it is unchanged, so
+    /// is [`Topology::by_slot`], except for new slots.
     #[must_use]
     pub fn moves(&self, key: usize) -> u64 {
         self.keys.get(key).map_or(0, |k| k.moves)
     }
 
-    /// One more than the highest domain of a key. Some may have lost all their nodes.
+    /// Returns the highest domain number of a key, plus one. Some domains may have no nodes left.
     #[must_use]
     pub fn domains(&self, key: usize) -> usize {
         self.keys.get(key).map_or(0, |k| k.nodes.len())
     }
 
-    /// How many nodes a domain has.
+    /// Returns the number of nodes in a domain.
     #[must_use]
     pub fn nodes(&self, key: usize, domain: u32) -> u32 {
         self.keys.get(key).and_then(|k| k.nodes.get(domain as usize)).copied().unwrap_or(0)
     }
 }
 
-/// Tells which entries two cells of `node.pods` do not share, and by how many pods each grew or shrank.
+/// Compares two cells of `node.pods`, and calls `each` with every entry whose pod count changed and the difference.
 ///
 /// ```
 /// # use orlop_sdk::scheduler::pod_changes;
@@ -177,7 +177,7 @@ mod tests {
     use crate::scheduler::testing::Cluster;
 
     #[test]
-    fn follows_nodes_that_come_change_and_go() {
+    fn tracks_added_changed_and_removed_nodes() {
         let mut cluster = Cluster::default();
         let a = cluster.node("a", &[("zone", "1"), ("zones", "9")]);
         let b = cluster.node("b", &[]);

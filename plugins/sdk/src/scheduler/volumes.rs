@@ -1,41 +1,42 @@
-//! Claims and volumes, as plugins that care for storage read them.
+//! Accessors for PersistentVolumeClaims and PersistentVolumes, for storage plugins.
 
+use orlop_apimachinery::json::key;
 use serde_json::Value;
 
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
-/// The pod that a claim is made for.
+/// The pod that a generic ephemeral volume's PVC is created for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owner {
     /// Name of the pod.
     pub name: String,
-    /// Uid of the pod.
+    /// UID of the pod.
     pub uid: String,
 }
 
-/// A PersistentVolumeClaim that a volume of a pod asks for: an item of `computed.requestedClaims`.
+/// A PersistentVolumeClaim that a pod's volume refers to: an item of `computed.requestedClaims`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestedClaim {
-    /// Namespace of pod and claim.
+    /// Namespace of the pod and the PVC.
     pub namespace: String,
-    /// Name of the claim.
+    /// Name of the PVC.
     pub name: String,
-    /// Where a generic ephemeral volume has a claim of its own: the pod that must own it.
+    /// For a generic ephemeral volume, the pod that must own the PVC.
     pub pod: Option<Owner>,
 }
 
 impl RequestedClaim {
-    /// What upstream says where the claim does not exist.
+    /// Returns upstream's message for a missing PVC.
     #[must_use]
     pub fn not_found(&self) -> String {
         not_found("persistentvolumeclaim", &self.name)
     }
 
-    /// Why the claim cannot be this one, where it must belong to the pod and does not. `controller`: the
-    /// uid of the claim's controller, see [`controller`].
+    /// Checks that the PVC of a generic ephemeral volume is owned by its pod. `controller` is the UID of the PVC's
+    /// controller; see [`controller`].
     ///
     /// # Errors
-    /// What upstream says.
+    /// Upstream's message for a PVC with another owner.
     pub fn check_owner(&self, controller: Option<&str>) -> Result<(), String> {
         let Some(pod) = &self.pod else { return Ok(()) };
         if controller == Some(pod.uid.as_str()) {
@@ -47,7 +48,7 @@ impl RequestedClaim {
     }
 }
 
-/// The uid of the owner that controls an object.
+/// Returns the UID of an object's controller.
 #[must_use]
 pub fn controller(object: &Value) -> Option<&str> {
     let owners = object.pointer("/metadata/ownerReferences")?.as_array()?;
@@ -55,10 +56,10 @@ pub fn controller(object: &Value) -> Option<&str> {
     owners.iter().find(controls)?.get("uid")?.as_str()
 }
 
-/// The claims of a pod or of a placed pod; declare `computed.requestedClaims`.
+/// Returns the PVCs of a pending or placed pod. The manifest must declare `computed.requestedClaims`.
 #[must_use]
 pub fn requested_claims(pod: &Value) -> Vec<RequestedClaim> {
-    let text = |of: &Value, key: &str| of.get(key).and_then(Value::as_str).unwrap_or("").to_owned();
+    let text = |of: &Value, field: &str| key::text(of, field).to_owned();
     let claims = pod.pointer("/computed/requestedClaims").and_then(Value::as_array).into_iter().flatten();
     let claim = |claim: &Value| RequestedClaim {
         namespace: text(claim, "namespace"),
@@ -68,9 +69,9 @@ pub fn requested_claims(pod: &Value) -> Vec<RequestedClaim> {
     claims.map(claim).collect()
 }
 
-/// The storage class of a PersistentVolumeClaim or PersistentVolume; empty where it has none.
+/// Returns the storage class of a PersistentVolumeClaim or PersistentVolume, or an empty string.
 ///
-/// The annotation of old wins, as upstream.
+/// As upstream, the legacy annotation takes precedence over the field.
 #[must_use]
 pub fn storage_class(object: &Value) -> &str {
     let annotation = object.pointer("/metadata/annotations").and_then(|a| a.get(CLASS_ANNOTATION));
@@ -78,7 +79,7 @@ pub fn storage_class(object: &Value) -> &str {
     class.and_then(Value::as_str).unwrap_or("")
 }
 
-/// What upstream says where an object does not exist; `resource` is singular, with its group.
+/// Returns upstream's message for a missing object. `resource` is singular and includes its group.
 #[must_use]
 pub fn not_found(resource: &str, name: &str) -> String {
     format!("{resource} {name:?} not found")
@@ -90,7 +91,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn claims_and_their_owners() {
+    fn reads_claims_and_checks_their_owners() {
         let pod = json!({"computed": {"requestedClaims": [
             {"namespace": "shop", "name": "data"},
             {"namespace": "shop", "name": "web-0-tmp", "pod": {"name": "web-0", "uid": "u"}},
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_annotation_wins() {
+    fn storage_class_annotation_takes_precedence() {
         assert_eq!(storage_class(&json!({"spec": {"storageClassName": "fast"}})), "fast");
         let annotated = json!({
             "metadata": {"annotations": {"volume.beta.kubernetes.io/storage-class": "old"}},

@@ -1,12 +1,11 @@
-//! Rows as they would be.
+//! Evaluates hypothetical rows against the mirror.
 
 use super::{Mirror, column_mut, set_bit, test_bit};
 use crate::scheduler::Delta;
 
 impl Mirror {
-    /// Puts each row of `delta` in, asks `fits` about it, and takes it out again: each row on its own,
-    /// all others as they are. The answer is a bit set over the positions of `delta.rows`. New entries
-    /// of dictionaries stay.
+    /// Temporarily applies each row of `delta` on its own, calls `fits` for it, and restores the row.
+    /// Returns a bit set over the positions in `delta.rows`. New dictionary entries are kept.
     ///
     /// ```
     /// use orlop_sdk::scheduler::testing::Nodes;

@@ -1,22 +1,22 @@
-//! Which nodes carry which label, the other way round.
+//! An inverted index from labels to nodes.
 
 use crate::scheduler::{Mirror, column, dictionary, set_bit};
 use std::collections::HashMap;
 
-/// From how many slots on a label has a bit set of them.
-const MANY: usize = 32;
+/// The number of slots from which a label's slots are stored as a bit set.
+const MIN_BIT_SET_SLOTS: usize = 32;
 
 /// The slots that carry a label.
 #[derive(Debug)]
-enum Carriers {
+enum Slots {
     Few(Vec<u32>),
     Many(Vec<u64>),
 }
 
-impl Carriers {
+impl Slots {
     fn insert(&mut self, slot: u32) {
         match self {
-            Self::Few(slots) if slots.len() < MANY => slots.push(slot),
+            Self::Few(slots) if slots.len() < MIN_BIT_SET_SLOTS => slots.push(slot),
             Self::Few(few) => {
                 let mut set = Vec::new();
                 few.iter().for_each(|slot| put(&mut set, *slot));
@@ -43,34 +43,35 @@ fn put(set: &mut Vec<u64>, slot: u32) {
     set_bit(set, slot as usize, true);
 }
 
-/// Slots by label, and labels by key: a selector over all nodes costs as much as it matches.
+/// Indexes slots by label and labels by key, so that evaluating a selector over all nodes takes time proportional to
+/// its matches.
 #[derive(Debug, Default)]
 pub struct Postings {
-    /// By number of the label.
-    carriers: Vec<Carriers>,
-    /// Numbers of the labels with a key.
+    /// Indexed by label number.
+    slots_by_label: Vec<Slots>,
+    /// The label numbers for each key.
     by_key: HashMap<String, Vec<u32>>,
-    /// By slot: the labels it is listed under.
+    /// The labels under which each slot is indexed.
     listed: Vec<Box<[u32]>>,
 }
 
 impl Postings {
-    /// Starts over, before a full sync.
+    /// Empties the index. Call this before a full sync.
     pub fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Lists the labels of changed slots.
+    /// Reindexes the labels of changed slots.
     pub fn update(&mut self, mirror: &Mirror, rows: &[u32]) {
         let labels = mirror.entries(dictionary::LABELS);
-        for (label, number) in labels.iter().zip(0_u32..).skip(self.carriers.len()) {
+        for (label, number) in labels.iter().zip(0_u32..).skip(self.slots_by_label.len()) {
             let key = label.split_once('=').map_or(label.as_str(), |(key, _)| key);
             match self.by_key.get_mut(key) {
                 Some(numbers) => numbers.push(number),
                 None => _ = self.by_key.insert(key.to_owned(), vec![number]),
             }
         }
-        self.carriers.resize_with(labels.len(), || Carriers::Few(Vec::new()));
+        self.slots_by_label.resize_with(labels.len(), || Slots::Few(Vec::new()));
         self.listed.resize(mirror.slots(), Box::default());
         for slot in rows {
             let at = *slot as usize;
@@ -82,19 +83,19 @@ impl Postings {
             let Some(listed) = self.listed.get_mut(at) else { continue };
             let before = std::mem::replace(listed, labels);
             for label in before.iter().filter(|l| !listed.contains(l)) {
-                if let Some(carriers) = self.carriers.get_mut(*label as usize) {
-                    carriers.remove(*slot);
+                if let Some(slots_by_label) = self.slots_by_label.get_mut(*label as usize) {
+                    slots_by_label.remove(*slot);
                 }
             }
             for label in listed.iter().filter(|l| !before.contains(l)) {
-                if let Some(carriers) = self.carriers.get_mut(*label as usize) {
-                    carriers.insert(*slot);
+                if let Some(slots_by_label) = self.slots_by_label.get_mut(*label as usize) {
+                    slots_by_label.insert(*slot);
                 }
             }
         }
     }
 
-    /// Labels with a key: their numbers and values.
+    /// Returns the number and value of each label with this key.
     pub(super) fn with_key<'a>(
         &'a self,
         key: &str,
@@ -106,9 +107,9 @@ impl Postings {
 
     /// Sets the bits of the slots that carry the label.
     pub(super) fn collect(&self, label: u32, into: &mut [u64]) {
-        match self.carriers.get(label as usize) {
-            Some(Carriers::Few(slots)) => slots.iter().for_each(|slot| set_bit(into, *slot as usize, true)),
-            Some(Carriers::Many(set)) => into.iter_mut().zip(set).for_each(|(into, word)| *into |= word),
+        match self.slots_by_label.get(label as usize) {
+            Some(Slots::Few(slots)) => slots.iter().for_each(|slot| set_bit(into, *slot as usize, true)),
+            Some(Slots::Many(set)) => into.iter_mut().zip(set).for_each(|(into, word)| *into |= word),
             None => {}
         }
     }

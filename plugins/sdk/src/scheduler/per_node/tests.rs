@@ -1,10 +1,10 @@
-//! A plugin per node, asked as the host asks.
+//! Calls a per-node plugin the way the host does.
 
 use super::*;
 use crate::scheduler::testing::{Bench, Cluster};
 use serde_json::json;
 
-/// A node takes so many pods with a licence as the ConfigMap `licences` says.
+/// Limits the number of licensed pods per node to the value in the ConfigMap `licences`.
 #[derive(Default)]
 struct Licences {
     each: usize,
@@ -59,7 +59,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-fn objects_and_placed_pods_decide() {
+fn filter_uses_watched_objects_and_placed_pods() {
     let mut bench: Bench<PerNode<Licences>> =
         Bench::in_cluster(&json!({}), &mut cluster(), &licensed()).unwrap();
     assert!(!bench.prepared.reads_objects, "nothing is watched so far");
@@ -75,7 +75,7 @@ fn objects_and_placed_pods_decide() {
 }
 
 #[test]
-fn overlays_need_nothing_of_the_author() {
+fn overlays_work_without_plugin_code() {
     let mut cluster = cluster();
     let mut bench: Bench<PerNode<Licences>> =
         Bench::in_cluster(&json!({}), &mut cluster, &licensed()).unwrap();
@@ -86,7 +86,7 @@ fn overlays_need_nothing_of_the_author() {
 }
 
 #[test]
-fn hooks_reach_the_plugin_and_have_harmless_defaults() {
+fn hooks_are_forwarded_and_have_safe_defaults() {
     let mut plugin = PerNode::<Licences>::new(b"{}").unwrap();
     let placement = Placement { name: "p".into(), node: "a".into(), ..Placement::default() };
     assert_eq!(plugin.reserve(placement.clone()), Err("p may not run on a".to_owned()));

@@ -1,11 +1,11 @@
-//! A small cluster that tells plugins of itself as the host does.
+//! A mock cluster that produces the same deltas as the host.
 
 use crate::scheduler::{Delta, DictionaryDelta, ListCells, column, dictionary, set_bit};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 
-/// Nodes with names, labels, taints and placed pods, which can change. [`Cluster::delta`] makes the
-/// delta since the last one, [`Cluster::overlay`] that of a question.
+/// A mutable set of nodes with names, labels, taints and placed pods. [`Cluster::delta`] returns the
+/// changes since the previous delta, and [`Cluster::overlay`] builds hypothetical rows.
 ///
 /// It sends the columns `node.name`, `node.unschedulable`, `node.labels`, `node.taints` and
 /// `node.pods`.
@@ -75,7 +75,7 @@ fn to_labels(labels: &[(&str, &str)]) -> Vec<String> {
 }
 
 impl Cluster {
-    /// Adds a node and answers its slot.
+    /// Adds a node and returns its slot.
     pub fn node(&mut self, name: &str, labels: &[(&str, &str)]) -> u32 {
         let node = ClusterNode {
             name: name.to_owned(),
@@ -97,7 +97,7 @@ impl Cluster {
         }
     }
 
-    /// Takes a node away; its slot stays empty.
+    /// Removes a node. Its slot stays empty.
     pub fn remove(&mut self, slot: u32) {
         if let Some(node) = self.nodes.get_mut(slot as usize) {
             *node = None;
@@ -105,27 +105,27 @@ impl Cluster {
         }
     }
 
-    /// Gives a node other labels.
+    /// Replaces the labels of a node.
     pub fn label(&mut self, slot: u32, labels: &[(&str, &str)]) {
         self.change(slot, |node| node.labels = to_labels(labels));
     }
 
-    /// Gives a node other taints: a JSON array.
+    /// Replaces the taints of a node with a JSON array.
     pub fn taint(&mut self, slot: u32, taints: Value) {
         self.change(slot, |node| node.taints = taints);
     }
 
-    /// Cordons a node, or takes that back.
+    /// Cordons or uncordons a node.
     pub fn cordon(&mut self, slot: u32, unschedulable: bool) {
         self.change(slot, |node| node.unschedulable = unschedulable);
     }
 
-    /// Places a pod, cut down to `placedPodFields`.
+    /// Places a pod on a node. The pod should have only the `placedPodFields`.
     pub fn place(&mut self, slot: u32, pod: Value) {
         self.change(slot, |node| node.pods.push(pod));
     }
 
-    /// Takes one such pod from a node.
+    /// Removes one pod equal to `pod` from a node.
     pub fn take(&mut self, slot: u32, pod: &Value) {
         self.change(slot, |node| {
             if let Some(at) = node.pods.iter().position(|p| p == pod) {
@@ -140,7 +140,7 @@ impl Cluster {
         self.nodes.get(slot as usize).and_then(Option::as_ref).map_or(&[], |node| &node.pods)
     }
 
-    /// How many slots there are, empty ones included.
+    /// Returns the number of slots, including empty ones.
     #[must_use]
     pub const fn slots(&self) -> usize {
         self.nodes.len()
@@ -151,7 +151,7 @@ impl Cluster {
         self.begun = false;
     }
 
-    /// What changed since the last delta; everything, the first time.
+    /// Returns the changes since the previous delta. The first delta is a full one.
     pub fn delta(&mut self) -> Delta {
         let full = !std::mem::replace(&mut self.begun, true);
         let mut rows: Vec<u32> = std::mem::take(&mut self.changed).into_iter().collect();
@@ -166,7 +166,7 @@ impl Cluster {
         Delta { full, ..self.encode(rows, nodes) }
     }
 
-    /// The rows as they would be with these pods on them, in the given order.
+    /// Builds an overlay in which each row holds the given pods. Rows keep the given order.
     pub fn overlay(&mut self, rows: &[(u32, Vec<Value>)]) -> Delta {
         let nodes = rows.iter().map(|(slot, pods)| {
             let node = self.nodes.get(*slot as usize).cloned().flatten();
