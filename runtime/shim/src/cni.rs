@@ -1,8 +1,8 @@
-//! A CNI plugin that leaves the work to the host, whose socket has the name of this program and `.sock`.
+//! A CNI plugin that forwards each call to the host. The host's socket is this binary's path with `.sock` appended.
 //!
-//! The host is sent the command, the sandbox, its network namespace and `CNI_ARGS`, a line each, then the configuration. It
-//! answers `+` or `-`, then what is to be printed. Under the name `loopback` this is the plugin of that name, which containerd
-//! calls for every pod.
+//! The request has one line each for the command, the sandbox, its network namespace and `CNI_ARGS`, followed by the
+//! configuration. The response is `+` or `-`, followed by the text to print. When invoked as `loopback`, the binary
+//! acts as that plugin, which containerd calls for every pod.
 
 use crate::sys;
 use std::io::{self, Read, Write};
@@ -13,13 +13,13 @@ const VERSIONS: &str = r#"+{"cniVersion":"0.3.1","supportedVersions":["0.3.1"]}"
 const LOOPBACK: &str = r#"+{"cniVersion":"0.3.1","interfaces":[{"name":"lo"}]}"#;
 
 pub(crate) fn run(command: &str) -> ExitCode {
-    let answer =
-        answer(command).unwrap_or_else(|e| format!(r#"-{{"code":11,"msg":"orlop does not answer: {e}"}}"#));
-    print!("{}", answer.get(1..).unwrap_or_default());
-    if answer.starts_with('+') { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let response = forward(command)
+        .unwrap_or_else(|e| format!(r#"-{{"code":11,"msg":"orlop is not responding: {e}"}}"#));
+    print!("{}", response.get(1..).unwrap_or_default());
+    if response.starts_with('+') { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn answer(command: &str) -> io::Result<String> {
+fn forward(command: &str) -> io::Result<String> {
     let [id, netns, args] =
         ["CNI_CONTAINERID", "CNI_NETNS", "CNI_ARGS"].map(|name| std::env::var(name).unwrap_or_default());
     let program = std::env::current_exe()?;
@@ -32,14 +32,14 @@ fn answer(command: &str) -> io::Result<String> {
         return Ok(LOOPBACK.to_owned());
     }
     let mut host = match UnixStream::connect(std::fs::read_link(program.with_extension("sock"))?) {
-        // The interface goes with its namespace, and the host frees the address when it starts.
+        // The interface disappears with its namespace, and the host releases the address at its next start.
         Err(_) if command == "DEL" => return Ok("+".to_owned()),
         host => host?,
     };
     host.write_all(format!("{command}\n{id}\n{netns}\n{args}\n").as_bytes())?;
     io::copy(&mut io::stdin(), &mut host)?;
     host.shutdown(std::net::Shutdown::Write)?;
-    let mut answer = String::new();
-    host.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    host.read_to_string(&mut response)?;
+    Ok(response)
 }

@@ -1,4 +1,4 @@
-//! A container and the commands run in it, as the shim knows them.
+//! The shim's state for a container and its execs.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 
 use orlop_shim::protocol::{EXIT_FILE, Exit, STARTED_FILE};
 
-use crate::streams::{Got, Output, Sink};
+use crate::streams::{Output, ReadOutcome, Sink};
 use crate::sys;
 
-/// Where it is in its life.
+/// The lifecycle phase of a container.
 pub(crate) enum Phase {
-    /// runc is at work: its pid, and the connection that waits.
+    /// runc is starting the container. Holds runc's PID and the connection that awaits the reply.
     Starting { runc: i32, connection: u64 },
-    /// Its main process runs.
+    /// The main process is running.
     Running { pid: i32 },
-    /// It has ended.
+    /// The main process has exited.
     Exited,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct Attached {
 }
 
 impl Attached {
-    /// The sink of that stream.
+    /// Returns the client's sink for the named stream.
     pub(crate) fn sink(&mut self, name: &str) -> &mut Option<Sink> {
         if name == "stdout" { &mut self.stdout } else { &mut self.stderr }
     }
@@ -47,24 +47,24 @@ pub(crate) struct Container {
     /// Write end of its stdin, or a copy of the terminal's master.
     pub(crate) stdin: Option<OwnedFd>,
     pub(crate) stdin_once: bool,
-    /// Read from a client, not yet taken by the container.
+    /// Input that was read from a client but not yet written to the container.
     pub(crate) stdin_pending: Vec<u8>,
     pub(crate) attached: Vec<Attached>,
-    /// Where runc delivers the terminal.
+    /// The socket on which runc sends the terminal.
     pub(crate) console: Option<OwnedFd>,
     pub(crate) terminal: Option<OwnedFd>,
-    /// What was known of other processes' ends when runc was launched: see `Server::orphans`.
+    /// The sequence number of the last reaped process when runc was launched. See `Server::orphans`.
     pub(crate) since: u64,
 }
 
 /// A command run in a container.
 pub(crate) struct Exec {
     pub(crate) dir: PathBuf,
-    /// `None` once the client has gone.
+    /// `None` once the client has disconnected.
     pub(crate) connection: Option<u64>,
-    /// runc's pid while it is at work, else 0.
+    /// runc's PID while it is running, otherwise 0.
     pub(crate) runc: i32,
-    /// The command's pid once it runs, else 0.
+    /// The command's PID once it has started, otherwise 0.
     pub(crate) pid: i32,
     pub(crate) console: Option<OwnedFd>,
     pub(crate) since: u64,
@@ -79,12 +79,12 @@ pub(crate) fn open_log(path: &str) -> io::Result<Option<File>> {
     fs::OpenOptions::new().append(true).create(true).mode(0o640).open(path).map(Some)
 }
 
-/// The pid that runc left in `dir/pid`.
+/// Reads the PID that runc wrote to `dir/pid`.
 pub(crate) fn read_pid(dir: &Path) -> Option<i32> {
     fs::read_to_string(dir.join("pid")).ok()?.trim().parse().ok()
 }
 
-/// Takes the terminal that runc has delivered.
+/// Receives the terminal that runc has sent.
 pub(crate) fn take_terminal(console: &OwnedFd) -> Option<OwnedFd> {
     let connection = sys::accept(console)?;
     let mut name = [0u8; 256];
@@ -92,7 +92,7 @@ pub(crate) fn take_terminal(console: &OwnedFd) -> Option<OwnedFd> {
 }
 
 impl Container {
-    /// Whether some attached client still owes us a read of that stream.
+    /// Whether an attached client has not yet read all output of the named stream.
     pub(crate) fn congested(&self, name: &str) -> bool {
         self.attached.iter().any(|client| {
             let sink = if name == "stdout" { &client.stdout } else { &client.stderr };
@@ -101,14 +101,14 @@ impl Container {
     }
 
     /// Reads a stream once, for the log and the attached clients.
-    pub(crate) fn pump(&mut self, index: usize, buffer: &mut [u8]) -> Got {
-        let Some(output) = self.outputs.get_mut(index) else { return Got::End };
+    pub(crate) fn pump(&mut self, index: usize, buffer: &mut [u8]) -> ReadOutcome {
+        let Some(output) = self.outputs.get_mut(index) else { return ReadOutcome::End };
         let name = output.name;
         let got = output.pump(buffer, &mut self.log);
         for client in &mut self.attached {
             let sink = client.sink(name);
             match got {
-                Got::Bytes(count) => {
+                ReadOutcome::Bytes(count) => {
                     if let Some(open) = sink {
                         open.pending.extend_from_slice(&buffer[..count]);
                         if !open.flush() {
@@ -116,17 +116,17 @@ impl Container {
                         }
                     }
                 }
-                Got::End if sink.as_ref().is_some_and(|sink| sink.pending.is_empty()) => *sink = None,
-                Got::End | Got::Nothing => {}
+                ReadOutcome::End if sink.as_ref().is_some_and(|sink| sink.pending.is_empty()) => *sink = None,
+                ReadOutcome::End | ReadOutcome::Nothing => {}
             }
         }
         got
     }
 
-    /// Reads whatever is there at the container's end, however slow attached clients are. The streams take turns, so
-    /// that one is not ended in the log before the other's lines.
+    /// Reads the remaining output after the container exits, regardless of slow clients. Alternates between the streams
+    /// so that neither is finished in the log before the other's lines are written.
     pub(crate) fn drain(&mut self, buffer: &mut [u8]) {
-        // A pipe holds 64 KiB; whoever still writes after the end is read by the main loop.
+        // A pipe holds 64 KiB. The main loop reads any output that is written after the exit.
         for _ in 0..64 {
             let mut more = false;
             for index in 0..self.outputs.len() {
@@ -134,8 +134,8 @@ impl Container {
                 self.attached
                     .iter_mut()
                     .filter_map(|client| client.sink(name).as_mut())
-                    .for_each(Sink::hand_over);
-                more |= matches!(self.pump(index, buffer), Got::Bytes(_));
+                    .for_each(Sink::flush_all);
+                more |= matches!(self.pump(index, buffer), ReadOutcome::Bytes(_));
             }
             if !more {
                 return;
@@ -143,7 +143,7 @@ impl Container {
         }
     }
 
-    /// Moves what a client typed to the container.
+    /// Forwards a client's input to the container.
     pub(crate) fn pump_stdin(&mut self, client: usize, buffer: &mut [u8]) {
         let Some(from) = self.attached.get(client).and_then(|c| c.stdin.as_ref()) else { return };
         match sys::read(from, buffer) {
@@ -164,7 +164,7 @@ impl Container {
         }
     }
 
-    /// Writes what it can to the container's stdin.
+    /// Writes as much pending input as possible to the container's stdin.
     pub(crate) fn flush_stdin(&mut self) {
         while !self.stdin_pending.is_empty() {
             let Some(stdin) = &self.stdin else {
@@ -179,18 +179,18 @@ impl Container {
         }
     }
 
-    /// Notes on disk that it runs.
+    /// Records on disk that the container has started.
     pub(crate) fn record_start(&self, pid: i32, at: i64) -> io::Result<()> {
         orlop_durable::write(self.dir.join(STARTED_FILE), format!("{pid} {at}\n"), orlop_durable::PUBLIC)
     }
 
-    /// Notes on disk how it ended.
+    /// Records the exit status on disk.
     pub(crate) fn record_exit(&self, exit: &Exit) -> io::Result<()> {
         orlop_durable::write(self.dir.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
     }
 
-    /// Whether the kernel killed something of it for lack of memory.
-    pub(crate) fn was_out_of_memory(&self) -> bool {
+    /// Whether the OOM killer killed a process in the container.
+    pub(crate) fn was_oom_killed(&self) -> bool {
         let Ok(text) = fs::read_to_string(&self.oom) else { return false };
         text.lines().filter_map(|line| line.strip_prefix("oom_kill ")).any(|count| count.trim() != "0")
     }

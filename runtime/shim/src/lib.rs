@@ -1,9 +1,9 @@
-//! What the shim and its host agree on: messages, files, the log format and the kernel settings that a pod
-//! may have. Pure; no I/O.
+//! The interface between the shim and the host: messages, files, the log format and the sysctls that a pod may set.
+//! This library performs no I/O.
 //!
-//! The supervisor itself is the binary of this crate. Build it small and static:
-//! `cargo rustc --profile shim -p orlop-shim --bin orlop-shim -- -C target-feature=+crt-static`
-//! (a plain `cargo build --profile shim -p orlop-shim` works too, at some 1.5 MB more per pod).
+//! The shim itself is this crate's binary. To build it small and static, run `cargo rustc --profile shim -p orlop-shim
+//! --bin orlop-shim -- -C target-feature=+crt-static`. A plain `cargo build --profile shim -p orlop-shim` also works,
+//! but uses about 1.5 MB more per pod.
 #![forbid(unsafe_code)]
 
 pub mod log_format;

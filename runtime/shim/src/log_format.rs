@@ -1,19 +1,19 @@
 //! The CRI log format: `2026-11-21T01:32:21.000000000Z stdout F text`.
 //!
-//! A line longer than [`MAX_LINE`] is cut into `P` (partial) entries ended by an `F` (full) one. What is
-//! left without a newline at the end of the stream is a `P` entry too, so that readers add no newline.
+//! A line longer than [`MAX_LINE`] is split into `P` (partial) entries and a final `F` (full) entry. Trailing output
+//! without a newline is also written as a `P` entry, so that readers do not add a newline.
 
-/// Bytes of text in one entry at most, as with containerd.
+/// The maximum number of text bytes in one entry, the same as in containerd.
 pub const MAX_LINE: usize = 16 * 1024;
 
-/// Cuts one stream into entries.
+/// Splits one stream into log entries.
 #[derive(Debug, Default)]
-pub struct LineCutter {
+pub struct LineSplitter {
     rest: Vec<u8>,
 }
 
-impl LineCutter {
-    /// Appends to `out` the entries that `chunk` completes. `at`: Unix nanoseconds.
+impl LineSplitter {
+    /// Appends the entries that `chunk` completes to `out`. `at` is in Unix nanoseconds.
     pub fn push(&mut self, chunk: &[u8], at: i64, stream: &str, out: &mut Vec<u8>) {
         let mut chunk = chunk;
         while !chunk.is_empty() {
@@ -41,7 +41,7 @@ impl LineCutter {
         }
     }
 
-    /// Appends what is left at the end of the stream.
+    /// Appends the incomplete last line when the stream ends.
     pub fn finish(&mut self, at: i64, stream: &str, out: &mut Vec<u8>) {
         if !self.rest.is_empty() {
             entry(at, stream, b'P', &self.rest, b"", out);
@@ -60,7 +60,7 @@ fn entry(at: i64, stream: &str, tag: u8, head: &[u8], tail: &[u8], out: &mut Vec
     out.push(b'\n');
 }
 
-/// RFC 3339 in UTC with nine digits of the second.
+/// Writes an RFC 3339 timestamp in UTC with nanosecond precision.
 pub fn timestamp(at: i64, out: &mut Vec<u8>) {
     let (secs, nanos) = (at.div_euclid(1_000_000_000), at.rem_euclid(1_000_000_000));
     let (days, day_secs) = (secs.div_euclid(86_400), secs.rem_euclid(86_400));
@@ -104,30 +104,30 @@ fn civil(days: i64) -> (i64, i64, i64) {
 mod tests {
     use super::*;
 
-    fn text(cutter: &mut LineCutter, chunk: &[u8]) -> String {
+    fn text(splitter: &mut LineSplitter, chunk: &[u8]) -> String {
         let mut out = Vec::new();
-        cutter.push(chunk, 0, "stdout", &mut out);
+        splitter.push(chunk, 0, "stdout", &mut out);
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn cuts_lines_across_chunks() {
-        let mut cutter = LineCutter::default();
+    fn splits_lines_across_chunks() {
+        let mut splitter = LineSplitter::default();
         let at = "1970-01-01T00:00:00.000000000Z stdout";
-        assert_eq!(text(&mut cutter, b"a\nb"), format!("{at} F a\n"));
-        assert_eq!(text(&mut cutter, b"c\n\n"), format!("{at} F bc\n{at} F \n"));
-        assert_eq!(text(&mut cutter, b"tail"), "");
+        assert_eq!(text(&mut splitter, b"a\nb"), format!("{at} F a\n"));
+        assert_eq!(text(&mut splitter, b"c\n\n"), format!("{at} F bc\n{at} F \n"));
+        assert_eq!(text(&mut splitter, b"tail"), "");
         let mut out = Vec::new();
-        cutter.finish(0, "stdout", &mut out);
+        splitter.finish(0, "stdout", &mut out);
         assert_eq!(String::from_utf8(out).unwrap(), format!("{at} P tail\n"));
     }
 
     #[test]
     fn long_lines_are_partial() {
-        let mut cutter = LineCutter::default();
+        let mut splitter = LineSplitter::default();
         let mut long = vec![b'x'; MAX_LINE * 2];
         long.push(b'\n');
-        let out = text(&mut cutter, &long);
+        let out = text(&mut splitter, &long);
         let tags: Vec<&str> = out.lines().map(|l| l.split(' ').nth(2).unwrap()).collect();
         assert_eq!(tags, ["P", "F"], "an exact multiple ends in a full entry");
         let joined: usize = out.lines().map(|l| l.splitn(4, ' ').nth(3).unwrap().len()).sum();

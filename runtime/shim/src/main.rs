@@ -1,16 +1,17 @@
-//! The pod's supervisor: holds its namespaces, launches its containers through runc, reaps them, writes
-//! their logs and records how they ended. It outlives the host, which finds it again by its socket.
+//! The per-pod shim. It holds the pod's namespaces, launches its containers through runc, reaps them, writes their logs
+//! and records their exit status. It outlives the host process, which reconnects through its socket.
 //!
-//! `orlop-shim DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE…]`: NAMESPACES is a comma list of
-//! `net`, `ipc`, `uts`, `pid` and `user=FIRST:COUNT`. The command returns once the supervisor serves its socket in DIR; on
-//! failure it says why on stderr.
+//! Usage: `orlop-shim DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE…]`. NAMESPACES is a comma-separated list of
+//! `net`, `ipc`, `uts`, `pid` and `user=FIRST:COUNT`. The command returns once the shim is listening on its socket in
+//! DIR, or prints an error to stderr.
 //!
-//! Without arguments it is a CNI plugin, for runtimes that have supervisors of their own: see [`cni`].
+//! Without arguments, the binary is a CNI plugin for runtimes that have their own shims: see [`cni`].
 //!
-//! Invariants: one thread; no allocation that grows with output; nothing is polled on a timer.
+//! Invariants: the shim has one thread, no allocation grows with container output, and nothing is polled on a timer.
 
 mod cni;
 mod container;
+mod error;
 mod server;
 mod setup;
 mod streams;
@@ -24,8 +25,8 @@ fn main() -> ExitCode {
     }
     match setup::run() {
         Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
-            eprintln!("{message}");
+        Err(error) => {
+            eprintln!("{}", error.report());
             ExitCode::FAILURE
         }
     }

@@ -1,79 +1,79 @@
-//! Messages between the host and a shim, and the small files that a shim leaves.
+//! The messages between the host and a shim, and the state files that a shim writes.
 //!
-//! The transport is a `SOCK_SEQPACKET` Unix socket, so one message is one packet; file descriptors
-//! travel beside it. A message is a list of NUL-separated fields. One connection carries one request
-//! and its replies; closing the connection of an exec kills the command.
+//! The transport is a `SOCK_SEQPACKET` Unix socket, so one message is one packet, with file descriptors as ancillary
+//! data. A message is a list of NUL-separated fields. One connection carries one request and its replies. Closing the
+//! connection of an exec kills the command.
 //!
-//! A shim outlives its host and may be older than it: [`VERSION`] goes up with every change that an
-//! older peer would misread. The files are lines of decimal fields in the format of that version; readers ignore
-//! fields that a later version appends.
+//! A shim outlives its host and may be an older version, so [`VERSION`] must be incremented for every change that an
+//! older peer would misread. The files are lines of decimal fields in the format of that version. Readers ignore fields
+//! that a later version appends.
 
-/// Version of this protocol, told in the answer to [`Request::State`].
+/// The protocol version, reported in the reply to [`Request::State`].
 pub const VERSION: u32 = 1;
 
-/// Name of the socket in the sandbox's runtime folder.
+/// The name of the socket in the sandbox's runtime directory.
 pub const SOCKET: &str = "shim.sock";
-/// File with `pid starttime pause-pid` of a shim that has become ready (`0` without a pause process).
+/// The file in which a ready shim writes `pid starttime pause-pid`. The last is `0` without a pause process.
 pub const PID_FILE: &str = "shim.pid";
 /// Bind mount of the network namespace.
 pub const NETNS: &str = "netns";
-/// In a container's folder: `pid started-at`, written once runc has started it.
+/// The file in a container's directory that holds `pid started-at`, written once runc has started it.
 pub const STARTED_FILE: &str = "started";
-/// In a container's folder: see [`Exit`].
+/// The file in a container's directory that holds its [`Exit`].
 pub const EXIT_FILE: &str = "exit";
-/// Largest message.
+/// The maximum message size in bytes.
 pub const MAX_MESSAGE: usize = 32 * 1024;
 
-/// What a host asks of a shim.
+/// A request from the host to a shim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Launch the bundle in `dir`. Answer: [`Reply::Started`] or [`Reply::Error`].
+    /// Launch the bundle in `dir`. Replies with [`Reply::Started`] or [`Reply::Error`].
     Start {
         /// Container id.
         id: String,
-        /// Bundle folder, with `config.json`; `started`, `exit` and `runc.log` are written there.
+        /// The bundle directory, with `config.json`. `started`, `exit` and `runc.log` are written there.
         dir: String,
-        /// Log file; empty: none.
+        /// The log file, or empty for none.
         log: String,
-        /// File with an `oom_kill` counter (`memory.oom_control` or `memory.events`); empty: none.
+        /// The file with the `oom_kill` counter (`memory.oom_control` or `memory.events`), or empty for none.
         oom: String,
-        /// Has a terminal.
+        /// Allocate a terminal.
         tty: bool,
         /// Keep stdin open.
         stdin: bool,
         /// Close stdin when the first attached client has closed its own.
         stdin_once: bool,
     },
-    /// Run `dir/process.json` in a container. Without a terminal three descriptors come along (stdin,
-    /// stdout, stderr). Answer: [`Reply::Started`] (with the terminal's master), later [`Reply::Exit`].
+    /// Run `dir/process.json` in a container. Without a terminal, the request carries three descriptors: stdin, stdout
+    /// and stderr. Replies with [`Reply::Started`] (carrying the terminal's master), and later [`Reply::Exit`].
     Exec {
         /// Container id.
         id: String,
-        /// Folder of this exec.
+        /// The directory of this exec.
         dir: String,
-        /// Has a terminal.
+        /// Allocate a terminal.
         tty: bool,
     },
-    /// Join a container's streams; one descriptor for each stream that is set, in this order. Answer:
-    /// [`Reply::Ok`], and [`Reply::Exit`] when the container ends.
+    /// Attach to a container's streams. The request carries one descriptor for each selected stream, in field order.
+    /// Replies with [`Reply::Ok`], and with [`Reply::Exit`] when the container exits.
     Attach {
         /// Container id.
         id: String,
-        /// Client writes to it.
+        /// The client writes to stdin.
         stdin: bool,
-        /// Client reads stdout.
+        /// The client reads stdout.
         stdout: bool,
-        /// Client reads stderr.
+        /// The client reads stderr.
         stderr: bool,
     },
-    /// Send a signal to the main process, or with `all` to every process of the container's cgroup.
+    /// Send a signal to the container's main process.
     Signal {
         /// Container id.
         id: String,
         /// Signal number.
         signal: i32,
     },
-    /// Open the log file anew.
+    /// Reopen the log file.
     Reopen {
         /// Container id.
         id: String,
@@ -87,70 +87,70 @@ pub enum Request {
         /// Rows.
         height: u16,
     },
-    /// Drop what is remembered of an exited container.
+    /// Drop the state of an exited container.
     Forget {
         /// Container id.
         id: String,
     },
-    /// What runs. Answer: [`Reply::State`].
+    /// List the running containers. Replies with [`Reply::State`].
     State,
-    /// Answer: [`Reply::Ok`], then [`Reply::Exit`] for every container that ends.
+    /// Subscribe to exits. Replies with [`Reply::Ok`], then with [`Reply::Exit`] for every container that exits.
     Subscribe,
-    /// End the shim. What still runs is killed.
+    /// Kill all running containers and exit.
     Shutdown,
 }
 
-/// What a shim answers.
+/// A reply from a shim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Done.
+    /// The request succeeded.
     Ok,
-    /// It runs.
+    /// The process has started.
     Started {
         /// Its process id on the node.
         pid: i32,
         /// Unix nanoseconds.
         at: i64,
     },
-    /// It ended.
+    /// The process has exited.
     Exit {
         /// Container id.
         id: String,
-        /// How.
+        /// The exit status.
         exit: Exit,
     },
-    /// Protocol version and the containers that run, as `id` and `pid`.
+    /// The protocol version and the running containers, as `id` and `pid`.
     State {
         /// See [`VERSION`].
         version: u32,
         /// Running containers.
         running: Vec<(String, i32)>,
     },
-    /// It did not work.
+    /// The request failed.
     Error {
-        /// For people; runc's own words where they exist.
+        /// A human-readable message.
         message: String,
     },
 }
 
-/// How a container ended; also the content of the exit file.
+/// The exit status of a container, which is also the content of the exit file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Exit {
-    /// 128 + signal when killed by one.
+    /// The exit code, or 128 plus the signal number if a signal killed the process.
     pub code: i32,
     /// Unix nanoseconds.
     pub at: i64,
-    /// The kernel killed something in it for lack of memory.
+    /// Whether the OOM killer killed a process in the container.
     pub oom: bool,
 }
 
 impl Exit {
-    /// `code at oom` in decimal.
+    /// Formats the status as `code at oom`, in decimal.
     pub fn encode(&self) -> String {
         format!("{} {} {}\n", self.code, self.at, u8::from(self.oom))
     }
 
-    /// `None` when damaged.
+    /// Parses an exit file. Returns `None` if it is malformed.
     pub fn decode(text: &str) -> Option<Self> {
         let mut parts = text.split_ascii_whitespace();
         let exit = Self {
@@ -167,7 +167,7 @@ fn flag(set: bool) -> String {
 }
 
 impl Request {
-    /// The packet.
+    /// Encodes the request as a packet.
     pub fn encode(&self) -> Vec<u8> {
         let fields: Vec<String> = match self {
             Self::Start { id, dir, log, oom, tty, stdin, stdin_once } => vec![
@@ -197,7 +197,7 @@ impl Request {
         fields.join("\0").into_bytes()
     }
 
-    /// `None` when it is not a message of this version.
+    /// Decodes a packet. Returns `None` if it is not a valid request in this protocol version.
     pub fn decode(packet: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(packet).ok()?;
         let mut fields = text.split('\0');
@@ -235,7 +235,7 @@ impl Request {
 }
 
 impl Reply {
-    /// The packet.
+    /// Encodes the reply as a packet.
     pub fn encode(&self) -> Vec<u8> {
         let text = match self {
             Self::Ok => "ok".to_owned(),
@@ -258,7 +258,7 @@ impl Reply {
         text.into_bytes()
     }
 
-    /// `None` when it is not a message of this version.
+    /// Decodes a packet. Returns `None` if it is not a valid reply in this protocol version.
     pub fn decode(packet: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(packet).ok()?;
         let mut fields = text.split('\0');
@@ -295,7 +295,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_survive_the_wire() {
+    fn requests_round_trip() {
         let all = [
             Request::Start {
                 id: "a".into(),
@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_survive_the_wire() {
+    fn replies_round_trip() {
         let exit = Exit { code: 137, at: 12, oom: true };
         let all = [
             Reply::Ok,

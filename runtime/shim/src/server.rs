@@ -1,4 +1,4 @@
-//! The event loop: requests, runc's and the containers' ends, output.
+//! The event loop, which handles requests, container output, and the exits of runc and containers.
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -8,17 +8,18 @@ use std::process::{Command, Stdio};
 use orlop_shim::protocol::{Exit, MAX_MESSAGE, Reply, Request, VERSION};
 
 use crate::container::{Attached, Container, Exec, Phase, open_log, read_pid, take_terminal};
+use crate::error::Error;
 use crate::streams::{Output, Sink};
 use crate::sys;
 
-/// How many ends of processes not yet known by name are remembered.
-const ORPHANS: usize = 128;
+/// The maximum number of exits that are remembered for processes that have not been identified yet.
+const MAX_ORPHANS: usize = 128;
 
-/// Everything that the loop knows.
+/// The state of the event loop.
 pub(crate) struct Server {
     runc: String,
     runc_root: String,
-    /// The pod's init, 0 when it has none.
+    /// The PID of the pod's init process, or 0 if it has none.
     pause: i32,
     signals: OwnedFd,
     listener: OwnedFd,
@@ -27,8 +28,8 @@ pub(crate) struct Server {
     next: u64,
     containers: Vec<Container>,
     execs: Vec<Exec>,
-    /// Ends of processes whose pid file has not been read yet: (sequence number, pid, code). A detached
-    /// process can end before the runc that started it.
+    /// The exits of processes whose PID file has not been read yet, as (sequence number, PID, exit code). A detached
+    /// process can exit before the runc that started it.
     orphans: Vec<(u64, i32, i32)>,
     reaped: u64,
     consoles: u64,
@@ -39,21 +40,18 @@ pub(crate) struct Server {
     buffer: Vec<u8>,
 }
 
-/// What a ready descriptor belongs to.
+/// Identifies the owner of a polled descriptor.
 enum Token {
     Signals,
     Listener,
     Connection(u64),
     Output(usize, usize),
-    StdinRoom(usize),
-    Typed(usize, usize),
-    SinkRoom(usize, usize, &'static str),
+    StdinWritable(usize),
+    ClientInput(usize, usize),
+    SinkWritable(usize, usize, &'static str),
 }
 
-type Failure = String;
-
 impl Server {
-    /// A server that has not started to serve.
     pub(crate) fn new(
         runc: String,
         runc_root: String,
@@ -81,19 +79,19 @@ impl Server {
         }
     }
 
-    /// Serves until shut down and nothing runs any more.
+    /// Serves requests until the shim is told to stop and no container is running.
     pub(crate) fn serve(mut self) {
         loop {
             let busy = self.containers.iter().any(|c| !matches!(c.phase, Phase::Exited));
             if (self.closing || self.exit_when_idle) && !busy {
                 return;
             }
-            self.forget_clients();
+            self.drop_finished_clients();
             let (mut fds, tokens) = self.interests();
             if sys::poll(&mut fds, -1).is_err() {
                 return;
             }
-            // Signals first: an end that is already known must not be overtaken by a request.
+            // Signals come first, so that a pending exit is handled before any request.
             for (fd, token) in fds.iter().zip(&tokens) {
                 if fd.revents != 0 {
                     self.dispatch(token, fd.revents);
@@ -119,15 +117,15 @@ impl Server {
                 }
             }
             if let Some(stdin) = container.stdin.as_ref().filter(|_| !container.stdin_pending.is_empty()) {
-                add(stdin, sys::POLLOUT, Token::StdinRoom(ci));
+                add(stdin, sys::POLLOUT, Token::StdinWritable(ci));
             }
             for (ai, client) in container.attached.iter().enumerate() {
                 if let Some(fd) = client.stdin.as_ref().filter(|_| container.stdin_pending.is_empty()) {
-                    add(fd, sys::POLLIN, Token::Typed(ci, ai));
+                    add(fd, sys::POLLIN, Token::ClientInput(ci, ai));
                 }
                 for (sink, name) in [(&client.stdout, "stdout"), (&client.stderr, "stderr")] {
                     if let Some(sink) = sink.as_ref().filter(|sink| !sink.pending.is_empty()) {
-                        add(&sink.fd, sys::POLLOUT, Token::SinkRoom(ci, ai, name));
+                        add(&sink.fd, sys::POLLOUT, Token::SinkWritable(ci, ai, name));
                     }
                 }
             }
@@ -144,7 +142,7 @@ impl Server {
             Token::Signals => {
                 self.exit_when_idle |= sys::drain_signals(&self.signals);
                 while let Some((pid, code)) = sys::reap() {
-                    self.ended(pid, code);
+                    self.on_child_exit(pid, code);
                 }
             }
             Token::Listener => {
@@ -159,7 +157,7 @@ impl Server {
                     container.pump(oi, &mut self.buffer);
                 }
             }
-            Token::StdinRoom(ci) => {
+            Token::StdinWritable(ci) => {
                 if let Some(container) = self.containers.get_mut(ci) {
                     if events & (sys::POLLERR | sys::POLLHUP) != 0 && events & sys::POLLOUT == 0 {
                         container.stdin = None;
@@ -167,18 +165,18 @@ impl Server {
                     container.flush_stdin();
                 }
             }
-            Token::Typed(ci, ai) => {
+            Token::ClientInput(ci, ai) => {
                 if let Some(container) = self.containers.get_mut(ci) {
                     container.pump_stdin(ai, &mut self.buffer);
                 }
             }
-            Token::SinkRoom(ci, ai, name) => {
+            Token::SinkWritable(ci, ai, name) => {
                 let Some(container) = self.containers.get_mut(ci) else { return };
-                let ended = container.outputs.iter().any(|o| o.name == name && o.fd.is_none());
+                let is_closed = container.outputs.iter().any(|o| o.name == name && o.fd.is_none());
                 let Some(client) = container.attached.get_mut(ai) else { return };
                 let sink = client.sink(name);
                 let open = sink.as_mut().is_some_and(Sink::flush);
-                if !open || (ended && sink.as_ref().is_some_and(|s| s.pending.is_empty())) {
+                if !open || (is_closed && sink.as_ref().is_some_and(|s| s.pending.is_empty())) {
                     *sink = None;
                 }
             }
@@ -191,37 +189,39 @@ impl Server {
         let Some(fd) = self.connections.get(&id) else { return };
         match sys::receive(fd, &mut self.buffer) {
             Ok(None) => {}
-            Ok(Some((0, _))) | Err(_) => self.hung_up(id),
+            Ok(Some((0, _))) | Err(_) => self.disconnect(id),
             Ok(Some((count, fds))) => match Request::decode(&self.buffer[..count]) {
-                None => {
-                    self.answer(id, &Reply::Error { message: "not a request of this version".to_owned() })
-                }
+                None => self.fail(id, &Error::InvalidRequest),
                 Some(request) => match self.handle(id, request, fds) {
                     Ok(None) => {}
-                    Ok(Some(reply)) => self.answer(id, &reply),
-                    Err(message) => self.answer(id, &Reply::Error { message }),
+                    Ok(Some(reply)) => self.respond(id, &reply),
+                    Err(error) => self.fail(id, &error),
                 },
             },
         }
     }
 
-    fn answer(&mut self, id: u64, reply: &Reply) {
-        self.answer_with(id, reply, None);
+    fn respond(&mut self, id: u64, reply: &Reply) {
+        self.respond_with(id, reply, None);
     }
 
-    fn answer_with(&mut self, id: u64, reply: &Reply, fd: Option<BorrowedFd<'_>>) {
+    fn fail(&mut self, id: u64, error: &Error) {
+        self.respond(id, &Reply::Error { message: error.report() });
+    }
+
+    fn respond_with(&mut self, id: u64, reply: &Reply, fd: Option<BorrowedFd<'_>>) {
         let Some(connection) = self.connections.get(&id) else { return };
         if sys::send(connection, &reply.encode(), fd).is_err() {
-            self.hung_up(id);
+            self.disconnect(id);
         }
     }
 
-    fn hung_up(&mut self, id: u64) {
+    fn disconnect(&mut self, id: u64) {
         self.connections.remove(&id);
         self.subscribers.retain(|s| *s != id);
         for client in self.containers.iter_mut().flat_map(|c| &mut c.attached) {
             if client.connection == id {
-                // What it has typed still reaches the container, and then its end of file.
+                // The client's remaining input still reaches the container, followed by EOF.
                 (client.stdout, client.stderr) = (None, None);
             }
         }
@@ -235,26 +235,26 @@ impl Server {
         }
     }
 
-    /// Drops the clients that have hung up and have nothing left to say.
-    fn forget_clients(&mut self) {
+    /// Drops the clients that have disconnected and have no input left.
+    fn drop_finished_clients(&mut self) {
         let connections = &self.connections;
         for container in &mut self.containers {
             container.attached.retain(|c| c.stdin.is_some() || connections.contains_key(&c.connection));
         }
     }
 
-    fn container(&mut self, id: &str) -> Result<&mut Container, Failure> {
-        self.containers.iter_mut().find(|c| c.id == id).ok_or_else(|| format!("container {id} is not known"))
+    fn container(&mut self, id: &str) -> Result<&mut Container, Error> {
+        self.containers.iter_mut().find(|c| c.id == id).ok_or_else(|| Error::UnknownContainer(id.to_owned()))
     }
 
-    fn running(&mut self, id: &str) -> Result<i32, Failure> {
+    fn running(&mut self, id: &str) -> Result<i32, Error> {
         match self.container(id)?.phase {
             Phase::Running { pid } => Ok(pid),
-            _ => Err(format!("container {id} is not running")),
+            _ => Err(Error::NotRunning(id.to_owned())),
         }
     }
 
-    fn handle(&mut self, from: u64, request: Request, fds: Vec<OwnedFd>) -> Result<Option<Reply>, Failure> {
+    fn handle(&mut self, from: u64, request: Request, fds: Vec<OwnedFd>) -> Result<Option<Reply>, Error> {
         match request {
             Request::Start { .. } => self.start(from, request).map(|()| None),
             Request::Exec { id, dir, tty } => self.exec(from, &id, &dir, tty, fds).map(|()| None),
@@ -262,13 +262,15 @@ impl Server {
                 self.running(&id)?;
                 let mut fds = fds.into_iter();
                 let mut next = |wanted: bool| match (wanted, wanted.then(|| fds.next()).flatten()) {
-                    (true, None) => Err("a descriptor is missing".to_owned()),
+                    (true, None) => Err(Error::WrongDescriptors),
                     (_, fd) => Ok(fd),
                 };
-                let sink = |fd: Option<OwnedFd>| fd.map(Sink::new).transpose().map_err(|e| e.to_string());
+                let sink = |fd: Option<OwnedFd>| {
+                    fd.map(Sink::new).transpose().map_err(Error::io("attach to the output"))
+                };
                 let stdin = next(stdin)?;
                 if let Some(fd) = &stdin {
-                    sys::set_nonblocking(fd).map_err(|e| e.to_string())?;
+                    sys::set_nonblocking(fd).map_err(Error::io("attach to stdin"))?;
                 }
                 let client = Attached {
                     connection: from,
@@ -281,20 +283,20 @@ impl Server {
             }
             Request::Signal { id, signal } => {
                 let pid = self.running(&id)?;
-                sys::kill(pid, signal).map_err(|e| format!("send signal {signal} to {id}: {e}"))?;
+                sys::kill(pid, signal).map_err(Error::io(format_args!("send signal {signal} to {id}")))?;
                 Ok(Some(Reply::Ok))
             }
             Request::Reopen { id } => {
                 let container = self.container(&id)?;
-                container.log = open_log(&container.log_path).map_err(|e| format!("open the log: {e}"))?;
+                container.log = open_log(&container.log_path).map_err(Error::io("open the log"))?;
                 Ok(Some(Reply::Ok))
             }
             Request::Resize { id, width, height } => {
                 let container = self.container(&id)?;
                 let Some(terminal) = &container.terminal else {
-                    return Err(format!("container {id} has no terminal"));
+                    return Err(Error::NoTerminal(id));
                 };
-                sys::resize(terminal, width, height).map_err(|e| format!("resize the terminal: {e}"))?;
+                sys::resize(terminal, width, height).map_err(Error::io("resize the terminal"))?;
                 Ok(Some(Reply::Ok))
             }
             Request::Forget { id } => {
@@ -337,35 +339,36 @@ impl Server {
         command
     }
 
-    /// A socket for runc to deliver a terminal to. Bound relative to our working directory; for runc, which
-    /// changes its own, named by way of ours: short however deep the folder is.
-    fn console(&mut self) -> Result<(OwnedFd, String), Failure> {
+    /// Creates a socket on which runc can send a terminal. The socket is bound relative to our working directory. runc
+    /// changes its own, so it gets a path through `/proc`, which is short however deep the directory is.
+    fn console(&mut self) -> Result<(OwnedFd, String), Error> {
         self.consoles += 1;
         let name = format!("c{}.sock", self.consoles);
-        let socket = sys::listen(&name, libc::SOCK_STREAM).map_err(|e| format!("serve {name}: {e}"))?;
+        let socket =
+            sys::listen(&name, libc::SOCK_STREAM).map_err(Error::io(format_args!("listen on {name}")))?;
         Ok((socket, format!("/proc/{}/cwd/{name}", std::process::id())))
     }
 
-    fn start(&mut self, from: u64, request: Request) -> Result<(), Failure> {
+    fn start(&mut self, from: u64, request: Request) -> Result<(), Error> {
         let Request::Start { id, dir, log, oom, tty, stdin, stdin_once } = request else {
-            return Err("not a start".to_owned());
+            return Err(Error::InvalidRequest);
         };
         if self.closing {
-            return Err("the sandbox is being stopped".to_owned());
+            return Err(Error::ShuttingDown);
         }
-        // A host that died between asking and hearing asks again.
+        // A host that died before it received the reply repeats the request.
         if let Some(known) = self.containers.iter_mut().find(|c| c.id == id) {
             match &mut known.phase {
                 Phase::Starting { connection, .. } => *connection = from,
                 Phase::Running { pid } => {
                     let reply = Reply::Started { pid: *pid, at: sys::now() };
-                    self.answer(from, &reply);
+                    self.respond(from, &reply);
                 }
-                Phase::Exited => return Err(format!("container {id} has been started before")),
+                Phase::Exited => return Err(Error::AlreadyStarted(id)),
             }
             return Ok(());
         }
-        let file = open_log(&log).map_err(|e| format!("open the log file {log}: {e}"))?;
+        let file = open_log(&log).map_err(Error::io(format_args!("open the log file {log}")))?;
         let dir = std::path::PathBuf::from(dir);
         let mut command = self.runc(&dir);
         command.args(["run", "--detach", "--bundle"]).arg(&dir).arg("--pid-file").arg(dir.join("pid"));
@@ -391,7 +394,7 @@ impl Server {
             command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
             container.console = Some(socket);
         } else {
-            let failed = |e: std::io::Error| format!("make a pipe: {e}");
+            let failed = &Error::io("create a pipe");
             let (out_read, out_write) = sys::pipe().map_err(failed)?;
             let (err_read, err_write) = sys::pipe().map_err(failed)?;
             container.outputs.push(Output::new(out_read, "stdout").map_err(failed)?);
@@ -406,14 +409,14 @@ impl Server {
                 command.stdin(Stdio::null());
             }
         }
-        let child = command.arg(&id).spawn().map_err(|e| format!("start {}: {e}", self.runc))?;
-        let runc = i32::try_from(child.id()).map_err(|e| e.to_string())?;
+        let child = command.arg(&id).spawn().map_err(Error::io(format_args!("start {}", self.runc)))?;
+        let runc = child.id().cast_signed();
         container.phase = Phase::Starting { runc, connection: from };
         self.containers.push(container);
         Ok(())
     }
 
-    fn exec(&mut self, from: u64, id: &str, dir: &str, tty: bool, fds: Vec<OwnedFd>) -> Result<(), Failure> {
+    fn exec(&mut self, from: u64, id: &str, dir: &str, tty: bool, fds: Vec<OwnedFd>) -> Result<(), Error> {
         self.running(id)?;
         let dir = std::path::PathBuf::from(dir);
         let mut command = self.runc(&dir);
@@ -427,23 +430,23 @@ impl Server {
             console = Some(socket);
         } else {
             let Ok([stdin, stdout, stderr]) = <[OwnedFd; 3]>::try_from(fds) else {
-                return Err("three descriptors are needed".to_owned());
+                return Err(Error::WrongDescriptors);
             };
             command.stdin(stdin).stdout(stdout).stderr(stderr);
         }
         let since = self.reaped;
-        let child = command.arg(id).spawn().map_err(|e| format!("start {}: {e}", self.runc))?;
-        let runc = i32::try_from(child.id()).map_err(|e| e.to_string())?;
+        let child = command.arg(id).spawn().map_err(Error::io(format_args!("start {}", self.runc)))?;
+        let runc = child.id().cast_signed();
         self.execs.push(Exec { dir, connection: Some(from), runc, pid: 0, console, since });
         Ok(())
     }
 
-    // --- ends
+    // --- exits
 
-    fn ended(&mut self, pid: i32, code: i32) {
+    fn on_child_exit(&mut self, pid: i32, code: i32) {
         self.reaped += 1;
         if pid == self.pause {
-            // The pod's pid namespace is gone, and everything in it.
+            // The pod's PID namespace is gone, and with it all of its processes.
             self.pause = 0;
             self.shut_down();
             return;
@@ -466,7 +469,7 @@ impl Server {
         if let Some(ei) = self.execs.iter().position(|e| e.pid == pid) {
             return self.exec_exited(ei, code);
         }
-        if self.orphans.len() >= ORPHANS {
+        if self.orphans.len() >= MAX_ORPHANS {
             self.orphans.remove(0);
         }
         self.orphans.push((self.reaped, pid, code));
@@ -487,8 +490,7 @@ impl Server {
         let pid = if code == 0 { read_pid(&container.dir) } else { None };
         let Some(pid) = pid else {
             self.containers.remove(ci);
-            return self
-                .answer(connection, &Reply::Error { message: format!("runc run: exit status {code}") });
+            return self.fail(connection, &Error::Runc { subcommand: "run", code });
         };
         if let Some(terminal) = &container.terminal {
             let copies =
@@ -503,11 +505,11 @@ impl Server {
         let since = container.since;
         let recorded = container.record_start(pid, at);
         if let Err(error) = recorded {
-            // Without the record a later host would take it for never started: better not to run at all.
+            // Without the record, a restarted host would assume that the container never started. Kill it instead.
             let _ = sys::kill(pid, libc::SIGKILL);
-            self.answer(connection, &Reply::Error { message: format!("record the start: {error}") });
+            self.fail(connection, &Error::io("record the container start")(error));
         } else {
-            self.answer(connection, &Reply::Started { pid, at });
+            self.respond(connection, &Reply::Started { pid, at });
         }
         if self.closing {
             let _ = sys::kill(pid, libc::SIGKILL);
@@ -519,17 +521,17 @@ impl Server {
 
     fn exited(&mut self, ci: usize, code: i32) {
         let container = &mut self.containers[ci];
-        let exit = Exit { code, at: sys::now(), oom: container.was_out_of_memory() };
-        // Logs before the news, so that whoever reads them on the news finds them complete.
+        let exit = Exit { code, at: sys::now(), oom: container.was_oom_killed() };
+        // Flush the logs before reporting the exit, so that readers find them complete.
         container.drain(&mut self.buffer);
         container.stdin = None;
         container.phase = Phase::Exited;
         let _ = container.record_exit(&exit);
         let reply = Reply::Exit { id: container.id.clone(), exit };
-        let mut told: Vec<u64> = container.attached.iter().map(|client| client.connection).collect();
-        told.extend(&self.subscribers);
-        for connection in told {
-            self.answer(connection, &reply);
+        let mut recipients: Vec<u64> = container.attached.iter().map(|client| client.connection).collect();
+        recipients.extend(&self.subscribers);
+        for connection in recipients {
+            self.respond(connection, &reply);
         }
     }
 
@@ -546,7 +548,7 @@ impl Server {
         let Some(pid) = pid else {
             self.execs.remove(ei);
             if let Some(connection) = connection {
-                self.answer(connection, &Reply::Error { message: format!("runc exec: exit status {code}") });
+                self.fail(connection, &Error::Runc { subcommand: "exec", code });
             }
             return;
         };
@@ -554,12 +556,12 @@ impl Server {
         match connection {
             Some(connection) => {
                 let reply = Reply::Started { pid, at: sys::now() };
-                self.answer_with(connection, &reply, terminal.as_ref().map(AsFd::as_fd));
+                self.respond_with(connection, &reply, terminal.as_ref().map(AsFd::as_fd));
             }
             None => drop(sys::kill(pid, libc::SIGKILL)),
         }
         if let Some(code) = self.take_orphan(pid, since) {
-            // Answering may have dropped others, but this one stays until its process has ended.
+            // Sending the reply may have dropped other execs, but this one stays until its process has exited.
             if let Some(ei) = self.execs.iter().position(|e| e.pid == pid) {
                 self.exec_exited(ei, code);
             }
@@ -570,7 +572,7 @@ impl Server {
         let exec = self.execs.remove(ei);
         if let Some(connection) = exec.connection {
             let exit = Exit { code, at: sys::now(), oom: false };
-            self.answer(connection, &Reply::Exit { id: String::new(), exit });
+            self.respond(connection, &Reply::Exit { id: String::new(), exit });
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Turns the freshly started process into the pod's supervisor.
+//! Daemonizes the shim and sets up the pod's namespaces.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -8,42 +8,43 @@ use std::path::Path;
 use orlop_shim::protocol::{NETNS, PID_FILE, SOCKET};
 use orlop_shim::sysctl::file_for;
 
+use crate::error::Error;
 use crate::server::Server;
 use crate::sys;
 
-/// Parses the arguments, forks, and in the child makes the namespaces and serves until shut down. The
-/// parent returns when the child serves.
-pub(crate) fn run() -> Result<(), String> {
+/// Parses the arguments and forks. The child creates the namespaces and serves until it is shut down. The parent
+/// returns once the child is listening.
+pub(crate) fn run() -> Result<(), Error> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let [dir, runc, runc_root, namespaces, hostname, sysctls @ ..] = args.as_slice() else {
-        return Err("usage: orlop-shim DIR RUNC RUNC_ROOT NAMESPACES HOSTNAME [SYSCTL=VALUE...]".to_owned());
+        return Err(Error::Usage);
     };
-    std::env::set_current_dir(dir).map_err(|e| format!("enter {dir}: {e}"))?;
-    let (ready, tell) = sys::pipe().map_err(|e| format!("make a pipe: {e}"))?;
-    let child = sys::fork().map_err(|e| format!("fork: {e}"))?;
+    std::env::set_current_dir(dir).map_err(Error::io(format_args!("enter {dir}")))?;
+    let (ready, result_pipe) = sys::pipe().map_err(Error::io("create a pipe"))?;
+    let child = sys::fork().map_err(Error::io("fork"))?;
     if child != 0 {
-        drop(tell);
-        let mut answer = String::new();
-        fs::File::from(ready).read_to_string(&mut answer).map_err(|e| format!("wait for the shim: {e}"))?;
-        return match answer.strip_prefix("ok") {
+        drop(result_pipe);
+        let mut response = String::new();
+        fs::File::from(ready).read_to_string(&mut response).map_err(Error::io("wait for the shim"))?;
+        return match response.strip_prefix("ok") {
             Some(_) => Ok(()),
-            None if answer.is_empty() => Err("the shim died while starting".to_owned()),
-            None => Err(answer),
+            None if response.is_empty() => Err(Error::DiedDuringStartup),
+            None => Err(Error::Startup(response)),
         };
     }
     drop(ready);
-    // Before anything is forked off: our starter waits until nobody has its stderr any more.
+    // Do this before forking any further process: the host waits until every copy of stderr is closed.
     detach_stdio();
-    let mut tell = fs::File::from(tell);
+    let mut result_pipe = fs::File::from(result_pipe);
     match prepare(namespaces, hostname, sysctls) {
         Ok((signals, socket, pause)) => {
-            let _ = tell.write_all(b"ok");
-            drop(tell);
+            let _ = result_pipe.write_all(b"ok");
+            drop(result_pipe);
             Server::new(runc.clone(), runc_root.clone(), pause, signals, socket).serve();
             sys::exit_now(0)
         }
-        Err(message) => {
-            let _ = tell.write_all(message.as_bytes());
+        Err(error) => {
+            let _ = result_pipe.write_all(error.report().as_bytes());
             sys::exit_now(1)
         }
     }
@@ -51,10 +52,10 @@ pub(crate) fn run() -> Result<(), String> {
 
 type Prepared = (std::os::fd::OwnedFd, std::os::fd::OwnedFd, i32);
 
-fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepared, String> {
+fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepared, Error> {
     sys::setsid();
-    let signals = sys::signal_fd().map_err(|e| format!("set up signals: {e}"))?;
-    sys::become_subreaper().map_err(|e| format!("become a subreaper: {e}"))?;
+    let signals = sys::signal_fd().map_err(Error::io("set up signals"))?;
+    sys::become_subreaper().map_err(Error::io("become a subreaper"))?;
     let own: Vec<&str> = namespaces.split(',').collect();
     let has = |name: &str| own.contains(&name);
     let mut flags = 0;
@@ -67,37 +68,39 @@ fn prepare(namespaces: &str, hostname: &str, sysctls: &[String]) -> Result<Prepa
     }
     let pid = if has("pid") { libc::CLONE_NEWPID } else { 0 };
     let pause = match own.iter().find_map(|name| name.strip_prefix("user=")) {
-        Some(range) => with_users(flags | pid, range),
+        Some(range) => create_user_namespace(flags | pid, range),
         None => sys::unshare(flags).and_then(|()| if pid == 0 { Ok(0) } else { sys::spawn_pause(pid) }),
     };
-    let pause = pause.map_err(|e| format!("make the namespaces {namespaces}: {e}"))?;
+    let pause = pause.map_err(Error::io(format_args!("create the namespaces {namespaces}")))?;
     if has("net") {
-        sys::loopback_up().map_err(|e| format!("bring up lo: {e}"))?;
-        fs::write(NETNS, b"").map_err(|e| format!("create {NETNS}: {e}"))?;
+        sys::loopback_up().map_err(Error::io("bring up lo"))?;
+        fs::write(NETNS, b"").map_err(Error::io(format_args!("create {NETNS}")))?;
         sys::bind_mount(Path::new("/proc/self/ns/net"), Path::new(NETNS))
-            .map_err(|e| format!("pin the network namespace: {e}"))?;
+            .map_err(Error::io("pin the network namespace"))?;
     }
     if has("uts") && !hostname.is_empty() {
-        sys::sethostname(hostname).map_err(|e| format!("set the host name {hostname}: {e}"))?;
+        sys::sethostname(hostname).map_err(Error::io(format_args!("set the hostname {hostname}")))?;
     }
     for sysctl in sysctls {
         let Some((name, value)) = sysctl.split_once('=') else {
-            return Err(format!("sysctl {sysctl} has no value"));
+            return Err(Error::SysctlWithoutValue(sysctl.clone()));
         };
-        // Whatever our caller lets through: nothing that another pod or the machine would feel.
-        let path = file_for(name, &own)?;
+        // Regardless of the host's checks, never set a sysctl that affects another pod or the node.
+        let path = file_for(name, &own).map_err(Error::Sysctl)?;
         fs::write(Path::new("/proc/sys").join(&path), value)
-            .map_err(|e| format!("set sysctl {name} to {value}: {e}"))?;
+            .map_err(Error::io(format_args!("set sysctl {name} to {value}")))?;
     }
-    let socket = sys::listen(SOCKET, libc::SOCK_SEQPACKET).map_err(|e| format!("serve {SOCKET}: {e}"))?;
+    let socket =
+        sys::listen(SOCKET, libc::SOCK_SEQPACKET).map_err(Error::io(format_args!("listen on {SOCKET}")))?;
     let record = format!("{} {} {pause}\n", std::process::id(), start_time().unwrap_or(0));
     orlop_durable::write_unsynced(PID_FILE, record, orlop_durable::PUBLIC)
-        .map_err(|e| format!("write {PID_FILE}: {e}"))?;
+        .map_err(Error::io(format_args!("write {PID_FILE}")))?;
     Ok((signals, socket, pause))
 }
 
-/// Lets the pod's init make the namespaces, so that they belong to its user namespace, and follows it into all but that.
-fn with_users(namespaces: libc::c_int, range: &str) -> io::Result<i32> {
+/// Has the pod's init process create the namespaces, so that its user namespace owns them. The shim then enters the
+/// network, IPC and UTS namespaces, but not the user namespace.
+fn create_user_namespace(namespaces: libc::c_int, range: &str) -> io::Result<i32> {
     let init = sys::spawn_pause(namespaces | libc::CLONE_NEWUSER)?;
     for map in ["uid_map", "gid_map"] {
         fs::write(format!("/proc/{init}/{map}"), format!("0 {}", range.replace(':', " ")))?;
@@ -106,13 +109,13 @@ fn with_users(namespaces: libc::c_int, range: &str) -> io::Result<i32> {
     Ok(init)
 }
 
-/// Our start time in clock ticks since boot: with the pid it names a process uniquely.
+/// Returns our start time in clock ticks since boot. Together with the PID, it identifies a process uniquely.
 fn start_time() -> Option<u64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(19)?.parse().ok()
 }
 
-/// Lets go of whatever our starter gave us as stdin, stdout and stderr.
+/// Redirects the inherited stdin, stdout and stderr to `/dev/null`.
 fn detach_stdio() {
     let null: io::Result<fs::File> = fs::File::options().read(true).write(true).open("/dev/null");
     if let Ok(null) = null {

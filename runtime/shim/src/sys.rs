@@ -18,13 +18,13 @@ fn cstring(path: &Path) -> io::Result<CString> {
     CString::new(path.as_os_str().as_bytes()).map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))
 }
 
-/// New namespaces for this process.
+/// Moves this process into new namespaces.
 pub(crate) fn unshare(flags: libc::c_int) -> io::Result<()> {
     // SAFETY: no pointers.
     check(unsafe { libc::unshare(flags) }).map(drop)
 }
 
-/// Orphaned descendants become our children.
+/// Makes this process the parent of its orphaned descendants.
 pub(crate) fn become_subreaper() -> io::Result<()> {
     // SAFETY: no pointers.
     check(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }).map(drop)
@@ -36,13 +36,13 @@ pub(crate) fn fork() -> io::Result<libc::pid_t> {
     check(unsafe { libc::fork() })
 }
 
-/// Starts a session of our own, so that no terminal's signals reach us.
+/// Starts a new session, so that signals from a terminal do not reach us.
 pub(crate) fn setsid() {
     // SAFETY: no pointers; failing (already a leader) is harmless.
     unsafe { libc::setsid() };
 }
 
-/// Ends the process without running destructors.
+/// Exits the process without running destructors.
 pub(crate) fn exit_now(code: i32) -> ! {
     // SAFETY: does not return.
     unsafe { libc::_exit(code) }
@@ -93,7 +93,7 @@ pub(crate) fn enter(path: &str) -> io::Result<()> {
     }
 }
 
-/// Starts the pod's init in new `namespaces`: it reaps orphans and dies with us.
+/// Starts the pod's init process in new `namespaces`. It reaps orphans and dies with the shim.
 pub(crate) fn spawn_pause(namespaces: libc::c_int) -> io::Result<libc::pid_t> {
     // SAFETY: `clone` without a stack or shared memory is a fork; the process has one thread.
     let pid =
@@ -105,7 +105,7 @@ pub(crate) fn spawn_pause(namespaces: libc::c_int) -> io::Result<libc::pid_t> {
         // SAFETY: simple calls without shared state; this process never returns.
         unsafe {
             libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0);
-            // It is the node's root: the root of its user namespace may not look into it.
+            // This process runs as the node's root, so root in its user namespace must not be able to inspect it.
             if namespaces & libc::CLONE_NEWUSER != 0 {
                 libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0);
             }
@@ -123,7 +123,7 @@ pub(crate) fn spawn_pause(namespaces: libc::c_int) -> io::Result<libc::pid_t> {
     libc::pid_t::try_from(pid).map_err(|_| io::Error::from(io::ErrorKind::InvalidData))
 }
 
-/// Blocks SIGCHLD and SIGTERM and gives a descriptor that tells of them; ignores SIGPIPE and SIGHUP.
+/// Blocks SIGCHLD and SIGTERM and returns a signalfd for them. Also ignores SIGPIPE and SIGHUP.
 pub(crate) fn signal_fd() -> io::Result<OwnedFd> {
     // SAFETY: the set is initialised by `sigemptyset`; the new descriptor is checked before it is owned.
     unsafe {
@@ -139,7 +139,7 @@ pub(crate) fn signal_fd() -> io::Result<OwnedFd> {
     }
 }
 
-/// Drains the signal descriptor; true when SIGTERM was among them.
+/// Drains the signalfd. Returns true if SIGTERM was received.
 pub(crate) fn drain_signals(fd: &OwnedFd) -> bool {
     let mut terminate = false;
     loop {
@@ -157,7 +157,7 @@ pub(crate) fn drain_signals(fd: &OwnedFd) -> bool {
     }
 }
 
-/// One child that ended: pid and exit code (128 + signal when killed by one).
+/// Reaps one exited child. Returns its PID and exit code, which is 128 plus the signal number if it was killed.
 pub(crate) fn reap() -> Option<(libc::pid_t, i32)> {
     let mut status = 0;
     // SAFETY: `status` outlives the call.
@@ -195,8 +195,8 @@ pub(crate) fn set_nonblocking(fd: &OwnedFd) -> io::Result<()> {
     }
 }
 
-/// Makes a pipe hold so many bytes more.
-pub(crate) fn widen(pipe: &OwnedFd, bytes: usize) -> io::Result<()> {
+/// Increases the capacity of a pipe by `bytes`.
+pub(crate) fn grow_pipe(pipe: &OwnedFd, bytes: usize) -> io::Result<()> {
     let more = libc::c_int::try_from(bytes).unwrap_or(libc::c_int::MAX);
     // SAFETY: no pointers.
     unsafe {
@@ -230,7 +230,7 @@ fn would_block(count: isize) -> io::Result<Option<usize>> {
     }
 }
 
-/// Waits until one of them is ready. `timeout` in ms, −1 for ever.
+/// Waits until a descriptor is ready. `timeout` is in milliseconds; -1 waits forever.
 pub(crate) fn poll(fds: &mut [pollfd], timeout: i32) -> io::Result<usize> {
     loop {
         let count = libc::nfds_t::try_from(fds.len()).unwrap_or(0);
@@ -283,7 +283,7 @@ pub(crate) fn listen(name: &str, kind: libc::c_int) -> io::Result<OwnedFd> {
     }
 }
 
-/// A waiting connection, non-blocking.
+/// Accepts a pending connection as a non-blocking socket.
 pub(crate) fn accept(listener: &OwnedFd) -> Option<OwnedFd> {
     let flags = libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
     // SAFETY: null address is allowed; the new descriptor is checked before it is owned.
@@ -295,7 +295,8 @@ pub(crate) fn accept(listener: &OwnedFd) -> Option<OwnedFd> {
 
 const CONTROL: usize = 64;
 
-/// Receives one packet and up to three descriptors. `Ok(None)`: nothing there yet; empty: closed.
+/// Receives one packet and up to three descriptors. Returns `Ok(None)` if it would block, and a length of 0 if the peer
+/// has closed the connection.
 pub(crate) fn receive(socket: &OwnedFd, buffer: &mut [u8]) -> io::Result<Option<(usize, Vec<OwnedFd>)>> {
     #[repr(align(8))]
     struct Control([u8; CONTROL]);
@@ -330,7 +331,7 @@ pub(crate) fn receive(socket: &OwnedFd, buffer: &mut [u8]) -> io::Result<Option<
     Ok(would_block(got)?.map(|count| (count, fds)))
 }
 
-/// Sends one packet, perhaps with a descriptor. Never blocks and raises no SIGPIPE.
+/// Sends one packet, optionally with a descriptor. Never blocks and never raises SIGPIPE.
 pub(crate) fn send(socket: &OwnedFd, packet: &[u8], fd: Option<BorrowedFd<'_>>) -> io::Result<()> {
     #[repr(align(8))]
     struct Control([u8; CONTROL]);
@@ -357,7 +358,7 @@ pub(crate) fn send(socket: &OwnedFd, packet: &[u8], fd: Option<BorrowedFd<'_>>) 
     if put < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Unix nanoseconds.
+/// Returns the current time in Unix nanoseconds.
 pub(crate) fn now() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_nanos()).unwrap_or(i64::MAX)

@@ -1,23 +1,23 @@
-//! Kernel settings of a pod: which Linux namespace each belongs to, and where it is below `/proc/sys`.
+//! Maps a pod's sysctls to their Linux namespaces and their files under `/proc/sys`.
 //!
-//! A setting without a namespace here is one of the whole machine: no pod may have it. Source of the table:
-//! `k8s.io/component-helpers/node/util/sysctl`, and runc's own check for the names below `kernel`.
+//! A sysctl that has no namespace here affects the whole host, and no pod may set it. The table comes from
+//! `k8s.io/component-helpers/node/util/sysctl`, and from runc's own check for the names under `kernel`.
 
-/// The Linux namespace that a setting belongs to.
+/// The Linux namespace that a sysctl belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Namespace {
     /// Semaphores, shared memory, message queues.
     Ipc,
     /// The network.
     Net,
-    /// Names of host and domain.
+    /// Hostname and domain name.
     Uts,
     /// Limits of user namespaces.
     User,
 }
 
 impl Namespace {
-    /// As upstream spells it in messages.
+    /// Returns the name that upstream uses in messages.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ipc => "IPC",
@@ -27,7 +27,7 @@ impl Namespace {
         }
     }
 
-    /// As the shim's command line has it.
+    /// Returns the name used on the shim's command line.
     const fn short(self) -> &'static str {
         match self {
             Self::Ipc => "ipc",
@@ -37,6 +37,42 @@ impl Namespace {
         }
     }
 }
+
+/// The reason that a pod may not set a sysctl. The user must change the pod.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SysctlError {
+    /// The sysctl affects the whole host.
+    NotNamespaced {
+        /// The name as written in the pod.
+        name: String,
+    },
+    /// The sysctl belongs to a namespace that the pod shares with the host.
+    HostNamespace {
+        /// The name as written in the pod.
+        name: String,
+        /// The shared namespace.
+        namespace: Namespace,
+    },
+    /// The name has an empty, `.` or `..` component.
+    InvalidName {
+        /// The name as written in the pod.
+        name: String,
+    },
+}
+
+impl std::fmt::Display for SysctlError {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::NotNamespaced { name } => write!(f, "sysctl {name} is not in a separate kernel namespace"),
+            Self::HostNamespace { name, namespace } => {
+                write!(f, "sysctl {name} requires the pod to have its own {} namespace", namespace.as_str())
+            }
+            Self::InvalidName { name } => write!(f, "sysctl {name} is not a valid name"),
+        }
+    }
+}
+
+impl std::error::Error for SysctlError {}
 
 const NAMES: [(&str, Namespace); 9] = [
     ("kernel.domainname", Namespace::Uts),
@@ -53,8 +89,8 @@ const NAMES: [(&str, Namespace); 9] = [
 const GROUPS: [(&str, Namespace); 3] =
     [("fs.mqueue.", Namespace::Ipc), ("net.", Namespace::Net), ("user.", Namespace::User)];
 
-/// The name with dots between its parts. A name whose first separator is a slash has the two swapped, as for
-/// sysctl(8): `net/ipv4/conf/eth0.1/rp_filter` is `net.ipv4.conf.eth0/1.rp_filter`.
+/// Converts a name to its dotted form. If the first separator is a slash, dots and slashes are swapped, as in
+/// sysctl(8): `net/ipv4/conf/eth0.1/rp_filter` becomes `net.ipv4.conf.eth0/1.rp_filter`.
 pub fn normalize(name: &str) -> String {
     match name.find(['.', '/']) {
         Some(at) if name[at..].starts_with('/') => swap(name),
@@ -72,7 +108,7 @@ fn swap(name: &str) -> String {
         .collect()
 }
 
-/// The namespace of a setting with a normalized name; `None` for those of the whole machine.
+/// Returns the namespace of a normalized sysctl name, or `None` if it affects the whole host.
 pub fn namespace_of(name: &str) -> Option<Namespace> {
     let exact = NAMES.iter().find(|(known, _)| *known == name);
     exact
@@ -80,21 +116,22 @@ pub fn namespace_of(name: &str) -> Option<Namespace> {
         .map(|(_, namespace)| *namespace)
 }
 
-/// The file of a setting, relative to `/proc/sys`, for a pod that has `own` namespaces (`net`, `ipc`, `uts`).
+/// Returns the file of a sysctl, relative to `/proc/sys`. `own` lists the namespaces that the pod does not share with
+/// the host (`net`, `ipc`, `uts`).
 ///
 /// # Errors
-/// Why the pod may not have it.
-pub fn file_for(name: &str, own: &[&str]) -> Result<String, String> {
+/// Fails if the pod may not set the sysctl.
+pub fn file_for(name: &str, own: &[&str]) -> Result<String, SysctlError> {
     let normalized = normalize(name);
     let Some(namespace) = namespace_of(&normalized) else {
-        return Err(format!("sysctl {name} is not in a separate kernel namespace"));
+        return Err(SysctlError::NotNamespaced { name: name.to_owned() });
     };
     if !own.contains(&namespace.short()) {
-        return Err(format!("sysctl {name} needs a {} namespace of the pod's own", namespace.as_str()));
+        return Err(SysctlError::HostNamespace { name: name.to_owned(), namespace });
     }
     let path = swap(&normalized);
     if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err(format!("sysctl {name} is not a valid name"));
+        return Err(SysctlError::InvalidName { name: name.to_owned() });
     }
     Ok(path)
 }
@@ -106,7 +143,7 @@ mod tests {
     const ALL: [&str; 3] = ["net", "ipc", "uts"];
 
     #[test]
-    fn both_ways_to_write_a_name() {
+    fn accepts_dotted_and_slashed_names() {
         for (name, file) in [
             ("net.ipv4.ip_local_port_range", "net/ipv4/ip_local_port_range"),
             ("net/ipv4/ip_local_port_range", "net/ipv4/ip_local_port_range"),
@@ -120,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_the_whole_machine() {
+    fn rejects_host_wide_sysctls() {
         for name in [
             "kernel.core_pattern",
             "kernel/core_pattern",
@@ -143,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn no_way_out_of_a_group() {
+    fn rejects_path_traversal() {
         for name in ["net.//.kernel.core_pattern", "net/../kernel/core_pattern", "net..x", "net.", "net./.x"]
         {
             assert!(file_for(name, &ALL).is_err(), "{name}");
@@ -151,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn only_in_namespaces_of_the_pods_own() {
+    fn requires_the_pods_own_namespace() {
         assert!(file_for("net.core.somaxconn", &["ipc"]).is_err());
         assert!(file_for("kernel.sem", &["net", "uts"]).is_err());
         assert!(file_for("kernel.domainname", &["net", "ipc"]).is_err());
