@@ -14,13 +14,13 @@ pub mod exports {
                 /// One request.
                 #[derive(Clone)]
                 pub struct Request {
-                    /// 1 create, 2 update, 3 delete, 4 connect. Allow what has a code that you do not know.
+                    /// 1 create, 2 update, 3 delete, 4 connect. Allow a request with an unknown code.
                     pub operation: u32,
                     /// API group of the resource in the URL; empty for the core group.
                     pub group: _rt::String,
-                    /// API version of it.
+                    /// API version of the resource.
                     pub version: _rt::String,
-                    /// Plural name of it, such as `pods`.
+                    /// Plural name of the resource, such as `pods`.
                     pub resource: _rt::String,
                     /// Such as `status`; empty for the object itself.
                     pub subresource: _rt::String,
@@ -28,22 +28,22 @@ pub mod exports {
                     pub kind: _rt::String,
                     /// Empty for cluster-scoped objects.
                     pub namespace: _rt::String,
-                    /// Empty only where the name is still to be generated.
+                    /// Empty only if the name has yet to be generated.
                     pub name: _rt::String,
                     /// Nothing will be stored.
                     pub dry_run: bool,
                     /// JSON of the object, projected; empty for delete.
                     pub object: _rt::Vec<u8>,
-                    /// JSON of the stored object, projected; empty for create, and where not declared.
+                    /// JSON of the stored object, projected; empty for create, and unless the manifest sets `oldObject`.
                     pub old_object: _rt::Vec<u8>,
-                    /// One entry per `context` of the manifest, in its order: JSON of the object, `null` where
-                    /// it does not exist, or an array of objects.
+                    /// One entry for each `context` of the manifest, in order: the object as JSON, `null` if it does not exist, or an
+                    /// array of objects.
                     pub context: _rt::Vec<_rt::Vec<u8>>,
-                    /// JSON object with further facts; ignore keys that you do not know. `user`: `username`,
-                    /// `uid`, `groups`, `extra` of who asks. `options`: the request's options.
+                    /// A JSON object with further attributes; ignore unknown keys. `user` has the `username`, `uid`, `groups` and
+                    /// `extra` of the client. `options` has the request's options.
                     pub attributes: _rt::Vec<u8>,
-                    /// A random number of this request, for generated names. The same in both phases and when
-                    /// the request is shown again.
+                    /// A random number for this request, for generating names. It is the same in both phases and when the request is
+                    /// retried.
                     pub seed: u64,
                 }
                 impl ::core::fmt::Debug for Request {
@@ -66,18 +66,18 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// What becomes of one request.
+                /// The decision for one request.
                 #[derive(Clone)]
                 pub struct Verdict {
-                    /// Whether it passes.
+                    /// Whether the request is allowed.
                     pub allowed: bool,
-                    /// JSON Patch (RFC 6902) against the whole object, not the projection; empty for no change. In `validate` it must be
-                    /// empty. Ignored where `allowed` is false. At most 10,000 operations, which may copy 3 MiB and nest the object 128
-                    /// deep; more counts as a failure, and so does a patch that changes `apiVersion`, `kind`, name, namespace, uid or
-                    /// resourceVersion, or one where there is no object, as in a deletion.
+                    /// A JSON Patch (RFC 6902) against the whole object, not the projection; empty for no change. It must be empty in
+                    /// `validate`, and is ignored if `allowed` is false. It can have at most 10,000 operations, which can copy 3 MiB
+                    /// and nest the object 128 levels deep. A larger patch is a failure. So is a patch that changes `apiVersion`,
+                    /// `kind`, name, namespace, uid or resourceVersion, or a patch for a request without an object, such as a delete.
                     pub patch: _rt::Vec<u8>,
-                    /// Where `allowed` is false: JSON of a `meta/v1.Status` that the client gets. Empty makes it 403
-                    /// Forbidden without further words. Its `code` is 400 to 599; 0 or none makes it 403.
+                    /// If `allowed` is false: the `meta/v1.Status` for the client, as JSON. Empty means 403 Forbidden without a reason.
+                    /// Its `code` must be 400 to 599; 0 or an absent code means 403.
                     pub status: _rt::Vec<u8>,
                     /// Shown to the client, one `Warning` header each; at most 16, of at most 256 bytes.
                     pub warnings: _rt::Vec<_rt::String>,
@@ -619,8 +619,8 @@ pub mod exports {
                     /// counts as a failure.
                     #[allow(async_fn_in_trait)]
                     fn mutate(requests: _rt::Vec<Request>) -> _rt::Vec<Verdict>;
-                    /// Refuses what must not be stored. Returns exactly one verdict per request, in the same order;
-                    /// anything else counts as a failure.
+                    /// Rejects objects that must not be stored. Returns exactly one verdict per request, in the same order; anything else
+                    /// counts as a failure.
                     #[allow(async_fn_in_trait)]
                     fn validate(requests: _rt::Vec<Request>) -> _rt::Vec<Verdict>;
                 }

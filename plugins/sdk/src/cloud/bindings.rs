@@ -3,7 +3,7 @@
 #[allow(dead_code, clippy::all)]
 pub mod orlop {
     pub mod cloud {
-        /// The way to the provider.
+        /// Access to the provider.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod https {
             #[used]
@@ -16,7 +16,8 @@ pub mod orlop {
                 pub method: _rt::String,
                 /// At or below one of the `endpoints`.
                 pub url: _rt::String,
-                /// At most 32. Those of credentials, of the connection, of encodings and of ranges are the host's, and are refused.
+                /// At most 32. Headers for credentials, connection management, encodings and ranges are set by the host, and are
+                /// rejected here.
                 pub headers: _rt::Vec<(_rt::String, _rt::String)>,
                 /// At most 1 MiB.
                 pub body: _rt::Vec<u8>,
@@ -34,7 +35,7 @@ pub mod orlop {
             #[derive(Clone)]
             pub struct Response {
                 pub status: u16,
-                /// With names in lower case; without cookies, and without those that have `auth` or `token` in their name.
+                /// Names are in lower case. Cookies, and headers with `auth` or `token` in their name, are removed.
                 pub headers: _rt::Vec<(_rt::String, _rt::String)>,
                 /// At most 8 MiB.
                 pub body: _rt::Vec<u8>,
@@ -49,11 +50,11 @@ pub mod orlop {
                 }
             }
             #[allow(unused_unsafe, clippy::all)]
-            /// Sends a request with the endpoint's credentials, and waits for the whole response, in which `[redacted]` stands
-            /// wherever they were repeated. A redirection is a response like any other.
+            /// Sends a request with the endpoint's credentials, and waits for the whole response. Any occurrence of the credentials
+            /// in the response is replaced by `[redacted]`. Redirects are returned, not followed.
             ///
-            /// An error says why there is none: the request is not allowed, the provider cannot be reached, or a limit is passed. A
-            /// request has 30 s, an operation 120 s and 1,000 requests. During `init` and `self-test` every request fails.
+            /// An error means that the request is not allowed, the provider is unreachable, or a limit was exceeded. A request is
+            /// limited to 30 s, and an operation to 120 s and 1,000 requests. Every request fails during `init` and `self-test`.
             #[allow(async_fn_in_trait)]
             pub fn send(request: &Request) -> ::core::result::Result<Response, _rt::String> {
                 unsafe {
@@ -284,9 +285,9 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Does one operation. Both are JSON, as described above; unknown fields are to be ignored.
+                    /// Performs one operation. The request and the response are JSON, as described above. Ignore unknown fields.
                     ///
-                    /// An error is for a request that cannot be understood; it counts as a failure of the call.
+                    /// Return an error only for a request that cannot be parsed. It counts as a failure of the call.
                     #[allow(async_fn_in_trait)]
                     fn perform(request: _rt::Vec<u8>) -> ::core::result::Result<_rt::Vec<u8>, _rt::String>;
                 }

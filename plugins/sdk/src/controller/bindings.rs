@@ -73,9 +73,9 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Decides about a batch of keys. Both are JSON, as described above; unknown fields are to be ignored.
+                    /// Reconciles a batch of keys. The request and the response are JSON, as described above. Ignore unknown fields.
                     ///
-                    /// An error is for an answer that cannot be given at all; it counts as a failure of the call.
+                    /// Return an error only if no response is possible at all. It counts as a failure of the call.
                     #[allow(async_fn_in_trait)]
                     fn reconcile(request: _rt::Vec<u8>) -> ::core::result::Result<_rt::Vec<u8>, _rt::String>;
                 }

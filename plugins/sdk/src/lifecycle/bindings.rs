@@ -4,7 +4,7 @@
 pub mod exports {
     pub mod orlop {
         pub mod types {
-            /// How an instance begins. Exported by every plugin.
+            /// Initialization of an instance. Every plugin exports this interface.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod lifecycle {
                 #[used]
@@ -102,22 +102,23 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Called once, first, on every new instance, before anything else.
+                    /// Called once on every new instance, before any other function.
                     ///
-                    /// `config`: a JSON object, `{}` where there is none. It is `spec.config` of the Plugin object, or else what the
-                    /// operator's policy has for the plugin, already checked against the manifest's `configSchema`. A scheduler plugin gets
-                    /// it overlaid by the arguments that the profile's `pluginConfig` has for it: a field of the arguments replaces the
-                    /// whole field of the same name. The arguments are not checked against the schema. While a revision is staged there is
-                    /// no profile yet, so that a scheduler plugin must start without these arguments.
+                    /// `config`: a JSON object, or `{}` if there is no configuration. It is the Plugin object's `spec.config`, or else the
+                    /// plugin's configuration in the operator's policy, and has been validated against the manifest's `configSchema`.
                     ///
-                    /// An error refuses the configuration; its text is shown to the user in the Plugin's status.
-                    /// The plugin is not activated, and the revision that ran before stays.
+                    /// For a scheduler plugin, the arguments in the profile's `pluginConfig` are merged over it: each top-level field of
+                    /// the arguments replaces the field of the same name. The arguments are not validated against the schema. A revision is
+                    /// first tested without a profile, so a scheduler plugin must start without these arguments.
+                    ///
+                    /// An error rejects the configuration, and its text appears in the Plugin's status. The revision is not activated, and
+                    /// the previous one keeps running.
                     #[allow(async_fn_in_trait)]
                     fn init(config: _rt::Vec<u8>) -> ::core::result::Result<(), _rt::String>;
                     /// Called after `init` on one instance before a revision becomes active, and never afterwards.
                     ///
-                    /// Check here what can be checked without input, such as tables and invariants. An error
-                    /// refuses the revision; its text is shown to the user. It must not depend on time.
+                    /// Check whatever needs no input, such as tables and invariants. An error rejects the revision, and its text is shown
+                    /// to the user. The result must not depend on time.
                     #[allow(async_fn_in_trait)]
                     fn self_test() -> ::core::result::Result<(), _rt::String>;
                 }

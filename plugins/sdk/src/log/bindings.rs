@@ -3,7 +3,7 @@
 #[allow(dead_code, clippy::all)]
 pub mod orlop {
     pub mod types {
-        /// The log. The only thing that every plugin may import.
+        /// Logging, the only interface that every plugin can import.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod log {
             #[used]
@@ -13,11 +13,11 @@ pub mod orlop {
             #[allow(unused_unsafe, clippy::all)]
             /// Writes one line to the host's log, together with the plugin's name.
             ///
-            /// `level`: 0 error, 1 warn, 2 info, 3 debug, 4 trace; anything else is taken as trace.
+            /// `level`: 0 error, 1 warn, 2 info, 3 debug, 4 trace. Any other value means trace.
             ///
-            /// `message`: UTF-8; cut after 4,096 bytes. At most 64 lines of one call are kept, what comes
-            /// after them is counted and dropped. The last line of level 0 before a trap becomes part of
-            /// the failure that the user sees, so a panic handler should write its message here.
+            /// `message`: UTF-8, truncated to 4,096 bytes. The first 64 lines of a call are kept; further lines are counted and
+            /// dropped. The last line of level 0 before a trap is included in the failure that the user sees, so a panic handler
+            /// should log its message here.
             #[allow(async_fn_in_trait)]
             pub fn log(level: u32, message: &str) -> () {
                 unsafe {

@@ -4,8 +4,8 @@
 pub mod exports {
     pub mod orlop {
         pub mod scheduler {
-            /// What a scheduler plugin exports. All functions must be exported; those of hooks that the
-            /// manifest does not declare are never called.
+            /// The interface that every scheduler plugin exports. All functions must be exported, but those of hooks that the manifest
+            /// does not declare are never called.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod plugin {
                 #[used]
@@ -29,7 +29,7 @@ pub mod exports {
                 /// | 9 | `requested.nonzero-cpu` | s64 | as 5; containers without a request count 100 |
                 /// | 10 | `requested.nonzero-memory` | s64 | as 6; containers without a request count 200 MiB |
                 /// | 32 | `node.name` | u32 | entry of dictionary 1 |
-                /// | 33 | `node.unschedulable` | u32 | 1 where `spec.unschedulable` is true, else 0 |
+                /// | 33 | `node.unschedulable` | u32 | 1 if `spec.unschedulable` is true, otherwise 0 |
                 /// | 34 | `node.taints` | u32 | entry of dictionary 3 |
                 /// | 35 | `node.zone` | u32 | entry of dictionary 4 |
                 /// | 64 | `node.labels` | list | entries of dictionary 2, ascending |
@@ -41,8 +41,8 @@ pub mod exports {
                 /// | 256 + 2k | `extended` | s64 | allocatable units of the extended resource that is entry k of dictionary 7 |
                 /// | 257 + 2k | `extended` | s64 | requested units of the same |
                 ///
-                /// `extended` in the manifest stands for all columns from 256 on; they appear when the first
-                /// node offers or the first pod requests the resource, and are 0 where a node has none.
+                /// `extended` in the manifest selects all columns from 256 on. Such a column appears when a node first offers the
+                /// resource or a pod first requests it, and is 0 for nodes without it.
                 #[derive(Clone)]
                 pub struct S64Column {
                     pub column: u32,
@@ -77,7 +77,7 @@ pub mod exports {
                 #[derive(Clone)]
                 pub struct ListColumn {
                     pub column: u32,
-                    /// One more than `delta.rows`; the first is 0, never descending.
+                    /// Has one more item than `delta.rows`, starts with 0, and never decreases.
                     pub offsets: _rt::Vec<u32>,
                     pub values: _rt::Vec<u64>,
                 }
@@ -90,8 +90,8 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// New entries of a dictionary. Entries are numbered from 0, never change and never go, until
-                /// the next full sync. A dictionary is sent where a declared column refers to it.
+                /// New entries of a dictionary. Entries are numbered from 0, and are never changed or removed until the next full sync.
+                /// A dictionary is sent if a declared column refers to it.
                 ///
                 /// | number | entries |
                 /// |---|---|
@@ -120,14 +120,13 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// What changed since the last `sync`. There may be new dictionary entries without rows and columns, even with `full`.
-                /// Columns come in any order: look for them by their numbers.
+                /// The changes since the last `sync`. A delta can have new dictionary entries without rows or columns, even with
+                /// `full`. Columns can be in any order, so look them up by number.
                 #[derive(Clone)]
                 pub struct Delta {
                     /// Drop the mirror and the dictionaries first; prepared classes stay.
                     pub full: bool,
-                    /// Number of slots from now on. Grows only, except with `full`. New slots are empty until
-                    /// they are among `rows`.
+                    /// The new number of slots. It only grows, except with `full`. New slots are empty until they appear in `rows`.
                     pub slots: u32,
                     /// The rows that follow, strictly ascending.
                     pub rows: _rt::Vec<u32>,
@@ -154,11 +153,11 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// What `sync` answers.
+                /// The result of `sync`.
                 #[derive(Clone)]
                 pub struct Synced {
-                    /// Checksum of the mirror, or 0 where the plugin keeps none. The host compares it with its
-                    /// own and sends a full sync where they differ; twice in a row is a failure.
+                    /// The checksum of the mirror, or 0 if the plugin does not keep one. If it differs from the host's, the host sends
+                    /// a full sync. Two consecutive mismatches are a failure.
                     ///
                     /// It is the wrapping sum of `mix(slot, column, value)` over all cells of live slots of the
                     /// declared columns. `mix`: x = value XOR (slot * 0x9E3779B97F4A7C15) XOR
@@ -167,9 +166,9 @@ pub mod exports {
                     /// the length and going through its items by h = (h XOR item) * 0x100000001B3. Cells of `extended`
                     /// columns that are 0 are left out of the sum.
                     pub checksum: u64,
-                    /// Prepared classes for which rows outside of the delta may have new answers; the host asks about
-                    /// them again over all nodes. For all other classes only the rows of the delta may. The single entry 0, which is
-                    /// no class, stands for all classes. A stale class whose `prepare` set bit 6 is prepared again first.
+                    /// Prepared classes whose results may have changed for rows outside the delta. The host evaluates them again for
+                    /// all nodes. For other classes, only the results for the delta's rows may change. The single entry 0, which is not
+                    /// a valid class, means all classes. A stale class whose `prepare` set bit 6 is prepared again first.
                     pub stale: _rt::Vec<u32>,
                 }
                 impl ::core::fmt::Debug for Synced {
@@ -180,21 +179,22 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// What `prepare` answers.
+                /// The result of `prepare`.
                 #[derive(Clone)]
                 pub struct Prepared {
-                    /// Bit 0: every node passes the filter; `filter` is not called for this class.
-                    /// Bit 1: the score is 0 everywhere (with `normalize: reverse` that makes 100, as ever); `score`, `score-raw` and
-                    /// `normalize` are not called.
-                    /// Bit 2: no node fits, whatever its state; `message` says why.
-                    /// Bit 3, with bit 2: evicting other pods cannot help.
-                    /// Bit 4: the answer depends on watched objects; `prepare` is called again after they changed.
-                    /// Bit 5: the hooks of `placing` are not to be called for pods of this class.
-                    /// Bit 6: bits 0 and 1 hold until the class is stale, and `prepare` is called again then: so a plugin may leave
-                    /// itself out for as long as nothing in the cluster concerns the class. `overlay.filter` is called nevertheless:
-                    /// other pods may bring what does concern it. An answer with bits 0 and 1 and without bits 4 and 6 must depend on
-                    /// nothing but `pod`: the host may take it for other classes with the same fields, which the plugin is then not told
-                    /// of. Other bits are reserved and must be 0.
+                    /// - Bit 0: every node passes the filter, so `filter` is not called for this class.
+                    /// - Bit 1: the score is 0 for every node (100 with `normalize: reverse`), so `score`, `score-raw` and `normalize`
+                    ///   are not called.
+                    /// - Bit 2: no node is feasible, regardless of its state. `message` gives the reason.
+                    /// - Bit 3, with bit 2: preemption cannot help.
+                    /// - Bit 4: the result depends on watched objects, so `prepare` is called again after they change.
+                    /// - Bit 5: do not call the hooks of `placing` for pods of this class.
+                    /// - Bit 6: bits 0 and 1 apply only until the class is stale, when `prepare` is called again. This lets a plugin
+                    ///   skip a class while nothing in the cluster affects it. `overlay.filter` is still called, because hypothetical
+                    ///   pods may affect it.
+                    ///
+                    /// A result with bits 0 and 1 and without bits 4 and 6 must depend only on `pod`. The host can reuse it for other
+                    /// classes with the same fields, without informing the plugin. All other bits are reserved and must be 0.
                     pub flags: u32,
                     /// Empty without bit 2.
                     pub message: _rt::String,
@@ -220,12 +220,12 @@ pub mod exports {
                         f.debug_struct("Reason").field("text", &self.text).field("code", &self.code).finish()
                     }
                 }
-                /// What `explain` answers: the reasons of `rows[i]` are
-                /// `reasons[r]` for r in `refs[offsets[i] .. offsets[i + 1]]`.
+                /// The result of `explain`. The reasons for `rows[i]` are `reasons[r]` for r in `refs[offsets[i] .. offsets[i + 1]]`.
                 #[derive(Clone)]
                 pub struct Explanation {
                     pub reasons: _rt::Vec<Reason>,
-                    /// One more than the rows asked for; the first is 0, the last the length of `refs`, never descending.
+                    /// Has one more item than the requested rows. It starts with 0, ends with the length of `refs`, and never
+                    /// decreases.
                     pub offsets: _rt::Vec<u32>,
                     pub refs: _rt::Vec<u32>,
                 }
@@ -797,41 +797,40 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Brings the mirror up to date.
+                    /// Applies a delta to the mirror.
                     #[allow(async_fn_in_trait)]
                     fn sync(delta: Delta) -> Synced;
-                    /// Called before a class is asked about, and again, without a `release` in between, for the same class where bit 4 or 6
-                    /// said so. `pod` is JSON with the declared fields. `class` is never 0. An error leaves the pods of the class Pending
-                    /// with that text.
+                    /// Called before a class is evaluated. With bit 4 or 6, it can be called again for the same class without a `release`
+                    /// in between. `pod` is JSON with the declared fields. `class` is never 0. An error leaves the pods of the class
+                    /// Pending, with that text as the reason.
                     #[allow(async_fn_in_trait)]
                     fn prepare(
                         class: u32,
                         pod: _rt::Vec<u8>,
                     ) -> ::core::result::Result<Prepared, _rt::String>;
-                    /// The class will not be asked about again. Also called for a class for which `prepare` answered with an error.
+                    /// The class will not be evaluated again. Also called for a class for which `prepare` returned an error.
                     #[allow(async_fn_in_trait)]
                     fn release(class: u32) -> ();
-                    /// Which nodes fit. `rows` empty: the answer is a bit set over all slots. Else it is a bit set
-                    /// over the positions of `rows`.
+                    /// Returns the feasible nodes. If `rows` is empty, the result is a bit set over all slots. Otherwise it is a bit set
+                    /// over the positions in `rows`.
                     #[allow(async_fn_in_trait)]
                     fn filter(class: u32, rows: _rt::Vec<u32>) -> _rt::Vec<u64>;
-                    /// How well nodes fit, 0 to 100. `rows` empty: one byte per slot; else one per row. Values of empty slots and of nodes
-                    /// that did not pass every filter are ignored. On a node that passed every filter, a value above 100 is a
-                    /// failure.
+                    /// Returns a score from 0 to 100 for each row, or for each slot if `rows` is empty. Values for empty slots and for
+                    /// nodes that did not pass every filter are ignored. For a feasible node, a value above 100 is a failure.
                     #[allow(async_fn_in_trait)]
                     fn score(class: u32, rows: _rt::Vec<u32>) -> _rt::Vec<u8>;
-                    /// In place of `score` where the manifest's `normalize` is not `none`. On a feasible node a negative number is a failure,
-                    /// except with `custom`.
+                    /// Called instead of `score` if the manifest's `normalize` is not `none`. For a feasible node, a negative number is a
+                    /// failure, except with `custom`.
                     #[allow(async_fn_in_trait)]
                     fn score_raw(class: u32, rows: _rt::Vec<u32>) -> _rt::Vec<i64>;
-                    /// `normalize: custom` and `wholeSet` only. `feasible` is a bit set over slots, `raw` one number per slot as `score-raw`
-                    /// gave it, none with `wholeSet`. Answers one byte, 0 to 100, per slot. Asked again, whatever `raw`, after every `sync`
-                    /// that had rows: a plugin whose scores hang together may answer from its mirror alone, and need not call a class stale
-                    /// for them.
+                    /// Only for `normalize: custom` and `wholeSet`. `feasible` is a bit set over slots. `raw` has the result of `score-raw`
+                    /// for each slot, and is empty with `wholeSet`. Returns one byte, 0 to 100, for each slot. It is called again after
+                    /// every `sync` with rows, even if `raw` is unchanged. A plugin with interdependent scores can therefore compute them
+                    /// from its mirror, without reporting a class as stale.
                     #[allow(async_fn_in_trait)]
                     fn normalize(class: u32, feasible: _rt::Vec<u64>, raw: _rt::Vec<i64>) -> _rt::Vec<u8>;
-                    /// Why `filter` rejected each of `rows`, which is never empty. A row without a reason counts
-                    /// under the plugin's name.
+                    /// Returns why `filter` rejected each of `rows`, which is never empty. A row without a reason is reported under the
+                    /// plugin's name.
                     #[allow(async_fn_in_trait)]
                     fn explain(class: u32, rows: _rt::Vec<u32>) -> Explanation;
                 }
@@ -911,8 +910,8 @@ pub mod exports {
                 static mut _RET_AREA: _RetArea =
                     _RetArea([::core::mem::MaybeUninit::uninit(); 6 * ::core::mem::size_of::<*const u8>()]);
             }
-            /// Filters under other circumstances. Without it the host takes it that a node which this plugin rejects stays
-            /// rejected whatever pods are evicted from it, and one that it accepts stays accepted.
+            /// Filters nodes with a hypothetical set of pods. Without this interface, the host assumes that preempting pods from a node
+            /// does not change this plugin's result for it.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod overlay {
                 #[used]
@@ -1128,10 +1127,10 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// As `plugin.filter` for the rows of `delta`, if each of these rows, on its own and all others as in the
-                    /// mirror, had the values given here. `delta` has all declared columns of its rows, and new dictionary entries where
-                    /// rows need them, which stay. The mirror stays as it is. The answer is a bit set over the positions of
-                    /// `delta.rows`, which need not be ascending here: a slot may come several times.
+                    /// Like `plugin.filter` for the rows of `delta`. Each row is evaluated on its own, as if it had the given values and
+                    /// all other rows were as in the mirror. `delta` has all declared columns for its rows, and any new dictionary entries
+                    /// that they need. Keep those entries, but do not change the mirror. The result is a bit set over the positions in
+                    /// `delta.rows`, which need not be ascending here and can repeat a slot.
                     #[allow(async_fn_in_trait)]
                     fn filter(class: u32, delta: Delta) -> _rt::Vec<u64>;
                 }
@@ -1169,14 +1168,14 @@ pub mod exports {
                 static __FORCE_SECTION_REF: fn() =
                     super::super::super::super::__link_custom_section_describing_imports;
                 use super::super::super::super::_rt;
-                /// One object that appeared, changed or went.
+                /// An object that was added, updated or deleted.
                 #[derive(Clone)]
                 pub struct Change {
                     /// Position in the manifest's `watches`.
                     pub watch: u32,
                     pub namespace: _rt::String,
                     pub name: _rt::String,
-                    /// JSON with the declared fields; empty where the object went.
+                    /// JSON with the declared fields; empty if the object was deleted.
                     pub object: _rt::Vec<u8>,
                 }
                 impl ::core::fmt::Debug for Change {
@@ -1265,10 +1264,11 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// What changed. `full`: forget all objects first; `changes`, and those of the calls that follow at once where there are
-                    /// many, are all there are. Nothing is asked before all of them came.
-                    /// Answers the prepared classes for which any row may have a new answer, as `synced.stale`. Classes whose `prepare` set
-                    /// bit 4 are prepared again in any case and need not be among them.
+                    /// Applies changes. With `full`, discard all objects first; the complete set is in `changes`, and in the calls that
+                    /// follow immediately if it is large. Nothing is evaluated until all of them have been sent.
+                    ///
+                    /// Returns the prepared classes whose results may have changed for any row, as in `synced.stale`. Classes whose
+                    /// `prepare` set bit 4 are always prepared again, and need not be listed.
                     #[allow(async_fn_in_trait)]
                     fn update(full: bool, changes: _rt::Vec<Change>) -> _rt::Vec<u32>;
                 }
@@ -1294,7 +1294,7 @@ pub mod exports {
                 static mut _RET_AREA: _RetArea =
                     _RetArea([::core::mem::MaybeUninit::uninit(); 2 * ::core::mem::size_of::<*const u8>()]);
             }
-            /// The queue of pods that wait.
+            /// The scheduling queue.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod queue {
                 #[used]
@@ -1386,14 +1386,14 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Whether the pod may be tried at all: nothing, or why not. `pod` is JSON with the declared fields. Asked when the pod
-                    /// appears, when a declared field of it changes, and after an event of the manifest's `events`. The answer must depend
-                    /// on nothing but the pod and the watched objects.
+                    /// Returns nothing if the pod can be enqueued, and otherwise the reason. `pod` is JSON with the declared fields. Called
+                    /// when the pod appears, when one of its declared fields changes, and after one of the manifest's `events`. The result
+                    /// must depend only on the pod and the watched objects.
                     #[allow(async_fn_in_trait)]
                     fn pre_enqueue(pod: _rt::Vec<u8>) -> ::core::option::Option<_rt::String>;
-                    /// Where the pod stands in the queue: the one with the lower key is tried first, compared number by number, a shorter
-                    /// key before a longer one that begins with it; among equals the one that has waited longer. One plugin of a profile has
-                    /// this hook. At most 16 numbers. The answer must depend on nothing but the pod.
+                    /// Returns the pod's sort key, of at most 16 numbers. Keys are compared lexicographically, and the pod with the lower
+                    /// key is scheduled first. Among equal keys, the pod that has waited longer goes first. Only one plugin in a profile
+                    /// has this hook. The result must depend only on the pod.
                     #[allow(async_fn_in_trait)]
                     fn sort_key(pod: _rt::Vec<u8>) -> _rt::Vec<i64>;
                 }
@@ -1427,8 +1427,8 @@ pub mod exports {
                 static mut _RET_AREA: _RetArea =
                     _RetArea([::core::mem::MaybeUninit::uninit(); 3 * ::core::mem::size_of::<*const u8>()]);
             }
-            /// From the choice of a node to the binding. Every call is about one pod. A pod counts as *placed* on the node from its
-            /// choice on, before it is bound; so it is in the mirror, by a `sync`, before `reserve` is called.
+            /// The steps from choosing a node to binding. Each call concerns one pod. A pod counts as *placed* as soon as its node is
+            /// chosen, so a `sync` adds it to the mirror before `reserve` is called.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod placing {
                 #[used]
@@ -1439,7 +1439,7 @@ pub mod exports {
                 /// A pod and the node that was chosen for it.
                 #[derive(Clone)]
                 pub struct Placement {
-                    /// Number of the pod; the same in all calls about it, never used again for another.
+                    /// The pod's number, which is the same in all calls for it and is never reused.
                     pub pod: u64,
                     pub namespace: _rt::String,
                     pub name: _rt::String,
@@ -1462,12 +1462,12 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// What is to become of another pod that waits in `permit`.
+                /// A decision about another pod that is waiting in `permit`.
                 #[derive(Clone)]
                 pub struct Decision {
-                    /// As in its placement. A number that does not wait is ignored.
+                    /// The number from its placement. The number of a pod that is not waiting is ignored.
                     pub pod: u64,
-                    /// 0: it may go on, as far as this plugin is concerned. 2: it is rejected. Other values are reserved.
+                    /// 0: this plugin allows the pod. 2: the pod is rejected. Other values are reserved.
                     pub code: u32,
                     /// Why it is rejected.
                     pub message: _rt::String,
@@ -1481,12 +1481,12 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// What is to become of the pod.
+                /// A decision about the pod.
                 #[derive(Clone)]
                 pub struct Verdict {
-                    /// 0: it may go on. 1: it waits. 2: it is rejected. Other values are reserved.
+                    /// 0: allow. 1: wait. 2: reject. Other values are reserved.
                     pub code: u32,
-                    /// With code 1: how long at most, in milliseconds, up to 900,000; then it is rejected.
+                    /// With code 1: the timeout in milliseconds, up to 900,000, after which the pod is rejected.
                     pub timeout_milliseconds: u32,
                     /// Why it waits or is rejected.
                     pub message: _rt::String,
@@ -1500,10 +1500,10 @@ pub mod exports {
                             .finish()
                     }
                 }
-                /// A write that the host does as the plugin's own user. The manifest's `permissions` must ask for it, and the user must
-                /// be allowed to do it, by a role or by `spec.grants`. JSON as of a write in a plan of `orlop:controller`, with `op`
-                /// (`create`, `update`, `patch`, `delete`), `apiVersion`, `resource`, `namespace`, `name`, `subresource`, `body`, `uid`,
-                /// `resourceVersion`, `ignore`. At most 256 in one answer.
+                /// A write that the host makes as the plugin's own user. The manifest's `permissions` must request it, and the user
+                /// must be authorized through RBAC or `spec.grants`. It is JSON like a write in a plan of `orlop:controller`, with `op`
+                /// (`create`, `update`, `patch`, `delete`), `apiVersion`, `resource`, `namespace`, `name`, `subresource`, `body`,
+                /// `uid`, `resourceVersion` and `ignore`. A result can have at most 256.
                 pub type Write = _rt::Vec<u8>;
                 #[doc(hidden)]
                 #[allow(non_snake_case, unused_unsafe)]
@@ -2049,30 +2049,30 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Takes what the pod needs on the node in the plugin's own books. `node.pods` and the requested columns of the mirror
-                    /// have the pod already: do not add it to them. An error gives the pod back to the queue, after `unreserve`.
+                    /// Reserves what the pod needs on the node, in the plugin's own state. The mirror's `node.pods` and requested columns
+                    /// already include the pod, so do not add it to them. After an error, the host calls `unreserve` and returns the pod to
+                    /// the queue.
                     #[allow(async_fn_in_trait)]
                     fn reserve(placement: Placement) -> ::core::result::Result<(), _rt::String>;
-                    /// Takes `reserve` back; also called where `reserve` of this or another plugin failed, even before this one was asked,
-                    /// and for plugins that have `permit` without `reserve`: ignore what you do not know. Answers what is to become of other
-                    /// pods that wait in `permit`. Must not fail.
+                    /// Undoes `reserve`. It is also called if `reserve` of this or another plugin failed, even before this plugin was
+                    /// called, and for plugins that have `permit` without `reserve`, so ignore unknown pods. Returns decisions about other
+                    /// pods that are waiting in `permit`. Must not fail.
                     #[allow(async_fn_in_trait)]
                     fn unreserve(placement: Placement) -> _rt::Vec<Decision>;
-                    /// Whether the pod may be bound now, and what is to become of other pods that wait.
+                    /// Returns whether the pod can be bound now, and decisions about other waiting pods.
                     #[allow(async_fn_in_trait)]
                     fn permit(placement: Placement) -> (Verdict, _rt::Vec<Decision>);
-                    /// What has to be done before the binding. The writes are done in order, whatever the code, and come again whenever the
-                    /// host asks again: they must be such that a second time does no harm. Where one fails, the pod is rejected. With code 1
-                    /// the host asks again after a watched object changed, and rejects the pod after the timeout, counted from the first
-                    /// call.
+                    /// Returns the work to do before the binding. The writes are made in order, regardless of the code, and again whenever
+                    /// the host repeats the call, so they must be idempotent. If one fails, the pod is rejected. With code 1, the host
+                    /// calls again after a watched object changes, and rejects the pod after the timeout, counted from the first call.
                     #[allow(async_fn_in_trait)]
                     fn pre_bind(placement: Placement) -> (Verdict, _rt::Vec<Write>);
-                    /// Binds. 0: the host binds, by the pod's `binding` subresource. 1: this plugin does not bind this pod; the next one is
-                    /// asked. 2: the writes bind it, of which there is at least one; the other codes have none. Other codes are reserved.
-                    /// Where every plugin of the profile answers 1 the pod goes back to the queue.
+                    /// Returns how to bind the pod. 0: the host binds it through the `binding` subresource. 1: this plugin skips the pod,
+                    /// and the next plugin is called. 2: the returned writes bind it; there must be at least one, and none with the other
+                    /// codes. Other codes are reserved. If every plugin in the profile returns 1, the pod returns to the queue.
                     #[allow(async_fn_in_trait)]
                     fn bind(placement: Placement) -> (u32, _rt::Vec<Write>);
-                    /// The pod is bound. For books only.
+                    /// Notifies the plugin that the pod is bound.
                     #[allow(async_fn_in_trait)]
                     fn post_bind(placement: Placement) -> ();
                 }
@@ -2156,10 +2156,13 @@ pub mod exports {
                     [::core::mem::MaybeUninit::uninit(); 8 + 4 * ::core::mem::size_of::<*const u8>()],
                 );
             }
-            /// What may be evicted so that a pod fits. The host finds the nodes where evictions could help (those that no filter
-            /// rejected for good), asks `filter` of all overlays with and without each pod, keeps PodDisruptionBudgets in its books, and
-            /// evicts; the plugin says who may, whom, and which node is best. For a pod that fits nowhere come `eligible` once,
-            /// `victims` for each batch of candidates, and `choose` once. Of a profile only the first plugin with the hook is asked.
+            /// Chooses pods to preempt so that a pod fits. The host finds the nodes on which preemption could help, which are those
+            /// that no filter rejected as unresolvable. It calls every plugin's `overlay.filter` with and without each pod, tracks
+            /// PodDisruptionBudgets, and evicts the victims. The plugin decides which pods can preempt, which pods can be victims, and
+            /// which node is best.
+            ///
+            /// For an unschedulable pod, the host calls `eligible` once, `victims` for each batch of candidate nodes, and `choose`
+            /// once. Only the first plugin with this hook in a profile is called.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod preemption {
                 #[used]
@@ -2167,19 +2170,19 @@ pub mod exports {
                 static __FORCE_SECTION_REF: fn() =
                     super::super::super::super::__link_custom_section_describing_imports;
                 use super::super::super::super::_rt;
-                /// Pods of lower priority on candidate nodes, the more important ones of a node first: those of candidate i are
-                /// `offsets[i] .. offsets[i + 1]` of the other lists.
+                /// The lower-priority pods on candidate nodes, with the more important pods of each node first. Those of candidate i
+                /// are at `offsets[i] .. offsets[i + 1]` in the other lists.
                 #[derive(Clone)]
                 pub struct Pods {
-                    /// One more than there are candidates.
+                    /// Has one more item than there are candidates.
                     pub offsets: _rt::Vec<u32>,
                     /// `spec.priority`.
                     pub priorities: _rt::Vec<i32>,
-                    /// Since when they run, milliseconds since 1970-01-01T00:00:00Z; 2^63 - 1 where they do not yet.
+                    /// Start times in milliseconds since 1970-01-01T00:00:00Z; 2^63 - 1 for a pod that has not started.
                     pub started: _rt::Vec<i64>,
-                    /// 1 where an eviction now would violate a PodDisruptionBudget; else 0.
+                    /// 1 if evicting the pod now would violate a PodDisruptionBudget, otherwise 0.
                     pub violating: _rt::Vec<u8>,
-                    /// 1 where the pod is being deleted already; else 0.
+                    /// 1 if the pod is already being deleted, otherwise 0.
                     pub terminating: _rt::Vec<u8>,
                 }
                 impl ::core::fmt::Debug for Pods {
@@ -2396,21 +2399,21 @@ pub mod exports {
                     }
                 }
                 pub trait Guest {
-                    /// Whether the pod may evict others, and on how many nodes this is to be tried at most; `nodes` is the number of those
-                    /// where evictions could help. `pod` is JSON with the declared fields. `terminating`: on the node that was nominated for
-                    /// it earlier, pods of lower priority are being deleted. An error says why not.
+                    /// Returns the maximum number of nodes to try, or an error with the reason why the pod cannot preempt others. `nodes`
+                    /// is the number of nodes on which preemption could help. `pod` is JSON with the declared fields. `terminating` is true
+                    /// if lower-priority pods are being deleted on the node that was nominated for this pod earlier.
                     #[allow(async_fn_in_trait)]
                     fn eligible(
                         pod: _rt::Vec<u8>,
                         nodes: u32,
                         terminating: bool,
                     ) -> ::core::result::Result<u32, _rt::String>;
-                    /// Which of the pods may be evicted: positions in the lists, candidate after candidate, in the order in which the host
-                    /// tries to spare them. Asked about nodes where the pod fits without all of these pods. The host takes those that may be
-                    /// evicted away; where the pod fits then, it gives them back one by one where the pod still fits.
+                    /// Returns the positions of the pods that can be evicted, candidate by candidate, in the order in which the host should
+                    /// try to spare them. It is called for nodes on which the pod fits without all of these pods. The host removes the
+                    /// evictable pods, and if the pod then fits, adds them back one by one as long as it still fits.
                     #[allow(async_fn_in_trait)]
                     fn victims(pod: _rt::Vec<u8>, pods: Pods) -> _rt::Vec<u32>;
-                    /// The best candidate, given the victims that are left on each; its position.
+                    /// Returns the position of the best candidate, given the remaining victims on each.
                     #[allow(async_fn_in_trait)]
                     fn choose(pod: _rt::Vec<u8>, victims: Pods) -> u32;
                 }
