@@ -5,7 +5,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a bench fails by panicking")]
 
-use orlop_network::{Cidr, Config, Mode, Network, Peer};
+use orlop_network::{Config, Ipv4Net, Mode, Network, Peer};
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
 use orlop_testkit::noise::noise;
 use std::io::{Read, Write};
@@ -71,7 +71,7 @@ impl World {
     }
 }
 
-fn range(n: usize) -> Cidr {
+fn range(n: usize) -> Ipv4Net {
     format!("10.244.{n}.0/24").parse().unwrap()
 }
 

@@ -43,8 +43,10 @@ fn measure(mode: Mode) {
         api.put(&SLICES, json!({"metadata": metadata, "endpoints": endpoints, "ports": [{"port": 8080}]}))
             .unwrap();
     }
-    let running =
-        Proxy::new(api.client(), Config { mode: Some(mode), ..Config::new("n0", None) }).run(cancel.clone());
+    let mut informers = orlop_client::ServiceInformers::new(api.client());
+    let config = Config { mode: Some(mode), ..Config::new("n0", None) };
+    let running = Proxy::new(api.client(), config, &mut informers).run(cancel.clone());
+    host.spawn(informers.run(cancel.clone()));
     host.spawn(async { running.await.unwrap() });
     wait_until("the rules are there", || host.netns.dial(at(&address(0), 80)).is_ok());
     let change = |n| {

@@ -68,7 +68,7 @@ fn dns() -> Result<Dns> {
     let dns = Dns::new(Config {
         listen: SocketAddrV4::new(Ipv4Addr::new(10, 96, 0, 10), 10053),
         domain: "cluster.local".to_owned(),
-        networks: vec![(Ipv4Addr::new(10, 96, 0, 0), 16)],
+        networks: vec!["10.96.0.0/16".parse()?],
         resolv_conf: "".into(),
         checkpoint: checkpoint.clone(),
     });

@@ -110,7 +110,7 @@ fn certificates_are_chosen_by_name_and_renewed() -> Result<()> {
     ensure!(said.contains(" 308 ") && said.contains("HTTP/2 200"), "{said}");
     s.curl("--cacert b.crt https://x.b.test", "9002")?;
     s.secret("a", "new", "a")?;
-    s.shell("kubectl describe ingress a", "does not fit")?;
+    s.shell("kubectl describe ingress a", "does not match its first certificate")?;
     s.curl("--cacert a.crt https://a.test", "9001")?;
     s.secret("a", "new", "new")?;
     s.curl("--cacert new.crt https://a.test", "9001")?;

@@ -81,7 +81,7 @@ async fn requests_in_progress_finish_during_shutdown() {
         slow.cancel.cancel();
     };
     let (response, ()) = tokio::join!(slow.sender.send_request(Request::new(Empty::new())), cancelled);
-    assert!(response.is_err(), "whoever takes longer is cut off");
+    assert!(response.is_err(), "a slower request is aborted");
     tokio::time::timeout(SOON, slow.served).await.unwrap().unwrap();
 }
 

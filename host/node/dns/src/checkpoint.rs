@@ -1,7 +1,8 @@
-//! The objects that names are made of, on disk, so that a node that starts while no master can be reached answers its pods.
+//! An on-disk copy of the objects that DNS names are built from, so that a node can serve its pods after starting
+//! without a control plane.
 //!
-//! The file holds the objects as the API gave them. It is replaced durably as a whole. A file that is damaged or of
-//! another format is ignored, and written again once the API answers.
+//! The file holds the objects as the API returned them, and is replaced atomically and durably. A damaged file, or one
+//! of another format, is ignored and rewritten once the API server is reachable.
 
 use bytes::Bytes;
 use orlop_apimachinery::Object;
@@ -15,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 const VERSION: u32 = 1;
-/// Largest file. A cluster that has more answers its pods all the same, but not without masters.
+/// The maximum file size. In a larger cluster, DNS still works but needs the control plane at startup.
 const MAX_BYTES: u64 = 128 << 20;
 
 #[derive(Deserialize, Default)]
@@ -29,7 +30,7 @@ struct Record {
     settings: Vec<Box<RawValue>>,
 }
 
-/// What is kept.
+/// The caches that are saved.
 #[derive(Clone)]
 pub(crate) struct Sources {
     pub(crate) services: Cache,
@@ -37,16 +38,16 @@ pub(crate) struct Sources {
     pub(crate) settings: Cache,
 }
 
-/// What was kept, as if it were new.
+/// The saved objects, as add events.
 #[derive(Default)]
-pub(crate) struct Remembered {
+pub(crate) struct Restored {
     pub(crate) services: Vec<Delta>,
     pub(crate) slices: Vec<Delta>,
     pub(crate) settings: Vec<Delta>,
 }
 
 impl Sources {
-    /// Stays the same while all objects do.
+    /// Returns a counter that changes whenever any object does.
     pub(crate) fn changes(&self) -> u64 {
         self.services.changes() + self.slices.changes() + self.settings.changes()
     }
@@ -76,16 +77,20 @@ fn read(path: &Path) -> io::Result<Record> {
     let mut text = Vec::new();
     File::open(path)?.take(MAX_BYTES).read_to_end(&mut text)?;
     let record: Record = serde_json::from_slice(&text)?;
-    if record.version == VERSION { Ok(record) } else { Err(io::Error::other("it has another version")) }
+    if record.version == VERSION {
+        Ok(record)
+    } else {
+        Err(io::Error::other("unsupported checkpoint version"))
+    }
 }
 
-/// Reads the file; nothing where there is none that can be used.
-pub(crate) fn load(path: &Path) -> Option<Remembered> {
+/// Reads the file. Returns `None` if it is missing or unusable.
+pub(crate) fn load(path: &Path) -> Option<Restored> {
     let record = match read(path) {
         Ok(record) => record,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "what this node knew of the cluster's names is left aside");
+            tracing::warn!(path = %path.display(), %error, "ignoring the DNS checkpoint");
             return None;
         }
     };
@@ -94,7 +99,7 @@ pub(crate) fn load(path: &Path) -> Option<Remembered> {
         Some(Delta { old: None, new: Some(Arc::new(object)) })
     };
     let all = |objects: Vec<Box<RawValue>>| objects.into_iter().filter_map(delta).collect();
-    Some(Remembered {
+    Some(Restored {
         services: all(record.services),
         slices: all(record.slices),
         settings: all(record.settings),
@@ -111,7 +116,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     #[tokio::test]
-    async fn objects_outlive_the_process() {
+    async fn objects_survive_a_restart() {
         let (api, cancel) = (MemoryApi::new(), CancellationToken::new());
         let gvrs = [
             Gvr::new("", "v1", "services"),

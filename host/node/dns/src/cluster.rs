@@ -1,4 +1,4 @@
-//! What this node knows of the cluster's names, and what it answers by that alone.
+//! Answers queries from this node's view of the cluster's Services and endpoints.
 
 use crate::model::{self, Service};
 use crate::records::{Owner, Records};
@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::watch;
 
-/// Aliases that are followed, one after the other.
+/// The maximum length of a CNAME chain that is followed.
 const MAX_ALIASES: usize = 8;
 
-/// How far the answer to a question is.
+/// The result of resolving a query locally.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Done(Reply),
-    /// Other name servers know `name`. The aliases that lead there come first in the answer.
+    /// `name` must be resolved upstream. The CNAME records that lead to it come first in the response.
     Ask {
         aliases: Vec<Record>,
         name: Name,
@@ -28,23 +28,23 @@ pub(crate) enum Step {
 #[derive(Default)]
 struct State {
     records: Records,
-    /// Whether all is in `records`.
+    /// Whether the initial lists are in `records`.
     complete: bool,
-    /// What an earlier process knew; counts until there is something newer.
+    /// The records from the checkpoint, which are used until `records` is complete.
     remembered: Option<Records>,
 }
 
-/// See the module.
+/// The cluster's zone and its records.
 pub(crate) struct Cluster {
     zone: Zone,
     state: RwLock<State>,
-    /// Whether the Service with our address is ours to answer for.
+    /// Whether the Service with our address belongs to the built-in DNS.
     is_ours: watch::Sender<bool>,
-    /// Counts answers, so that each begins with another address.
+    /// Counts responses, to rotate the order of addresses.
     turn: AtomicUsize,
 }
 
-/// What a change of a Service does to the records. The object is read here, while nobody waits for the records.
+/// Returns the update for a Service change. The object is parsed here, before the records are locked.
 fn service_change(delta: &Delta) -> impl FnOnce(&mut Records) {
     let service = delta.new.as_deref().and_then(model::service);
     move |records| {
@@ -54,7 +54,7 @@ fn service_change(delta: &Delta) -> impl FnOnce(&mut Records) {
     }
 }
 
-/// As [`service_change`], of an EndpointSlice. Another label makes it that of another Service.
+/// Like [`service_change`], for an EndpointSlice. A changed label moves the slice to another Service.
 fn slice_change(delta: &Delta) -> impl FnOnce(&mut Records) {
     let service_of =
         |object: &Option<Arc<Object>>| object.as_deref().and_then(model::service_of).map(str::to_owned);
@@ -77,41 +77,41 @@ impl Cluster {
         Self { zone, state: RwLock::default(), is_ours, turn: AtomicUsize::new(0) }
     }
 
-    /// Takes in a change of a Service.
+    /// Applies a Service change.
     pub(crate) fn service(&self, delta: &Delta) {
         let change = service_change(delta);
         let mut state = self.state.write();
         change(&mut state.records);
-        self.look_whose(&state.records);
+        self.update_ownership(&state.records);
     }
 
-    /// Takes in a change of an EndpointSlice.
+    /// Applies an EndpointSlice change.
     pub(crate) fn slice(&self, delta: &Delta) {
         let change = slice_change(delta);
         change(&mut self.state.write().records);
     }
 
-    /// All changes so far together are the whole cluster.
+    /// Marks the initial lists as complete.
     pub(crate) fn complete(&self) {
         let mut state = self.state.write();
         state.complete = true;
         state.remembered = None;
     }
 
-    /// Answers by these objects as long as nothing newer is known.
+    /// Serves these objects until the initial lists are complete.
     pub(crate) fn remember(&self, services: &[Delta], slices: &[Delta]) {
         let mut records = Records::default();
         services.iter().for_each(|delta| service_change(delta)(&mut records));
         slices.iter().for_each(|delta| slice_change(delta)(&mut records));
         let mut state = self.state.write();
         if !state.complete {
-            self.look_whose(&records);
+            self.update_ownership(&records);
             state.remembered = Some(records);
         }
     }
 
-    /// Somebody else's DNS may have taken our Service over, or our address.
-    fn look_whose(&self, records: &Records) {
+    /// Checks whether another DNS server has taken over our Service or our address.
+    fn update_ownership(&self, records: &Records) {
         let is_dns = |owner: &Owner| {
             let entry = records.service(&owner.namespace, &owner.service);
             matches!(entry.and_then(|e| e.service.as_ref()), Some(Service::Addressed { is_dns: true, .. }))
@@ -120,18 +120,18 @@ impl Cluster {
         self.is_ours.send_if_modified(|was| std::mem::replace(was, is_ours) != is_ours);
     }
 
-    /// Whether pods that ask our address should find us.
+    /// Returns whether this server should listen on the DNS address.
     pub(crate) fn is_ours(&self) -> watch::Receiver<bool> {
         self.is_ours.subscribe()
     }
 
-    /// What there is under a name; the reason where nobody knows yet.
+    /// Looks up a name. Returns an error code if the records are not known yet.
     fn find(&self, name: &Name, kind: u16) -> Result<Option<Found>, Code> {
         let state = self.state.read();
         let known = if state.complete { Some(&state.records) } else { state.remembered.as_ref() };
         match known {
             Some(records) => Ok(self.zone.find(records, name, kind)),
-            // Without Services, a name is ours or not all the same.
+            // Whether a name is in our zone does not depend on the Services.
             None => match self.zone.find(&Records::default(), name, kind) {
                 Some(_) => Err(Code::ServerFailure),
                 None => Ok(None),
@@ -139,7 +139,7 @@ impl Cluster {
         }
     }
 
-    /// Answers as far as the cluster knows.
+    /// Resolves a query as far as the cluster's records allow.
     pub(crate) fn answer(&self, query: &Query) -> Step {
         if query.edns.is_some_and(|edns| edns.version != 0) {
             return Step::Done(Reply::default());
@@ -161,7 +161,7 @@ impl Cluster {
             let mut reply = Reply { authoritative: true, answers: aliases, ..Reply::default() };
             match found {
                 Found::Records(mut records, additional) => {
-                    // Many a client takes the first address, and some are given no more than fit.
+                    // Rotate the addresses, because many clients use the first one and some responses are truncated.
                     let turn = self.turn.fetch_add(1, Ordering::Relaxed) % records.len().max(1);
                     records.rotate_left(turn);
                     reply.answers.extend(records);

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-/// How long the retry by TCP may take. Firewalls often drop it, and the truncated response may then still be of use.
+/// The timeout of the retry over TCP. Firewalls often drop it, and the truncated response may then still be useful.
 const TCP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a query is sent. A server that does not respond to one is tried with the next.
@@ -20,19 +20,19 @@ pub(crate) enum Mode {
     Tcp,
 }
 
-/// What is asked. Answers to equal questions are equal.
+/// The question of a query. Equal questions have equal responses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Question {
     /// Lowercase.
     pub(crate) name: Name,
     pub(crate) kind: u16,
-    /// Whether signatures should not be checked.
+    /// The CD flag, which disables DNSSEC validation.
     pub(crate) unchecked: bool,
-    /// Whether the client wants signatures; `None` where it has never heard of them.
+    /// The DO flag, which requests DNSSEC records. `None` if the client does not use EDNS.
     pub(crate) dnssec: Option<bool>,
 }
 
-/// The response code, if a message begins like a response to the query `id`.
+/// Returns the response code if a message's header is that of a response to the query `id`.
 fn response_code(message: &[u8], id: u16) -> Option<Code> {
     let [id_high, id_low, flags_high, flags_low] = *message.first_chunk::<4>()?;
     let flags = u16::from_be_bytes([flags_high, flags_low]);
@@ -51,21 +51,21 @@ impl Question {
         question(id, flags, &self.name, self.kind, self.dnssec.filter(|_| !is_plain))
     }
 
-    /// Reads a message from the server; `None` unless it is a response to the query `id`.
+    /// Parses a message from the server. Returns `None` unless it is a response to the query `id`.
     fn read(&self, message: &[u8], id: u16) -> Option<Message> {
         let code = response_code(message, id)?;
         if let Some(response) = Message::read(message) {
             return response.answers(id, &self.name, self.kind).then_some(response);
         }
-        // Errors often come without the question. Any other response that cannot be read is worth a retry by TCP.
+        // Error responses often omit the question. Any other unparsable response is retried over TCP.
         let flags = if code.is_answer() { flag::TRUNCATED } else { code as u16 };
         Some(Message::empty(id, flag::RESPONSE | flags, &self.name, self.kind))
     }
 
-    /// Asks a server, and waits until the caller gives up. The response is truncated only if TCP failed.
+    /// Queries a server, without a timeout of its own. The response is truncated only if TCP failed.
     ///
     /// # Errors
-    /// The server is unreachable, or sent nothing usable.
+    /// If the server is unreachable or sent nothing usable.
     pub(crate) async fn ask(&self, server: SocketAddr, mode: Mode) -> io::Result<Message> {
         let (by_tcp, is_plain) = (mode == Mode::Tcp, mode == Mode::PlainUdp);
         let response = self.ask_once(server, by_tcp, is_plain).await?;
@@ -101,12 +101,12 @@ impl Question {
     async fn ask_udp(&self, server: SocketAddr, is_plain: bool) -> io::Result<Message> {
         let any: IpAddr =
             if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        // A port of its own for each question: whoever wants to forge an answer must guess that, too.
+        // Use a new source port for each query, so that an attacker must also guess the port to forge a response.
         let socket = UdpSocket::bind((any, 0)).await?;
         socket.connect(server).await?;
         let id = rand::random();
         socket.send(&self.bytes(id, is_plain)).await?;
-        // Some servers ignore the size that a query allows. Memory that is not written to costs nothing.
+        // Some servers ignore the size limit of the query. Memory that is never written costs nothing.
         let mut buffer = Vec::with_capacity(u16::MAX.into());
         loop {
             buffer.clear();

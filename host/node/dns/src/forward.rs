@@ -1,9 +1,9 @@
-//! Questions about names that others know, asked on behalf of pods: a bounded number at once, equal ones only once, and
-//! not again while the answer holds.
+//! Forwards queries for names outside the cluster to upstream servers. Concurrent queries are limited, equal ones are
+//! coalesced, and responses are cached.
 //!
-//! Where a name server of the node asks us in turn, its question waits for the one that is under way, and both end in time.
+//! If an upstream server forwards a query back to us, it waits for the query in progress, and both time out.
 
-use crate::answers::Answers;
+use crate::cache::ResponseCache;
 use crate::exchange::{Mode, Question};
 use crate::limits::Limits;
 use crate::upstream::Upstream;
@@ -16,29 +16,29 @@ use std::time::{Duration, Instant};
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 
-/// How long all servers together may take. Clients retry after five seconds.
+/// The total timeout across all servers. Clients retry after five seconds.
 const TIMEOUT: Duration = Duration::from_millis(4500);
 /// After this time without a response the next attempt starts. Earlier ones go on, so a slow server can still respond.
 const NEXT_ATTEMPT: Duration = Duration::from_secs(1);
-/// The same after a server that did not respond last time.
+/// The shorter delay after a server that did not respond last time.
 const NEXT_ATTEMPT_AFTER_SILENT: Duration = Duration::from_millis(100);
-/// Questions at once, of all pods and of one.
+/// The maximum number of concurrent queries, in total and for one pod.
 const MAX_QUESTIONS: (usize, usize) = (256, 128);
-/// A server that did not respond is asked last for so long.
+/// How long a server that did not respond is tried last.
 const SILENCE: Duration = Duration::from_secs(10);
 /// When the record of a silent server is dropped.
 const SILENCE_EXPIRY: Duration = Duration::from_mins(10);
 
-/// `None` where no server had an answer.
+/// `None` if no server responded.
 type Answer = Option<Arc<Message>>;
 
-/// See the module.
+/// The forwarder, with its cache and its queries in progress.
 pub(crate) struct Forwarder {
     upstream: Upstream,
     limits: Arc<Limits>,
     under_way: Mutex<HashMap<Question, Arc<OnceCell<Answer>>>>,
-    kept: Mutex<Answers>,
-    /// Servers that gave no answer, and when.
+    kept: Mutex<ResponseCache>,
+    /// The servers that did not respond, and when.
     silent: Mutex<HashMap<SocketAddr, Instant>>,
 }
 
@@ -57,12 +57,12 @@ impl Forwarder {
         &self.upstream
     }
 
-    /// Forgets all answers: others may be asked now.
-    pub(crate) fn forget(&self) {
-        *self.kept.lock() = Answers::default();
+    /// Clears the cache, because the upstream servers changed.
+    pub(crate) fn clear_cache(&self) {
+        *self.kept.lock() = ResponseCache::default();
     }
 
-    /// Answers a question of `client` about a name that it gave, or that `aliases` lead to.
+    /// Resolves a query of `client` for the queried name, or for the name that `aliases` lead to.
     pub(crate) async fn answer(
         &self,
         query: &Query,
@@ -80,7 +80,7 @@ impl Forwarder {
         let (answer, age) = match kept {
             Some(kept) => kept,
             None => {
-                let Some(_place) = self.limits.enter(client) else {
+                let Some(_place) = self.limits.try_acquire(client) else {
                     return Reply::failed(Code::ServerFailure);
                 };
                 match self.ask(&question).await {
@@ -94,7 +94,7 @@ impl Forwarder {
                 let mut record = record.clone();
                 record.ttl = record.ttl.saturating_sub(age);
                 if record.name.wire().eq_ignore_ascii_case(question.name.wire()) {
-                    // As the client wrote it.
+                    // Preserve the letter case of the client's query.
                     record.name = name.clone();
                 }
                 record
@@ -112,7 +112,7 @@ impl Forwarder {
         }
     }
 
-    /// Asks, or waits for the one who asks the same.
+    /// Queries the upstream servers, or waits for an equal query in progress.
     async fn ask(&self, question: &Question) -> Answer {
         let cell = self.under_way.lock().entry(question.clone()).or_default().clone();
         let answer = cell.get_or_init(|| self.ask_all(question)).await.clone();
@@ -123,11 +123,11 @@ impl Forwarder {
         answer
     }
 
-    /// The attempts for a question in their order, each with how long the next one waits for it.
+    /// Returns the attempts for a question in order, each with the delay before the next one starts.
     fn attempts(&self, question: &Question) -> Vec<(SocketAddr, Mode, Duration)> {
         let (mut servers, silent) = (self.upstream.servers(&question.name), self.silent.lock());
         servers.sort_by_key(|server| silent.get(server).is_some_and(|at| at.elapsed() < SILENCE));
-        // A client that wants signatures has no use for a response without EDNS.
+        // A client that requests DNSSEC records cannot use a response without EDNS.
         let second = if question.dnssec == Some(true) { Mode::Udp } else { Mode::PlainUdp };
         let wait = |server: &SocketAddr| {
             if silent.contains_key(server) { NEXT_ATTEMPT_AFTER_SILENT } else { NEXT_ATTEMPT }
@@ -155,7 +155,7 @@ impl Forwarder {
                 running.spawn(async move { (server, mode, question.ask(server, mode).await) });
                 next = next.min(tokio::time::Instant::now() + wait);
             }
-            // Until the attempt that was just started has failed or is overdue.
+            // Wait until the latest attempt has failed or is overdue.
             loop {
                 let (server, mode, result) = match tokio::time::timeout_at(next, running.join_next()).await {
                     Ok(Some(Ok(finished))) => finished,
@@ -169,7 +169,7 @@ impl Forwarder {
                 };
                 match result {
                     Ok(response) => {
-                        // A server that needs another mode stays marked, so that the next query gets there sooner.
+                        // A server that needs another mode stays marked, so that the next query switches modes sooner.
                         if mode == Mode::Udp {
                             self.silent.lock().remove(&server);
                         }
@@ -177,14 +177,15 @@ impl Forwarder {
                         if is_answer && !response.is_truncated() {
                             break 'asking Some(response);
                         }
-                        // Another server may know more, but a dead one must not hold this response back for long.
+                        // Another server may have a better response, but a dead one must not delay this response for
+                        // long.
                         responded.push(server);
                         fallback = if is_answer { Some(response) } else { fallback.or(Some(response)) };
                         deadline = deadline.min(tokio::time::Instant::now() + 2 * NEXT_ATTEMPT);
                         next = next.min(deadline);
                     }
                     Err(error) => {
-                        tracing::debug!(%server, %error, "a name server gave no answer");
+                        tracing::debug!(%server, %error, "an upstream name server did not respond");
                         self.mark_silent(server);
                     }
                 }

@@ -1,15 +1,15 @@
-//! The DNS of the cluster, on every node for its own pods.
+//! The cluster DNS server, which runs on every node for that node's pods.
 //!
-//! Names of Services and pods are answered from memory, without any master; all others by the name servers of the node.
-//! [`Dns`] listens at one address, which each node has for itself. How packets for port 53 of the Service get there, and
-//! that nobody else reaches it, is the network's job.
+//! Names of Services and pods are answered from memory, without contacting the control plane. All other names are
+//! forwarded to the node's name servers. [`Dns`] listens on one address that every node has locally. The pod network
+//! redirects port 53 of the Service there and blocks other hosts.
 //!
-//! It does not watch Services and EndpointSlices itself: the proxy does so on every node, and tells.
+//! [`Dns`] receives Services and EndpointSlices as a [`ServiceSubscriber`] of the node's shared informers.
 //!
-//! Not here: zone transfers, DNSSEC of our own zone, metrics.
+//! Zone transfers, DNSSEC for the cluster zone, and metrics are not supported.
 #![forbid(unsafe_code)]
 
-mod answers;
+mod cache;
 mod checkpoint;
 mod cluster;
 mod exchange;
@@ -25,12 +25,13 @@ mod zone;
 use checkpoint::Sources;
 use cluster::Cluster;
 use forward::Forwarder;
+use ipnet::Ipv4Net;
 use orlop_apimachinery::{ErrorChain, Gvr};
-use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
+use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions, ServiceCaches, ServiceSubscriber};
 use serde::Deserialize;
 use server::Server;
 use std::collections::HashMap;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::SocketAddrV4;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -40,45 +41,45 @@ use upstream::{Settings, Upstream};
 use wire::Name;
 use zone::Zone;
 
-/// The port behind 53 of the Service: on many a host port 53 of all addresses belongs to somebody else.
+/// The target port behind port 53 of the Service. On many hosts, another program has bound port 53 on all addresses.
 pub const PORT: u16 = 10053;
 
 const CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 const NAMESPACE: &str = "kube-system";
-/// The ConfigMap with other name servers.
+/// The name of the ConfigMap that configures stub domains and upstream servers.
 const SETTINGS: &str = "kube-dns";
 
-/// How often what the node knows is written down at most, if it has changed.
+/// The minimum interval between two checkpoint writes.
 const CHECKPOINT: Duration = Duration::from_secs(10);
 
-/// What the DNS of a node is told.
+/// The configuration of a node's DNS server.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The cluster IP of the Service, which the node has for itself, and the port behind 53.
+    /// The Service's cluster IP, which the node has locally, and the target port.
     pub listen: SocketAddrV4,
-    /// `cluster.local`
+    /// The cluster domain, such as `cluster.local`.
     pub domain: String,
-    /// Networks of Services and pods, with the lengths of their prefixes: only the cluster has names for their addresses.
-    pub networks: Vec<(Ipv4Addr, u8)>,
-    /// Names the servers of everything else, read anew when it changes. Empty for none.
+    /// The Service and pod CIDRs. Reverse lookups of their addresses are never forwarded.
+    pub networks: Vec<Ipv4Net>,
+    /// The file that lists the upstream servers. It is reloaded when it changes. An empty path disables it.
     pub resolv_conf: PathBuf,
-    /// The file that keeps what the node knows.
+    /// The path of the checkpoint file.
     pub checkpoint: PathBuf,
 }
 
-/// The domain is none. The operator must choose another.
+/// The cluster domain is not a valid DNS name. The operator must choose another one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is no domain")]
+#[error("invalid cluster domain `{0}`")]
 pub struct DomainError(String);
 
-/// The DNS of one node; a handle, cheap to clone.
+/// A handle to the DNS server of one node. Cheap to clone.
 #[derive(Clone)]
 pub struct Dns {
     server: Arc<Server>,
     listen: SocketAddrV4,
     checkpoint: Arc<PathBuf>,
     /// Services and EndpointSlices, once all are known.
-    known: watch::Sender<Option<(Cache, Cache)>>,
+    known: watch::Sender<Option<ServiceCaches>>,
 }
 
 #[derive(Deserialize, Default)]
@@ -87,11 +88,26 @@ struct RawConfigMap {
     data: HashMap<String, String>,
 }
 
+impl ServiceSubscriber for Dns {
+    fn on_service(&self, delta: &Delta) {
+        self.server.cluster.service(delta);
+    }
+
+    fn on_slice(&self, delta: &Delta) {
+        self.server.cluster.slice(delta);
+    }
+
+    fn on_synced(&self, caches: &ServiceCaches) {
+        self.server.cluster.complete();
+        self.known.send_replace(Some(caches.clone()));
+    }
+}
+
 impl Dns {
-    /// A DNS that answers by what an earlier one wrote down, once it runs.
+    /// Creates the server and loads the checkpoint of a previous process, if there is one.
     ///
     /// # Errors
-    /// Where the domain is none.
+    /// If the cluster domain is invalid.
     pub fn new(config: Config) -> Result<Self, DomainError> {
         let Config { listen, domain, networks, resolv_conf, checkpoint } = config;
         let name = Name::parse(&domain).ok_or(DomainError(domain))?.to_lowercase();
@@ -106,22 +122,6 @@ impl Dns {
         Ok(dns)
     }
 
-    /// Hears of a change of a Service.
-    pub fn service(&self, delta: &Delta) {
-        self.server.cluster.service(delta);
-    }
-
-    /// Hears of a change of an EndpointSlice.
-    pub fn slice(&self, delta: &Delta) {
-        self.server.cluster.slice(delta);
-    }
-
-    /// Hears that it has been told of all Services and EndpointSlices; these are the caches that hold them.
-    pub fn complete(&self, services: Cache, slices: Cache) {
-        self.server.cluster.complete();
-        self.known.send_replace(Some((services, slices)));
-    }
-
     fn settings(&self, delta: &Delta) {
         let data = match &delta.new {
             Some(object) => object.parse::<RawConfigMap>().map(|map| map.data).unwrap_or_default(),
@@ -130,28 +130,28 @@ impl Dns {
         match Settings::parse(&data) {
             Ok(settings) => {
                 if self.server.forwarder.upstream().set(settings) {
-                    self.server.forwarder.forget();
-                    tracing::info!("other name servers are asked from now on");
+                    self.server.forwarder.clear_cache();
+                    tracing::info!("the upstream name servers changed");
                 }
             }
             Err(error) => {
-                tracing::warn!(namespace = NAMESPACE, name = SETTINGS, error, "the ConfigMap is left aside");
+                tracing::warn!(namespace = NAMESPACE, name = SETTINGS, error = %ErrorChain(&error), "ignoring the invalid DNS ConfigMap");
             }
         }
     }
 
-    /// Answers one UDP message as far as the cluster knows; `None` where no answer is due, or other servers must be asked.
+    /// Answers one UDP message from the cluster's records. Returns `None` if it needs no response or must be forwarded.
     #[must_use]
     pub fn answer(&self, message: &[u8]) -> Option<Vec<u8>> {
-        self.server.answer_alone(message)
+        self.server.answer_locally(message)
     }
 
-    /// Answers pods until `cancel`.
+    /// Serves queries until `cancel`.
     pub async fn run(self, cancel: CancellationToken) {
         self.server.run(self.listen.into(), cancel).await;
     }
 
-    /// Follows the ConfigMap and keeps what the node knows on disk, until `cancel`.
+    /// Watches the ConfigMap and writes checkpoints until `cancel`.
     pub async fn follow(self, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
         let own = ListOptions {
             namespace: NAMESPACE.to_owned(),
@@ -171,7 +171,10 @@ impl Dns {
             let both = known.wait_for(Option::is_some).await.ok()?.clone();
             settings.synced().await.then_some(both)?
         };
-        let Some(Some((services, slices))) = cancel.run_until_cancelled(all_known).await else { return };
+        let Some(Some(ServiceCaches { services, slices })) = cancel.run_until_cancelled(all_known).await
+        else {
+            return;
+        };
         let sources = Sources { services, slices, settings };
         let mut written = None;
         let mut pause = CHECKPOINT;
@@ -183,9 +186,9 @@ impl Dns {
                 let done = tokio::task::spawn_blocking(move || sources.write(&path)).await;
                 if let Ok(Err(error)) = done {
                     let path = self.checkpoint.display();
-                    tracing::warn!(%path, error = %ErrorChain(&error), "names cannot be kept on disk; a start without masters would not know them");
+                    tracing::warn!(%path, error = %ErrorChain(&error), "failed to write the DNS checkpoint; cluster names will not resolve if the node restarts without a control plane");
                 }
-                // A large cluster changes all the time.
+                // A large cluster changes constantly, so spend at most 1% of the time writing.
                 pause = CHECKPOINT.max(begun.elapsed() * 100);
             }
             if cancel.is_cancelled() {

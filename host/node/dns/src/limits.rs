@@ -1,19 +1,19 @@
-//! How many may do something at once, and how many of them for the same client, so that one pod cannot keep the others out.
+//! Limits concurrency in total and for each client, so that one pod cannot starve the others.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// See the module.
+/// The permits in use, in total and by client.
 pub(crate) struct Limits {
     all: usize,
     of_one: usize,
     inside: Mutex<HashMap<IpAddr, usize>>,
 }
 
-/// One who is inside, until dropped.
-pub(crate) struct Place {
+/// A permit, which is released when it is dropped.
+pub(crate) struct Permit {
     limits: Arc<Limits>,
     client: IpAddr,
 }
@@ -23,8 +23,8 @@ impl Limits {
         Arc::new(Self { all, of_one, inside: Mutex::default() })
     }
 
-    /// Lets a client in; `None` where there is no room.
-    pub(crate) fn enter(self: &Arc<Self>, client: IpAddr) -> Option<Place> {
+    /// Acquires a permit for a client. Returns `None` if a limit is reached.
+    pub(crate) fn try_acquire(self: &Arc<Self>, client: IpAddr) -> Option<Permit> {
         let mut inside = self.inside.lock();
         if inside.values().sum::<usize>() >= self.all {
             return None;
@@ -34,11 +34,11 @@ impl Limits {
             return None;
         }
         *own += 1;
-        Some(Place { limits: self.clone(), client })
+        Some(Permit { limits: self.clone(), client })
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut inside = self.limits.inside.lock();
         if let Some(own) = inside.get_mut(&self.client) {
@@ -55,16 +55,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_client_leaves_room_for_others() {
+    fn one_client_cannot_use_all_permits() {
         let limits = Limits::new(3, 2);
         let (a, b): (IpAddr, IpAddr) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
-        let first = limits.enter(a);
-        let _second = limits.enter(a);
-        assert!(first.is_some() && limits.enter(a).is_none());
-        let _third = limits.enter(b);
-        assert!(limits.enter(b).is_none(), "all places are taken");
+        let first = limits.try_acquire(a);
+        let _second = limits.try_acquire(a);
+        assert!(first.is_some() && limits.try_acquire(a).is_none());
+        let _third = limits.try_acquire(b);
+        assert!(limits.try_acquire(b).is_none(), "all permits are in use");
         drop(first);
-        assert!(limits.enter(b).is_some());
+        assert!(limits.try_acquire(b).is_some());
         assert_eq!(limits.inside.lock().len(), 2);
     }
 }

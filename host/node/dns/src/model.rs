@@ -1,4 +1,4 @@
-//! What names are made of: the parts of Services and EndpointSlices that DNS shows.
+//! The fields of Services and EndpointSlices that DNS records are built from.
 
 use crate::wire::Name;
 use orlop_apimachinery::{ErrorChain, Object};
@@ -7,13 +7,13 @@ use std::net::IpAddr;
 
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
-/// The masters put it on the Service that the nodes answer for.
+/// The control plane sets this label on the Service that the built-in DNS serves.
 const OWN_LABEL: &str = "dns.orlop.dev/answered-by";
 
-/// A port with a name, as SRV records have it.
+/// A named port, for SRV records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Port {
-    /// Empty where the only port has none.
+    /// Empty if the Service's only port has no name.
     pub(crate) name: Box<str>,
     /// `tcp`, `udp` or `sctp`.
     pub(crate) protocol: Box<str>,
@@ -23,16 +23,16 @@ pub(crate) struct Port {
 /// A Service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Service {
-    /// With addresses of its own.
+    /// A Service with cluster IPs.
     Addressed {
         addresses: Box<[IpAddr]>,
         ports: Box<[Port]>,
-        /// Whether it is the one that the nodes answer for.
+        /// Whether this is the Service of the built-in DNS.
         is_dns: bool,
     },
-    /// Its names lead to the endpoints.
+    /// A headless Service, whose name resolves to its endpoints.
     Headless,
-    /// An alias.
+    /// An ExternalName Service, which is a CNAME.
     External(Name),
 }
 
@@ -48,13 +48,14 @@ impl Service {
 /// An endpoint that is ready.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Endpoint {
-    /// The pod's own name, where it has one in this Service. First, for this is how endpoints are found.
+    /// The pod's hostname in this Service, if any. It is the first field because endpoints are sorted and searched by
+    /// it.
     pub(crate) hostname: Option<Box<str>>,
     pub(crate) address: IpAddr,
 }
 
 impl Endpoint {
-    /// Its name within the Service.
+    /// Returns the endpoint's DNS label within the Service.
     pub(crate) fn label(&self) -> String {
         match &self.hostname {
             Some(name) => name.to_string(),
@@ -63,12 +64,12 @@ impl Endpoint {
     }
 }
 
-/// An address as a label: `10-244-0-7`, `fd00--7`.
+/// Formats an address as a label: `10-244-0-7`, `fd00--7`.
 pub(crate) fn dashed(address: IpAddr) -> String {
     address.to_string().replace(['.', ':'], "-")
 }
 
-/// Reads an address that is a label.
+/// Parses a label that encodes an address.
 pub(crate) fn undashed(label: &str) -> Option<IpAddr> {
     let v4 = || label.replace('-', ".").parse().ok().map(IpAddr::V4);
     v4().or_else(|| label.replace('-', ":").parse().ok().map(IpAddr::V6))
@@ -77,21 +78,22 @@ pub(crate) fn undashed(label: &str) -> Option<IpAddr> {
 /// The ready endpoints of one EndpointSlice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Slice {
-    /// In order, without duplicates.
+    /// Sorted and without duplicates.
     pub(crate) endpoints: Box<[Endpoint]>,
     pub(crate) ports: Box<[Port]>,
-    /// Whether the addresses lead back to names without a hostname, too.
+    /// Whether endpoints without a hostname also have PTR records.
     pub(crate) headless: bool,
 }
 
 impl Slice {
-    /// The endpoints to whose names their addresses lead back. Those of other Services have none that anybody would want.
+    /// Returns the endpoints that have PTR records. The other endpoints of Services that are not headless have no
+    /// useful name.
     pub(crate) fn named(&self) -> impl Iterator<Item = &Endpoint> {
         self.endpoints.iter().filter(|endpoint| self.headless || endpoint.hostname.is_some())
     }
 }
 
-// === the objects' shapes ===
+// === API object shapes ===
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -148,7 +150,7 @@ fn ports(raw: Vec<RawPort>) -> Box<[Port]> {
         Some(Port {
             name: raw.name.unwrap_or_default().into(),
             protocol: protocol.into(),
-            // A slice may have a port that is not set, which means all.
+            // A slice's port may be unset, which means all ports.
             number: raw.port.filter(|port| *port != 0)?,
         })
     };
@@ -156,10 +158,10 @@ fn ports(raw: Vec<RawPort>) -> Box<[Port]> {
 }
 
 fn unreadable(object: &Object, error: &serde_json::Error) {
-    tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(error), "an object has no names, for it cannot be read");
+    tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(error), "cannot parse an object; it gets no DNS records");
 }
 
-/// Reads a Service; `None` where it has no name yet.
+/// Parses a Service. Returns `None` if it has no records yet.
 pub(crate) fn service(object: &Object) -> Option<Service> {
     let spec = match object.parse::<RawService>() {
         Ok(raw) => raw.spec,
@@ -169,7 +171,7 @@ pub(crate) fn service(object: &Object) -> Option<Service> {
         }
     };
     if spec.r#type == "ExternalName" {
-        // An alias leads to a name; what looks like an address is none.
+        // A CNAME must point to a name, not to an IP address.
         let is_address = spec.external_name.parse::<IpAddr>().is_ok();
         return Name::parse(&spec.external_name).filter(|_| !is_address).map(Service::External);
     }
@@ -185,12 +187,12 @@ pub(crate) fn service(object: &Object) -> Option<Service> {
     (!addresses.is_empty()).then(|| Service::Addressed { addresses, ports: ports(spec.ports), is_dns })
 }
 
-/// The name of the Service that a slice belongs to.
+/// Returns the name of the Service that a slice belongs to.
 pub(crate) fn service_of(slice: &Object) -> Option<&str> {
     slice.label(SERVICE_NAME_LABEL)
 }
 
-/// Reads an EndpointSlice; what is not ready is left out.
+/// Parses an EndpointSlice, omitting endpoints that are not ready.
 pub(crate) fn slice(object: &Object) -> Slice {
     let raw: RawSlice = match object.parse() {
         Ok(raw) => raw,

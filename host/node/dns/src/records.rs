@@ -1,18 +1,19 @@
-//! All names of the cluster, by hash: a question costs what it finds, and a change costs what it changes.
+//! All names of the cluster in hash maps. The cost of a query depends only on its result, and the cost of an update
+//! only on what changed.
 
 use crate::model::{Endpoint, Port, Service, Slice};
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
-/// A Service and its endpoints. Either may come first.
+/// A Service and its endpoints. Either may arrive first.
 #[derive(Debug, Default)]
 pub(crate) struct Entry {
     pub(crate) service: Option<Service>,
-    /// By the name of the EndpointSlice.
+    /// The endpoints by EndpointSlice name.
     slices: HashMap<Box<str>, Slice>,
 }
 
-/// Whose address something is: a Service's, or that of one of its endpoints.
+/// The owner of an address: a Service, or one of its endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) namespace: Box<str>,
@@ -20,10 +21,10 @@ pub(crate) struct Owner {
     pub(crate) endpoint: Option<Box<str>>,
 }
 
-/// See the module.
+/// The forward and reverse indexes of the cluster's names.
 #[derive(Debug, Default)]
 pub(crate) struct Records {
-    /// By namespace and name.
+    /// Services by namespace and name.
     services: HashMap<Box<str>, HashMap<Box<str>, Entry>>,
     owners: HashMap<IpAddr, Vec<Owner>>,
 }
@@ -33,17 +34,18 @@ impl Entry {
         self.slices.values().flat_map(|slice| &slice.endpoints)
     }
 
-    /// The addresses of all endpoints. While an endpoint moves between slices it may be in two.
+    /// Returns the addresses of all endpoints. An endpoint that is moving between slices may be in two of them.
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {
         let mut seen = HashSet::new();
         self.endpoints().map(|endpoint| endpoint.address).filter(|address| seen.insert(*address)).collect()
     }
 
-    /// The addresses of the endpoints with this hostname, or of the one without that has this address.
+    /// Returns the addresses of the endpoints with this hostname, or of the endpoint without a hostname that has this
+    /// address.
     pub(crate) fn named(&self, hostname: Option<&str>, address: Option<IpAddr>) -> Vec<IpAddr> {
         let mut found = Vec::new();
         for slice in self.slices.values() {
-            // In the order of `Endpoint`.
+            // The endpoints are sorted by the ordering of `Endpoint`.
             let begin = slice.endpoints.partition_point(|endpoint| {
                 let key = (endpoint.hostname.as_deref(), endpoint.address);
                 key.0 < hostname || (key.0 == hostname && address.is_some_and(|address| key.1 < address))
@@ -59,7 +61,7 @@ impl Entry {
         found
     }
 
-    /// Each endpoint with each of its ports that `wanted` lets pass.
+    /// Returns each endpoint with each of its ports that `wanted` accepts.
     pub(crate) fn ports(&self, wanted: impl Fn(&Port) -> bool) -> Vec<(&Endpoint, u16)> {
         let mut seen = HashSet::new();
         let mut found = Vec::new();
@@ -72,7 +74,7 @@ impl Entry {
         found
     }
 
-    /// Whether some port of the Service or of its endpoints is as wanted.
+    /// Returns whether `wanted` accepts any port of the Service or of its endpoints.
     pub(crate) fn has_port(&self, wanted: impl Fn(&Port) -> bool) -> bool {
         match &self.service {
             Some(Service::Addressed { ports, .. }) => ports.iter().any(wanted),
@@ -90,20 +92,20 @@ impl Entry {
 }
 
 impl Records {
-    /// Takes in what a Service is now; `None` where it has gone.
+    /// Updates a Service, or removes it if `service` is `None`.
     pub(crate) fn set_service(&mut self, namespace: &str, name: &str, service: Option<Service>) {
         let owner = Owner { namespace: namespace.into(), service: name.into(), endpoint: None };
         let old =
             self.change(namespace, name, |entry| std::mem::replace(&mut entry.service, service.clone()));
         for address in old.iter().flat_map(Service::addresses) {
-            self.disown(*address, &owner);
+            self.remove_owner(*address, &owner);
         }
         for address in service.iter().flat_map(Service::addresses) {
             self.owners.entry(*address).or_default().push(owner.clone());
         }
     }
 
-    /// Takes in what an EndpointSlice of a Service is now; `None` where it has gone.
+    /// Updates an EndpointSlice of a Service, or removes it if `slice` is `None`.
     pub(crate) fn set_slice(&mut self, namespace: &str, service: &str, name: &str, slice: Option<Slice>) {
         let new: Vec<Endpoint> = slice.iter().flat_map(Slice::named).cloned().collect();
         let old = self.change(namespace, service, |entry| match slice {
@@ -117,15 +119,15 @@ impl Records {
             endpoint: Some(endpoint.label().into()),
         };
         for endpoint in old.iter().filter(|endpoint| new.binary_search(endpoint).is_err()) {
-            self.disown(endpoint.address, &owner(endpoint));
+            self.remove_owner(endpoint.address, &owner(endpoint));
         }
         for endpoint in new.iter().filter(|endpoint| old.binary_search(endpoint).is_err()) {
             self.owners.entry(endpoint.address).or_default().push(owner(endpoint));
         }
     }
 
-    /// Takes one of what may be several: while an endpoint moves between slices it is in two.
-    fn disown(&mut self, address: IpAddr, owner: &Owner) {
+    /// Removes one occurrence of an owner. There are two while an endpoint moves between slices.
+    fn remove_owner(&mut self, address: IpAddr, owner: &Owner) {
         let Some(owners) = self.owners.get_mut(&address) else { return };
         if let Some(at) = owners.iter().position(|known| known == owner) {
             owners.swap_remove(at);
@@ -148,17 +150,17 @@ impl Records {
         old
     }
 
-    /// The Service and what belongs to it.
+    /// Returns a Service with its endpoints.
     pub(crate) fn service(&self, namespace: &str, name: &str) -> Option<&Entry> {
         self.services.get(namespace)?.get(name).filter(|entry| entry.service.is_some())
     }
 
-    /// Whether there are names in a namespace.
+    /// Returns whether a namespace has any records.
     pub(crate) fn has_namespace(&self, namespace: &str) -> bool {
         self.services.get(namespace).is_some_and(|all| all.values().any(|entry| entry.service.is_some()))
     }
 
-    /// Whose address it is.
+    /// Returns the owners of an address.
     pub(crate) fn owners(&self, address: IpAddr) -> &[Owner] {
         self.owners.get(&address).map_or(&[], Vec::as_slice)
     }

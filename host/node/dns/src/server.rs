@@ -1,6 +1,6 @@
-//! The sockets: questions by UDP and by TCP.
+//! The UDP and TCP listeners.
 //!
-//! What the cluster knows is answered at once, on the task that reads; what others must be asked takes a task of its own.
+//! Cluster names are answered directly on the task that reads the socket. Each forwarded query gets its own task.
 
 use crate::cluster::{Cluster, Step};
 use crate::forward::Forwarder;
@@ -18,35 +18,35 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Longest question. Nobody who needs more has a question for us.
+/// The maximum query size. No legitimate query is longer.
 const MAX_BYTES: usize = 4096;
-/// What everybody takes by UDP.
+/// The UDP response size that every client accepts.
 const MIN_LIMIT: u16 = 512;
-/// Connections, of all pods and of one.
+/// The maximum number of TCP connections, in total and for one pod.
 const MAX_CONNECTIONS: (usize, usize) = (256, 32);
-/// How long a connection may be silent.
+/// The idle timeout of a TCP connection.
 const IDLE: Duration = Duration::from_secs(10);
-/// Pause after an error of a socket, and between two tries to listen.
+/// The pause after a socket error, and between attempts to listen.
 const PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// What comes of a message.
+/// The result of handling a message.
 enum Outcome {
-    Silence,
+    Ignore,
     Answer(Vec<u8>),
     Ask(Question),
 }
 
-/// A question for other name servers.
+/// A query that must be forwarded.
 struct Question {
     query: Query,
     aliases: Vec<Record>,
     name: Name,
-    /// Largest answer.
+    /// The maximum response size.
     limit: usize,
 }
 
-/// See the module.
+/// The DNS server.
 pub(crate) struct Server {
     pub(crate) cluster: Cluster,
     pub(crate) forwarder: Forwarder,
@@ -61,7 +61,7 @@ impl Server {
     fn begin(&self, message: &[u8], by_udp: bool) -> Outcome {
         let query = match Query::read(message) {
             Ok(query) => query,
-            Err(problem) => return problem.answer().map_or(Outcome::Silence, Outcome::Answer),
+            Err(problem) => return problem.answer().map_or(Outcome::Ignore, Outcome::Answer),
         };
         let limit = match query.edns {
             _ if !by_udp => u16::MAX,
@@ -76,11 +76,11 @@ impl Server {
         }
     }
 
-    /// Answers by what the cluster knows; `None` where no answer is due, or not from here.
-    pub(crate) fn answer_alone(&self, message: &[u8]) -> Option<Vec<u8>> {
+    /// Answers from the cluster's records. Returns `None` if the message needs no response or must be forwarded.
+    pub(crate) fn answer_locally(&self, message: &[u8]) -> Option<Vec<u8>> {
         match self.begin(message, true) {
             Outcome::Answer(bytes) => Some(bytes),
-            Outcome::Silence | Outcome::Ask(_) => None,
+            Outcome::Ignore | Outcome::Ask(_) => None,
         }
     }
 
@@ -101,14 +101,14 @@ impl Server {
             let (length, client) = match socket.recv_from(&mut buffer).await {
                 Ok(received) => received,
                 Err(error) => {
-                    tracing::debug!(%error, "a question could not be received");
+                    tracing::debug!(%error, "failed to receive a DNS query");
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
             };
             match self.begin(buffer.get(..length).unwrap_or_default(), true) {
-                Outcome::Silence => {}
-                // Whoever misses an answer asks again.
+                Outcome::Ignore => {}
+                // A client that gets no response retries.
                 Outcome::Answer(bytes) => drop(socket.send_to(&bytes, client).await),
                 Outcome::Ask(question) => {
                     let (server, socket, cancel) = (self.clone(), socket.clone(), cancel.clone());
@@ -133,23 +133,23 @@ impl Server {
             let (stream, client) = match listener.accept().await {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    tracing::debug!(%error, "a connection could not be accepted");
+                    tracing::debug!(%error, "failed to accept a DNS connection");
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
             };
-            // Without a place the connection ends here.
-            let Some(place) = self.connections.enter(client.ip()) else { continue };
+            // Without a permit, the connection is closed.
+            let Some(permit) = self.connections.try_acquire(client.ip()) else { continue };
             let (server, cancel) = (self.clone(), cancel.clone());
             tasks.spawn(async move {
-                let _place = place;
-                let _ = cancel.run_until_cancelled(server.converse(stream, client.ip())).await;
+                let _place = permit;
+                let _ = cancel.run_until_cancelled(server.serve_connection(stream, client.ip())).await;
             });
         }
     }
 
-    /// Answers one question after the other.
-    async fn converse(&self, mut stream: TcpStream, client: IpAddr) -> io::Result<()> {
+    /// Answers the queries of a TCP connection in order.
+    async fn serve_connection(&self, mut stream: TcpStream, client: IpAddr) -> io::Result<()> {
         let mut message = Vec::new();
         loop {
             let length = usize::from(timeout(IDLE, stream.read_u16()).await??);
@@ -159,7 +159,7 @@ impl Server {
             message.resize(length, 0);
             timeout(IDLE, stream.read_exact(&mut message)).await??;
             let answer = match self.begin(&message, false) {
-                Outcome::Silence => return Ok(()),
+                Outcome::Ignore => return Ok(()),
                 Outcome::Answer(bytes) => bytes,
                 Outcome::Ask(question) => self.finish(question, client).await,
             };
@@ -168,7 +168,7 @@ impl Server {
         }
     }
 
-    /// Waits until it can listen.
+    /// Binds both sockets, retrying until it succeeds.
     async fn listen(at: SocketAddr) -> (UdpSocket, TcpListener) {
         let mut pause = PAUSE;
         loop {
@@ -176,16 +176,16 @@ impl Server {
                 (Ok(socket), Ok(listener)) => return (socket, listener),
                 (Err(error), _) | (_, Err(error)) => error,
             };
-            // The address comes with the bridge, which a node that has just joined does not have.
-            if error.kind() != io::ErrorKind::AddrNotAvailable && pause < MAX_PAUSE {
-                tracing::warn!(address = %at, error = %ErrorChain(&error), "names cannot be answered for pods yet, trying again");
+            // The address is on the bridge, which a newly joined node does not have yet.
+            if error.kind() != io::ErrorKind::AddrNotAvailable && pause < MAX_BACKOFF {
+                tracing::warn!(address = %at, error = %ErrorChain(&error), "cannot listen for DNS queries yet; retrying");
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MAX_PAUSE);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Answers at an address, until `cancel`, while it is ours.
+    /// Serves on an address until `cancel`, whenever the address belongs to the built-in DNS.
     pub(crate) async fn run(self: Arc<Self>, at: SocketAddr, cancel: CancellationToken) {
         let tasks = TaskTracker::new();
         let mut is_ours = self.cluster.is_ours();
@@ -193,7 +193,7 @@ impl Server {
             while is_ours.wait_for(|is_ours| *is_ours).await.is_ok() {
                 let serve = async {
                     let (socket, listener) = Self::listen(at).await;
-                    tracing::info!(address = %at, "answering names for pods");
+                    tracing::info!(address = %at, "serving cluster DNS");
                     tokio::select! {
                         never = self.serve_udp(socket, &tasks, &cancel) => match never {},
                         never = self.serve_tcp(listener, &tasks, &cancel) => match never {},
@@ -202,7 +202,7 @@ impl Server {
                 tokio::select! {
                     () = serve => {}
                     _ = is_ours.wait_for(|is_ours| !is_ours) => {
-                        tracing::info!("another DNS has the cluster's address for it");
+                        tracing::info!("another DNS server has taken over the cluster DNS address");
                     }
                 }
             }

@@ -1,5 +1,5 @@
-//! Whom to ask about names that are not the cluster's: the node's own name servers, and what the ConfigMap
-//! `kube-system/kube-dns` says, in the form that kube-dns gave it.
+//! Chooses the upstream servers for names outside the cluster: the node's own name servers, or those in the ConfigMap
+//! `kube-system/kube-dns`, which has the format of kube-dns.
 //!
 //! Source: `kubernetes/dns/pkg/dns/config`.
 
@@ -13,23 +13,25 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 const PORT: u16 = 53;
-/// What is read of a `resolv.conf`; no real one comes near.
+const STUB_DOMAINS: &str = "stubDomains";
+const UPSTREAM_NAMESERVERS: &str = "upstreamNameservers";
+/// How much of a `resolv.conf` is read. Real files are much smaller.
 const MAX_BYTES: u64 = 64 << 10;
-/// Servers of one domain that are asked.
+/// The maximum number of servers for one domain.
 const MAX_SERVERS: usize = 8;
-/// How old may be what is known of the file: the host may have got other servers.
-const FRESH: Duration = Duration::from_secs(5);
+/// How long the contents of `resolv.conf` are cached. The host's servers may change.
+const RESOLV_CONF_TTL: Duration = Duration::from_secs(5);
 
-/// What the ConfigMap says.
+/// The settings from the ConfigMap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// Servers of domains, the longest name first.
+    /// The stub domains and their servers, longest name first.
     stubs: Vec<(Name, Vec<SocketAddr>)>,
-    /// Servers of everything else; none for the node's own.
+    /// The servers for all other names. If empty, the node's own servers are used.
     others: Vec<SocketAddr>,
 }
 
-/// An address with or without a port. A link-local one has a zone: `fe80::1%eth0`, or `[fe80::1%2]:53`.
+/// Parses an address with an optional port. A link-local address has a zone: `fe80::1%eth0` or `[fe80::1%2]:53`.
 fn server(text: &str) -> Option<SocketAddr> {
     let Some((address, zone)) = text.split_once('%') else {
         return text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, PORT)));
@@ -42,34 +44,42 @@ fn server(text: &str) -> Option<SocketAddr> {
     Some(SocketAddrV6::new(address.parse().ok()?, port, 0, index).into())
 }
 
-fn servers(texts: &[String]) -> Result<Vec<SocketAddr>, String> {
-    let one = |text: &String| server(text).ok_or_else(|| format!("`{text}` is no address of a name server"));
+/// Why the ConfigMap is invalid. The previous settings stay in effect until the operator corrects it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    #[error("{key}")]
+    Json { key: &'static str, source: serde_json::Error },
+    #[error("{STUB_DOMAINS}: invalid domain `{0}`")]
+    Domain(String),
+    #[error("{key}: invalid name server address `{address}`")]
+    Address { key: &'static str, address: String },
+}
+
+fn servers(key: &'static str, texts: &[String]) -> Result<Vec<SocketAddr>, SettingsError> {
+    let one =
+        |text: &String| server(text).ok_or_else(|| SettingsError::Address { key, address: text.clone() });
     texts.iter().take(MAX_SERVERS).map(one).collect()
 }
 
 impl Settings {
     /// Reads the `data` of the ConfigMap.
-    ///
-    /// # Errors
-    /// Says what is wrong.
-    pub(crate) fn parse(data: &HashMap<String, String>) -> Result<Self, String> {
+    pub(crate) fn parse(data: &HashMap<String, String>) -> Result<Self, SettingsError> {
         let text = |key: &str| data.get(key).map(|text| text.trim()).filter(|text| !text.is_empty());
         let mut stubs = Vec::new();
-        if let Some(text) = text("stubDomains") {
-            let domains: HashMap<String, Vec<String>> =
-                serde_json::from_str(text).map_err(|error| format!("stubDomains: {error}"))?;
+        if let Some(text) = text(STUB_DOMAINS) {
+            let domains: HashMap<String, Vec<String>> = serde_json::from_str(text)
+                .map_err(|source| SettingsError::Json { key: STUB_DOMAINS, source })?;
             for (domain, texts) in domains {
-                let name =
-                    Name::parse(&domain).ok_or_else(|| format!("stubDomains: `{domain}` is no domain"))?;
-                stubs.push((name.to_lowercase(), servers(&texts).map_err(|e| format!("stubDomains: {e}"))?));
+                let name = Name::parse(&domain).ok_or_else(|| SettingsError::Domain(domain.clone()))?;
+                stubs.push((name.to_lowercase(), servers(STUB_DOMAINS, &texts)?));
             }
         }
         stubs.sort_by_key(|(domain, _)| std::cmp::Reverse(domain.wire().len()));
-        let others = match text("upstreamNameservers") {
+        let others = match text(UPSTREAM_NAMESERVERS) {
             Some(text) => {
-                let texts: Vec<String> =
-                    serde_json::from_str(text).map_err(|error| format!("upstreamNameservers: {error}"))?;
-                servers(&texts).map_err(|error| format!("upstreamNameservers: {error}"))?
+                let texts: Vec<String> = serde_json::from_str(text)
+                    .map_err(|source| SettingsError::Json { key: UPSTREAM_NAMESERVERS, source })?;
+                servers(UPSTREAM_NAMESERVERS, &texts)?
             }
             None => Vec::new(),
         };
@@ -77,7 +87,7 @@ impl Settings {
     }
 }
 
-/// Servers of a `resolv.conf`. Without any, resolvers ask the host itself.
+/// Parses the servers of a `resolv.conf`. If it has none, resolvers use localhost.
 fn parse(text: &str) -> Vec<SocketAddr> {
     let address = |line: &str| {
         let mut words = line.split_whitespace();
@@ -97,11 +107,11 @@ fn read(path: &Path) -> std::io::Result<Vec<SocketAddr>> {
     Ok(parse(&String::from_utf8_lossy(&text)))
 }
 
-/// See the module.
+/// The current upstream servers.
 pub(crate) struct Upstream {
-    /// Empty for a node that looks up nothing.
+    /// Empty if the node's own servers are not used.
     resolv_conf: PathBuf,
-    /// Never asked: it is us.
+    /// Our own address, which is never used as an upstream server.
     own: IpAddr,
     settings: RwLock<Settings>,
     host: RwLock<Option<(Instant, Arc<[SocketAddr]>)>>,
@@ -112,7 +122,7 @@ impl Upstream {
         Self { resolv_conf, own, settings: RwLock::default(), host: RwLock::default() }
     }
 
-    /// Goes by other settings; whether they are new.
+    /// Replaces the settings. Returns whether they changed.
     pub(crate) fn set(&self, settings: Settings) -> bool {
         let mut known = self.settings.write();
         let changed = *known != settings;
@@ -125,13 +135,13 @@ impl Upstream {
             return Arc::default();
         }
         let known = self.host.read().clone();
-        if let Some((_, servers)) = known.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+        if let Some((_, servers)) = known.as_ref().filter(|(at, _)| at.elapsed() < RESOLV_CONF_TTL) {
             return servers.clone();
         }
         let servers = match read(&self.resolv_conf) {
             Ok(servers) => servers.into(),
             Err(error) => {
-                tracing::debug!(path = %self.resolv_conf.display(), %error, "the node's name servers cannot be read");
+                tracing::debug!(path = %self.resolv_conf.display(), %error, "failed to read the node's name servers");
                 // A file that is being replaced is missing for a moment.
                 known.map(|(_, servers)| servers).unwrap_or_default()
             }
@@ -140,7 +150,7 @@ impl Upstream {
         servers
     }
 
-    /// Who knows about `name`, which is lowercase; the first one is asked first.
+    /// Returns the servers for the lowercase `name`, in the order in which they are tried.
     pub(crate) fn servers(&self, name: &Name) -> Vec<SocketAddr> {
         let settings = self.settings.read();
         let stub = settings.stubs.iter().find(|(domain, _)| name.labels_below(domain).is_some());
@@ -158,12 +168,12 @@ impl Upstream {
 mod tests {
     use super::*;
 
-    fn settings(data: &[(&str, &str)]) -> Result<Settings, String> {
+    fn settings(data: &[(&str, &str)]) -> Result<Settings, SettingsError> {
         Settings::parse(&data.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect())
     }
 
     #[test]
-    fn who_is_asked() {
+    fn servers_are_chosen_by_domain() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(
             file.path(),
@@ -187,14 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_are_wrong_say_why() {
+    fn invalid_settings_report_the_cause() {
         for (key, value, why) in [
             ("stubDomains", "[]", "stubDomains: invalid type"),
-            ("stubDomains", r#"{"a..b": []}"#, "stubDomains: `a..b` is no domain"),
-            ("stubDomains", r#"{"a": ["b"]}"#, "stubDomains: `b` is no address of a name server"),
+            ("stubDomains", r#"{"a..b": []}"#, "stubDomains: invalid domain `a..b`"),
+            ("stubDomains", r#"{"a": ["b"]}"#, "stubDomains: invalid name server address `b`"),
             ("upstreamNameservers", "8.8.8.8", "upstreamNameservers: "),
         ] {
-            let error = settings(&[(key, value)]).unwrap_err();
+            let error = orlop_apimachinery::ErrorChain(&settings(&[(key, value)]).unwrap_err()).to_string();
             assert!(error.starts_with(why), "{error}");
         }
     }
@@ -207,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_servers_asks_itself() {
+    fn a_host_without_servers_uses_localhost() {
         assert_eq!(parse("options ndots:2\nnameserver\nnameserver x"), [server("127.0.0.1").unwrap()]);
         let none = Upstream::new(PathBuf::new(), "10.96.0.10".parse().unwrap());
         assert!(none.servers(&Name::parse("example.org").unwrap()).is_empty());

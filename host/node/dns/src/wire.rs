@@ -1,8 +1,8 @@
-//! DNS messages: questions of strangers are read, answers of name servers are read, answers are written.
+//! The DNS wire format: parses untrusted queries and upstream responses, and writes responses.
 //!
-//! Records are kept as they are, whatever their type; of those that may hold compressed names the names are written out, so
-//! that a record can go from one message into another. No library does this here: the one at hand, hickory-proto, switches a
-//! feature of `once_cell` on under the whole program, and reads far more than a forwarder must know.
+//! Records of any type are kept as raw bytes. Compressed names in them are expanded, so that a record can be copied
+//! into another message. We do not use hickory-proto, because it enables a feature of `once_cell` for the whole binary
+//! and parses far more than a forwarder needs.
 //!
 //! Source: RFC 1035, 2181, 3597, 6891.
 
@@ -11,20 +11,20 @@ mod read;
 mod write;
 
 pub(crate) use name::Name;
-pub(crate) use read::{Message, Problem, Query};
+pub(crate) use read::{InvalidQuery, Message, Query};
 pub(crate) use write::{UDP_SIZE, question, reply};
 
-/// Types of records.
+/// Record types.
 pub(crate) mod kind {
     /// An IPv4 address.
     pub(crate) const A: u16 = 1;
     /// A name server.
     pub(crate) const NS: u16 = 2;
-    /// Another name.
+    /// An alias.
     pub(crate) const CNAME: u16 = 5;
-    /// The beginning of a zone.
+    /// The start of authority of a zone.
     pub(crate) const SOA: u16 = 6;
-    /// The name of an address.
+    /// A pointer, for reverse lookups.
     pub(crate) const PTR: u16 = 12;
     /// A mail server.
     pub(crate) const MX: u16 = 15;
@@ -36,18 +36,18 @@ pub(crate) mod kind {
     pub(crate) const SRV: u16 = 33;
     /// A rule for rewriting a name.
     pub(crate) const NAPTR: u16 = 35;
-    /// What EDNS adds to a message.
+    /// The EDNS pseudo-record.
     pub(crate) const OPT: u16 = 41;
-    /// A whole zone; all types from here on are questions only.
+    /// A zone transfer. This and all higher types appear only in queries.
     pub(crate) const AXFR: u16 = 252;
-    /// Whatever there is.
+    /// All record types.
     pub(crate) const ANY: u16 = 255;
 }
 
-/// The internet.
+/// The Internet class.
 pub(crate) const IN: u16 = 1;
 
-/// Flags of a message.
+/// Header flags.
 pub(crate) mod flag {
     pub(crate) const RESPONSE: u16 = 0x8000;
     pub(crate) const OPCODE: u16 = 0x7800;
@@ -60,7 +60,7 @@ pub(crate) mod flag {
     pub(crate) const CODE: u16 = 0x000f;
 }
 
-/// How a question ended.
+/// A response code.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Code {
     #[default]
@@ -73,7 +73,7 @@ pub(crate) enum Code {
 }
 
 impl Code {
-    /// Whether the server knows: the name exists, or it does not.
+    /// Returns whether the response is definitive: the name either exists or does not.
     pub(crate) const fn is_answer(self) -> bool {
         matches!(self, Self::NoError | Self::NameError)
     }
@@ -85,19 +85,19 @@ impl Code {
             3 => Self::NameError,
             4 => Self::NotImplemented,
             5 => Self::Refused,
-            // The others are about updates and transfers.
+            // The other codes apply to updates and zone transfers.
             _ => Self::ServerFailure,
         }
     }
 }
 
-/// What EDNS says of a client.
+/// A client's EDNS options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Edns {
-    /// Largest UDP message that it takes.
+    /// The largest UDP response that the client accepts.
     pub(crate) size: u16,
     pub(crate) version: u8,
-    /// Whether it wants signatures.
+    /// Whether the client requests DNSSEC records.
     pub(crate) dnssec: bool,
 }
 
@@ -107,13 +107,14 @@ pub(crate) struct Record {
     pub(crate) name: Name,
     pub(crate) kind: u16,
     pub(crate) class: u16,
-    /// Seconds for which it may be kept.
+    /// The time to live in seconds.
     pub(crate) ttl: u32,
-    /// As on the wire, with all names written out.
+    /// The record data in wire format, with all names decompressed.
     pub(crate) data: Box<[u8]>,
 }
 
-/// The names in the data of a type, of which each may be compressed: bytes before them, and how many there are.
+/// Locates the names, which may be compressed, in the data of a type. Returns the number of bytes before them and their
+/// count.
 const fn names_in(kind: u16) -> Option<(usize, usize)> {
     match kind {
         // MD, MF, MB, MG, MR, NXT, DNAME, NSEC
@@ -133,18 +134,19 @@ const fn names_in(kind: u16) -> Option<(usize, usize)> {
     }
 }
 
-/// Whether names in the data of a type may be compressed when it is written: RFC 3597 lets old types only.
+/// Returns whether names in the data of a type may be written compressed. RFC 3597 allows that only for the original
+/// types.
 const fn compresses(kind: u16) -> bool {
     matches!(kind, kind::NS | kind::CNAME | kind::PTR | kind::SOA | kind::MX)
 }
 
-/// The parts of an answer, before somebody's size limits are known.
+/// The sections of a response, before the client's size limit is applied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) code: Code,
-    /// Whether we are who knows.
+    /// The AA flag: this server is authoritative.
     pub(crate) authoritative: bool,
-    /// Whether a name server has checked the signatures.
+    /// The AD flag: an upstream server has validated the signatures.
     pub(crate) authentic: bool,
     pub(crate) answers: Vec<Record>,
     pub(crate) authority: Vec<Record>,

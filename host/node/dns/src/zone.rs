@@ -1,47 +1,49 @@
-//! The cluster's zone: which records a name has.
+//! The cluster's zone: computes the records of a name.
 //!
-//! Pure: no clock, no network. It follows CoreDNS' `kubernetes` plugin with `pods insecure`, and the specification of
-//! Kubernetes' DNS. One difference: a namespace without Services has no name, since nodes do not watch namespaces.
+//! This module uses no clock and no network. It follows CoreDNS's `kubernetes` plugin with `pods insecure`, and the
+//! Kubernetes DNS specification. One difference: a namespace without Services has no name, because nodes do not watch
+//! namespaces.
 //!
 //! Source: `kubernetes/dns/docs/specification.md`.
 
 use crate::model::{Endpoint, Port, Service, undashed};
 use crate::records::{Entry, Records};
 use crate::wire::{IN, Name, Record, kind};
+use ipnet::Ipv4Net;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Seconds for which clients may keep an answer, as CoreDNS has it.
+/// The TTL of cluster records in seconds, as in CoreDNS.
 pub(crate) const TTL: u32 = 5;
 /// Version of the specification.
 const SCHEMA_VERSION: &str = "1.1.0";
 
-/// What does not change about the zone.
+/// The static configuration of the zone.
 #[derive(Debug)]
 pub(crate) struct Zone {
     /// `cluster.local`, lowercase.
     pub(crate) domain: Name,
-    /// Where the zone's name server answers.
+    /// The address of the zone's name server.
     pub(crate) server: Ipv4Addr,
-    /// Networks of Services and pods: nobody else knows names of their addresses.
-    pub(crate) networks: Vec<(Ipv4Addr, u8)>,
+    /// The Service and pod CIDRs, for whose reverse lookups this server is authoritative.
+    pub(crate) networks: Vec<Ipv4Net>,
 }
 
-/// What there is under a name.
+/// The result of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
-    /// Records of the type that was asked for, and others that help.
+    /// The answer records and the additional records.
     Records(Vec<Record>, Vec<Record>),
-    /// The name stands for another one.
+    /// The name is a CNAME for another name.
     Alias(Name),
-    /// Nothing of that type.
+    /// The name has no records of the requested type (NODATA).
     NoData,
-    /// Nothing at all.
+    /// The name does not exist (NXDOMAIN).
     NoName,
 }
 
-/// The records of one question.
+/// Builds the records for one question.
 struct Answer<'a> {
-    /// As it was asked.
+    /// The name in the letter case of the query.
     name: &'a Name,
     kind: u16,
 }
@@ -65,7 +67,7 @@ impl Answer<'_> {
         Found::Records(vec![record(self.name, kind, data)], Vec::new())
     }
 
-    /// Those of the family that was asked for.
+    /// Returns the address records of the requested family.
     fn addresses(&self, all: &[IpAddr]) -> Found {
         let records = all.iter().map(|ip| address(self.name, *ip)).filter(|record| record.kind == self.kind);
         match records.collect::<Vec<_>>() {
@@ -74,13 +76,13 @@ impl Answer<'_> {
         }
     }
 
-    /// As [`Answer::addresses`], of a name that is there only while somebody has it.
+    /// Like [`Answer::addresses`], for a name that exists only while it has an address.
     fn hosts(&self, all: &[IpAddr]) -> Found {
         if all.is_empty() { Found::NoName } else { self.addresses(all) }
     }
 }
 
-/// SRV records for ports of hosts, each as likely as the others, and the hosts' addresses.
+/// Returns SRV records of equal weight for the targets, with their addresses as additional records.
 fn ports(name: &Name, targets: Vec<(Name, Vec<IpAddr>, u16)>) -> Found {
     let weight = u16::try_from(100 / targets.len().max(1)).unwrap_or(1).max(1);
     let (mut records, mut addresses) = (Vec::new(), Vec::new());
@@ -97,7 +99,7 @@ fn ports(name: &Name, targets: Vec<(Name, Vec<IpAddr>, u16)>) -> Found {
 }
 
 impl Zone {
-    /// What there is under `name`; `None` where the cluster has no say.
+    /// Looks up `name`. Returns `None` if it is outside the cluster's zones.
     pub(crate) fn find(&self, records: &Records, name: &Name, kind: u16) -> Option<Found> {
         let lower = name.to_lowercase();
         let answer = Answer { name, kind };
@@ -138,7 +140,7 @@ impl Zone {
         self.domain.child(["ns", "dns"]).unwrap_or_else(|| self.domain.clone())
     }
 
-    /// `rest` are the labels before the Service's name, the last one first.
+    /// `rest` are the labels before the Service's name, in reverse order.
     fn of_service(&self, entry: &Entry, path: [&str; 3], rest: &[&str], answer: &Answer<'_>) -> Found {
         let Some(service) = &entry.service else { return Found::NoName };
         if let Service::External(target) = service {
@@ -206,7 +208,7 @@ impl Zone {
         ports(answer.name, targets)
     }
 
-    /// The names that lead to an address. What is nobody's is nobody's anywhere, if it is one of the cluster's.
+    /// Performs a reverse lookup. An unused address in the cluster's CIDRs is NXDOMAIN and is not forwarded.
     fn names_of(&self, records: &Records, address: IpAddr, answer: &Answer<'_>) -> Option<Found> {
         let mut names = Vec::new();
         for owner in records.owners(address) {
@@ -225,24 +227,21 @@ impl Zone {
         }
     }
 
-    /// The network of the cluster in which an address is.
-    fn network(&self, address: IpAddr) -> Option<(Ipv4Addr, u8)> {
+    /// Returns the cluster CIDR that contains an address.
+    fn network(&self, address: IpAddr) -> Option<Ipv4Net> {
         let IpAddr::V4(address) = address else { return None };
-        let has = |(base, prefix): &&(Ipv4Addr, u8)| {
-            let mask = u32::MAX.checked_shl(32 - u32::from(*prefix)).unwrap_or(0);
-            (u32::from(address) ^ u32::from(*base)) & mask == 0
-        };
-        self.networks.iter().find(has).copied()
+        self.networks.iter().find(|network| network.contains(&address)).copied()
     }
 
-    /// The record that goes with the news that there is nothing under `name`: how long that holds, and who says so.
+    /// Returns the SOA record of a negative response for `name`, which gives its TTL and its zone.
     pub(crate) fn authority(&self, name: &Name) -> Record {
         let lower = name.to_lowercase();
         let zone = match reversed(&lower).and_then(|address| self.network(address)) {
-            // Zones of addresses are cut between bytes.
-            Some((base, prefix)) => {
-                let bytes = base.octets().map(|byte| byte.to_string());
-                let bytes = bytes.iter().take(usize::from(prefix / 8)).rev().map(String::as_str);
+            // Reverse zones are delegated at byte boundaries.
+            Some(network) => {
+                let bytes = network.network().octets().map(|byte| byte.to_string());
+                let bytes =
+                    bytes.iter().take(usize::from(network.prefix_len() / 8)).rev().map(String::as_str);
                 Name::of(bytes.chain(["in-addr", "arpa"]))
             }
             None => None,
@@ -250,7 +249,7 @@ impl Zone {
         let mut data = self.server_name().wire().to_vec();
         let mailbox = self.domain.child(["hostmaster"]);
         data.extend_from_slice(mailbox.as_ref().unwrap_or(&self.domain).wire());
-        // Serial, refresh, retry, expire, and how long nothing stays nothing.
+        // Serial, refresh, retry, expire, and the TTL of negative responses.
         for number in [1, 7200, 1800, 86400, TTL] {
             data.extend_from_slice(&number.to_be_bytes());
         }
@@ -258,7 +257,7 @@ impl Zone {
     }
 }
 
-/// The address whose names are looked for: `7.0.244.10.in-addr.arpa`, or 32 digits below `ip6.arpa`.
+/// Parses the address of a reverse lookup: `7.0.244.10.in-addr.arpa`, or 32 digits below `ip6.arpa`.
 fn reversed(name: &Name) -> Option<IpAddr> {
     if let Some(bytes) = name.labels_below(&Name::of(["in-addr", "arpa"])?) {
         let bytes: Vec<u8> = bytes.iter().map(|byte| byte.parse().ok()).collect::<Option<_>>()?;

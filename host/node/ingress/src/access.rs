@@ -28,7 +28,7 @@ pub(crate) struct Access {
     pub(crate) deny: Vec<IpNet>,
     pub(crate) basic: Option<Basic>,
     pub(crate) external: Option<External>,
-    /// One check that passes is enough.
+    /// Whether one successful check is enough (`satisfy: any`).
     pub(crate) satisfies_any: bool,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Basic {
 /// The result of access control.
 #[derive(Default)]
 pub(crate) struct Verdict {
-    /// `None` if the request may pass.
+    /// `None` if the request is allowed.
     pub(crate) refusal: Option<Refusal>,
     /// Headers for the backend.
     pub(crate) request: Vec<(HeaderName, HeaderValue)>,
@@ -65,7 +65,7 @@ impl Basic {
             Ok(false) => {
                 Verdict { response: vec![(WWW_AUTHENTICATE, self.challenge.clone())], ..UNAUTHORIZED.into() }
             }
-            Err(reason) => Refusal(StatusCode::SERVICE_UNAVAILABLE, reason).into(),
+            Err(error) => Refusal(StatusCode::SERVICE_UNAVAILABLE, error.response_body()).into(),
         }
     }
 }
@@ -79,7 +79,7 @@ impl Access {
         self.basic.is_some() || self.external.is_some()
     }
 
-    /// `None` if the lists say nothing about the address.
+    /// Returns `None` if neither list applies to the address.
     fn allows(&self, address: IpAddr) -> Option<bool> {
         let has = |list: &[IpNet]| list.iter().any(|cidr| cidr.contains(&address));
         if has(&self.deny) { Some(false) } else { (!self.allow.is_empty()).then(|| has(&self.allow)) }

@@ -1,20 +1,33 @@
-//! Ports of Services, and their endpoints of the moment.
+//! The Service ports that routes point to, and their current endpoints.
 
 use crate::pool::Endpoint;
 use crate::{Key, items, port, text};
 use arc_swap::ArcSwap;
-use orlop_client::Cache;
+use orlop_client::ServiceCaches;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-/// How a backend is spoken to.
+/// The protocol used to connect to a backend.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Protocol {
     pub(crate) is_http2: bool,
     pub(crate) is_tls: bool,
+}
+
+/// Why a route's backend cannot be resolved. The owner of the route must correct it or create the Service.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackendError {
+    #[error("only Services are supported as backends")]
+    NotAService,
+    #[error("the Service {service} does not exist")]
+    NotFound { service: String },
+    #[error("the Service {service} is an ExternalName, which is not supported")]
+    ExternalName { service: String },
+    #[error("the Service {service} has no TCP port {port}")]
+    NoPort { service: String, port: String },
 }
 
 /// One port of a Service.
@@ -28,7 +41,7 @@ pub(crate) struct Backend {
 }
 
 impl Backend {
-    /// One that belongs to no Service.
+    /// Creates a backend that belongs to no Service.
     pub(crate) fn detached(protocol: Protocol) -> Self {
         let (endpoints, turn) = (ArcSwap::default(), AtomicUsize::new(0));
         Self {
@@ -42,33 +55,38 @@ impl Backend {
     }
 }
 
-/// Those that routes lead to.
+/// The backends that routes point to.
 pub(crate) struct Backends {
-    pub(crate) services: Cache,
-    pub(crate) slices: Cache,
+    pub(crate) caches: ServiceCaches,
     known: HashMap<Key, Vec<Arc<Backend>>>,
 }
 
 impl Backends {
-    pub(crate) fn new(services: Cache, slices: Cache) -> Self {
-        Self { services, slices, known: HashMap::new() }
+    pub(crate) fn new(caches: ServiceCaches) -> Self {
+        Self { caches, known: HashMap::new() }
     }
 
-    /// The port with this name or number, or why there is none. `protocol` overrides its `appProtocol`.
+    /// Returns the backend for the port with this name or number. `protocol` overrides the port's `appProtocol`.
     pub(crate) fn get(
         &mut self,
         key: Key,
         wanted: &Value,
         protocol: Option<Protocol>,
-    ) -> Result<Arc<Backend>, String> {
-        let fault = |what: &str| format!("the Service {}/{} {what}", key.0, key.1);
-        let service = self.services.get(&key.0, &key.1).ok_or_else(|| fault("does not exist"))?.to_value();
+    ) -> Result<Arc<Backend>, BackendError> {
+        let service_name = || format!("{}/{}", key.0, key.1);
+        let service = self
+            .caches
+            .services
+            .get(&key.0, &key.1)
+            .ok_or_else(|| BackendError::NotFound { service: service_name() })?
+            .to_value();
         if service["spec"]["type"] == "ExternalName" {
-            return Err(fault("is an ExternalName, which is not supported"));
+            return Err(BackendError::ExternalName { service: service_name() });
         }
         let found = items(&service["spec"]["ports"])
             .find(|one| one["protocol"] == "TCP" && (one["name"] == *wanted || one["port"] == *wanted));
-        let found = found.ok_or_else(|| fault(&format!("has no TCP port {wanted}")))?;
+        let found = found
+            .ok_or_else(|| BackendError::NoPort { service: service_name(), port: wanted.to_string() })?;
         let declared = text(&found["appProtocol"]).to_lowercase();
         let protocol = protocol.unwrap_or(Protocol {
             is_http2: matches!(&*declared, "kubernetes.io/h2c" | "h2c" | "grpc" | "grpcs"),
@@ -89,15 +107,11 @@ impl Backends {
         Ok(backend)
     }
 
-    /// Reads the endpoints of a Service again. Those that stay keep their connections.
+    /// Reloads the endpoints of a Service. Unchanged endpoints keep their connections.
     pub(crate) fn refresh(&self, key: &Key) {
         let Some(ports) = self.known.get(key) else { return };
-        let slices: Vec<Value> = self
-            .slices
-            .by_index("service", &format!("{}/{}", key.0, key.1))
-            .iter()
-            .map(|slice| slice.to_value())
-            .collect();
+        let slices: Vec<Value> =
+            self.caches.slices_of(&key.0, &key.1).iter().map(|slice| slice.to_value()).collect();
         for backend in ports {
             let (mut ready, mut ending) = (BTreeSet::new(), BTreeSet::new());
             for slice in slices.iter().filter(|slice| slice["addressType"] == backend.family) {
@@ -132,7 +146,7 @@ impl Backends {
         }
     }
 
-    /// Forgets those that no route leads to, and closes connections that nobody uses.
+    /// Drops backends that no route uses, and closes idle connections.
     pub(crate) fn sweep(&mut self) {
         self.known.retain(|_, ports| {
             ports.retain(|backend| Arc::strong_count(backend) > 1);

@@ -1,4 +1,4 @@
-//! Which backend and endpoint get a request: weights, canaries, cookie affinity and hashing.
+//! Chooses the backend and endpoint for a request: weights, canaries, cookie affinity and hashing.
 
 use crate::backends::Backend;
 use crate::pattern::Pattern;
@@ -53,7 +53,7 @@ impl Affinity {
     }
 }
 
-/// Which requests go to the backend of a canary Ingress.
+/// Selects the requests that go to the backend of a canary Ingress.
 #[derive(Clone)]
 pub(crate) struct Canary {
     pub(crate) header: Option<HeaderName>,
@@ -66,7 +66,7 @@ pub(crate) struct Canary {
 }
 
 impl Canary {
-    fn takes(&self, headers: &HeaderMap) -> bool {
+    fn matches_request(&self, headers: &HeaderMap) -> bool {
         let forced = |value: &[u8]| match value {
             b"always" => Some(true),
             b"never" => Some(false),
@@ -86,7 +86,7 @@ impl Canary {
     }
 }
 
-/// One of a route's own backends, at random by weight.
+/// Picks one of a route's own backends at random by weight.
 pub(crate) fn weighted(action: &Action) -> Option<&Backend> {
     if let [(1.., only)] = &action.backends[..] {
         return only.as_deref();
@@ -106,21 +106,22 @@ pub(crate) fn choose<'a>(
     let (own, canary) = (weighted(action), action.canary.get());
     if let Some(id) = pinned {
         for backend in own.into_iter().chain(canary.map(|(_, backend)| backend.as_ref())) {
-            if let Some(endpoint) = backend.endpoints.load().iter().find(|it| it.id == id && !it.is_shunned())
+            if let Some(endpoint) =
+                backend.endpoints.load().iter().find(|it| it.id == id && !it.failed_recently())
             {
                 return Some((backend, Some(endpoint.clone())));
             }
         }
     }
     let canary = canary.filter(|(rules, backend)| {
-        !backend.endpoints.load().is_empty() && rules.takes(&context.request.headers)
+        !backend.endpoints.load().is_empty() && rules.matches_request(&context.request.headers)
     });
     let backend = canary.map(|(_, backend)| backend.as_ref()).or(own)?;
     // Rendezvous hashing: when an endpoint comes or goes, the keys of the others stay where they are.
     let hashed = action.policy.hash_by.as_ref().and_then(|key| {
         let (key, endpoints) = (stable_hash(&key.expand(context)), backend.endpoints.load());
         let score = |endpoint: &&Arc<Endpoint>| (endpoint.id ^ key).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        endpoints.iter().filter(|endpoint| !endpoint.is_shunned()).max_by_key(score).cloned()
+        endpoints.iter().filter(|endpoint| !endpoint.failed_recently()).max_by_key(score).cloned()
     });
     Some((backend, hashed))
 }

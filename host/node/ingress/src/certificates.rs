@@ -1,4 +1,4 @@
-//! Certificates in Secrets.
+//! TLS certificates loaded from Secrets.
 
 use crate::secrets::Content;
 use crate::text;
@@ -13,12 +13,27 @@ use std::sync::Arc;
 
 #[derive(Default)]
 pub(crate) struct Certificate {
-    /// The last good one: a renewal that went wrong takes nothing away.
+    /// The last valid certificate, which stays in use if a renewal is invalid.
     pub(crate) key: ArcSwapOption<CertifiedKey>,
-    fault: Mutex<Option<&'static str>>,
+    failure: Mutex<Option<CertificateError>>,
 }
 
-fn read(secret: &Object) -> Result<CertifiedKey, &'static str> {
+/// Why a TLS Secret is unusable. The message follows the Secret's name in an Event and never quotes its contents.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+enum CertificateError {
+    #[error("has no PEM certificate in tls.crt")]
+    NoCertificate,
+    #[error("has no unencrypted PEM key in tls.key")]
+    NoKey,
+    #[error("has a key that does not match its first certificate")]
+    KeyMismatch,
+    #[error("has a certificate that is not X.509 version 3")]
+    Version,
+    #[error("has an unsupported key; use RSA (2048 to 4096 bits), P-256, P-384 or Ed25519")]
+    KeyType,
+}
+
+fn read(secret: &Object) -> Result<CertifiedKey, CertificateError> {
     let secret = secret.to_value();
     let [chain, key] = ["tls.crt", "tls.key"].map(|name| {
         let pem =
@@ -29,27 +44,27 @@ fn read(secret: &Object) -> Result<CertifiedKey, &'static str> {
         .collect::<Result<Vec<_>, _>>()
         .ok()
         .filter(|all| !all.is_empty());
-    let chain = chain.ok_or("has no certificate in PEM as tls.crt")?;
-    let key = PrivateKeyDer::from_pem_slice(&key)
-        .map_err(|_| "has no key in PEM, without a password, as tls.key")?;
+    let chain = chain.ok_or(CertificateError::NoCertificate)?;
+    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| CertificateError::NoKey)?;
     CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).map_err(|error| match error
     {
-        rustls::Error::InconsistentKeys(_) => "has a key that does not fit its first certificate",
-        rustls::Error::InvalidCertificate(_) => "has a certificate that is not of X.509 version 3",
-        _ => "has a key that is none of RSA (2048 to 4096 bits), P-256, P-384 and Ed25519",
+        rustls::Error::InconsistentKeys(_) => CertificateError::KeyMismatch,
+        rustls::Error::InvalidCertificate(_) => CertificateError::Version,
+        _ => CertificateError::KeyType,
     })
 }
 
 impl Certificate {
-    /// What is wrong with the current version of the Secret.
+    /// Describes what is wrong with the current version of the Secret.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.fault.lock().map(str::to_owned)
+        self.failure.lock().map(|error| error.to_string())
     }
 }
 
 impl Content for Certificate {
     fn update(&self, secret: Option<&Object>) {
-        *self.fault.lock() = secret.map(read).transpose().map(|key| self.key.store(key.map(Arc::new))).err();
+        *self.failure.lock() =
+            secret.map(read).transpose().map(|key| self.key.store(key.map(Arc::new))).err();
     }
 
     fn is_needed(&self) -> bool {

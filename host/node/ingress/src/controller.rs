@@ -1,18 +1,18 @@
-//! Keeps the table and the open ports as the objects want them.
+//! The controller that keeps the routing table and the open ports in sync with the API objects.
 
 use crate::backends::Backends;
-use crate::metrics::{self, Counts};
+use crate::metrics::{self, RouteMetrics};
 use crate::pattern::Patterns;
 use crate::report::{self, Findings, Reporter};
 use crate::routes::Builder;
 use crate::secrets::Secrets;
 use crate::server::{self, Served};
-use crate::settings::{CLASS, FRONT, Settings};
+use crate::settings::{CLASS, LOAD_BALANCER_SERVICE, Settings};
 use crate::table::Table;
 use crate::watches::{Watcher, Watches, ready_at};
 use crate::{Key, items};
-use orlop_apimachinery::Object;
-use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, ServiceCaches, ServiceSubscriber};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
@@ -23,18 +23,18 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-/// How often what failed is tried again, and what is unused closed.
-const LOOK: Duration = Duration::from_secs(2);
-/// How often the objects that a master keeps are looked for.
+/// How often failures are retried and unused connections are closed.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
+/// How often the leader checks that the objects it manages still exist.
 const RESYNC: Duration = Duration::from_mins(5);
-/// As many as a Gateway's status takes, and an EndpointSlice.
+/// The maximum number of addresses in a Gateway's status, and of endpoints in an EndpointSlice.
 const MAX_ADDRESSES: usize = 16;
 const MAX_ENDPOINTS: usize = 1000;
 
-/// Whether this master is the one that writes.
-pub type Leads = Box<dyn Fn() -> bool + Send + Sync>;
+/// Returns whether this master is the leader, which writes statuses and managed objects.
+pub type IsLeader = Box<dyn Fn() -> bool + Send + Sync>;
 
-/// The ingress of one node; cheap to clone. Whoever watches Services and EndpointSlices tells it of them.
+/// The ingress controller of one node. Cheap to clone. It must be subscribed to the node's Service informers.
 #[derive(Clone)]
 pub struct Ingress(Arc<Shared>);
 
@@ -42,18 +42,41 @@ struct Shared {
     client: Arc<dyn ApiClient>,
     node: String,
     cluster_domain: OnceLock<String>,
-    leads: Option<Leads>,
+    leads: Option<IsLeader>,
     served: Arc<Served>,
-    counts: Mutex<BTreeMap<String, Arc<Counts>>>,
+    counts: Mutex<BTreeMap<String, Arc<RouteMetrics>>>,
     backends: SetOnce<Mutex<Backends>>,
     named: Mutex<HashSet<Key>>,
     changed: Arc<Notify>,
 }
 
+impl ServiceSubscriber for Ingress {
+    fn on_service(&self, delta: &Delta) {
+        let Some(key) = delta.latest().map(|it| (it.namespace(), it.name())) else { return };
+        if key == LOAD_BALANCER_SERVICE || self.0.named.lock().contains(&(key.0.to_owned(), key.1.to_owned()))
+        {
+            self.0.changed.notify_one();
+        }
+    }
+
+    fn on_slice(&self, delta: &Delta) {
+        let Some(backends) = self.0.backends.get() else { return };
+        let service = |slice: &Arc<Object>| {
+            Some((slice.namespace().to_owned(), slice.label("kubernetes.io/service-name")?.to_owned()))
+        };
+        let keys: HashSet<Key> = delta.old.iter().chain(&delta.new).filter_map(service).collect();
+        keys.iter().for_each(|key| backends.lock().refresh(key));
+    }
+
+    fn on_synced(&self, caches: &ServiceCaches) {
+        _ = self.0.backends.set(Mutex::new(Backends::new(caches.clone())));
+    }
+}
+
 impl Ingress {
-    /// On a master, `leads` is given and `client` may do everything.
+    /// Creates the controller. On a master, `leads` is set and `client` has full permissions.
     #[must_use]
-    pub fn new(client: Arc<dyn ApiClient>, node: &str, leads: Option<Leads>) -> Self {
+    pub fn new(client: Arc<dyn ApiClient>, node: &str, leads: Option<IsLeader>) -> Self {
         Self(Arc::new(Shared {
             client,
             node: node.to_owned(),
@@ -72,30 +95,7 @@ impl Ingress {
         _ = self.0.cluster_domain.set(domain.trim_matches('.').to_ascii_lowercase());
     }
 
-    /// A Service has changed.
-    pub fn service(&self, delta: &Delta) {
-        let Some(key) = delta.latest().map(|it| (it.namespace(), it.name())) else { return };
-        if key == FRONT || self.0.named.lock().contains(&(key.0.to_owned(), key.1.to_owned())) {
-            self.0.changed.notify_one();
-        }
-    }
-
-    /// An EndpointSlice has changed.
-    pub fn slice(&self, delta: &Delta) {
-        let Some(backends) = self.0.backends.get() else { return };
-        let service = |slice: &Arc<Object>| {
-            Some((slice.namespace().to_owned(), slice.label("kubernetes.io/service-name")?.to_owned()))
-        };
-        let keys: HashSet<Key> = delta.old.iter().chain(&delta.new).filter_map(service).collect();
-        keys.iter().for_each(|key| backends.lock().refresh(key));
-    }
-
-    /// These caches hold all of both. That of slices has the index `service`, by `namespace/name`.
-    pub fn complete(&self, services: Cache, slices: Cache) {
-        _ = self.0.backends.set(Mutex::new(Backends::new(services, slices)));
-    }
-
-    /// In Prometheus' text format.
+    /// Returns the request metrics in the Prometheus text format.
     #[must_use]
     pub fn metrics(&self) -> String {
         metrics::render(self.0.counts.lock().values().chain([&self.0.served.unrouted]).map(Arc::as_ref))
@@ -145,7 +145,7 @@ struct Controller<'a> {
     events: EventRecorder,
     secrets: Secrets,
     patterns: Patterns,
-    /// `None` for one that could not be opened.
+    /// `None` for a port that could not be opened.
     ports: BTreeMap<u16, Option<DropGuard>>,
     reporter: Option<Reporter>,
 }
@@ -154,26 +154,28 @@ impl Controller<'_> {
     async fn run(mut self) {
         let (mut is_due, mut resync) = (false, Instant::now() + RESYNC);
         loop {
-            is_due |= tokio::time::timeout(LOOK, self.shared.changed.notified()).await.is_ok();
+            is_due |=
+                tokio::time::timeout(MAINTENANCE_INTERVAL, self.shared.changed.notified()).await.is_ok();
             let (begun, leads) = (Instant::now(), self.shared.leads.as_ref().is_some_and(|leads| leads()));
             if leads != self.reporter.is_some() {
                 (self.reporter, is_due) = (leads.then(Reporter::default), true);
             }
             if let Some(reporter) = self.reporter.as_mut().filter(|_| begun > resync) {
-                reporter.doubt();
+                reporter.invalidate();
                 (resync, is_due) = (begun + RESYNC, true);
             }
             if is_due
-                && self
-                    .watches
-                    .settle(&self.watcher, if self.shared.leads.is_some() { "" } else { &self.shared.node })
+                && self.watches.update_watches(
+                    &self.watcher,
+                    if self.shared.leads.is_some() { "" } else { &self.shared.node },
+                )
             {
                 let findings = tokio::task::block_in_place(|| self.build());
                 let pause = begun.elapsed() * 3;
                 self.open_ports();
                 is_due = !self.report(findings).await;
-                // A storm of changes gets a quarter of a processor.
-                tokio::time::sleep(pause.clamp(Duration::from_millis(10), LOOK)).await;
+                // Under constant changes, use at most a quarter of a CPU.
+                tokio::time::sleep(pause.clamp(Duration::from_millis(10), MAINTENANCE_INTERVAL)).await;
             }
             self.open_ports();
             self.backends.lock().sweep();
@@ -190,7 +192,7 @@ impl Controller<'_> {
             && !error.is_conflict()
             && !error.is_not_found()
         {
-            tracing::warn!(%error, "the ingress could not write an object, trying again");
+            tracing::warn!(%error, "the ingress controller failed to write an object; retrying");
         }
         written.is_ok()
     }
@@ -206,7 +208,10 @@ impl Controller<'_> {
                 findings.warn(
                     class,
                     "InvalidAnnotation",
-                    format!("{why}; running nodes keep their settings, and others do not serve"),
+                    format!(
+                        "{}; running nodes keep their settings, and other nodes do not serve",
+                        ErrorChain(&why)
+                    ),
                 );
                 shared.served.table.load().settings.clone()
             });
@@ -244,14 +249,15 @@ impl Controller<'_> {
         findings
     }
 
-    /// Those of the load balancer in front of the nodes, or else the nodes' own.
+    /// Returns the addresses of the load balancer in front of the nodes, or else those of the nodes.
     fn addresses(&self, nodes: &[Arc<Object>], findings: &mut Findings) -> Vec<Value> {
         let ready = nodes.iter().filter_map(|node| Some((node.name(), ready_at(node)?)));
         let front = self
             .backends
             .lock()
+            .caches
             .services
-            .get(FRONT.0, FRONT.1)
+            .get(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1)
             .map(|service| service.to_value())
             .unwrap_or_default();
         if front.is_object() {
@@ -278,7 +284,7 @@ impl Controller<'_> {
                 server::open(self.shared.served.clone(), *port, &self.watcher.tasks, &self.watcher.cancel);
             if let (Err(error), None, Some(class)) = (&opened, before, self.watches.classes.get("", CLASS)) {
                 let message = format!(
-                    "{} {error}; free the port, or leave the node out by orlop.dev/node-selector",
+                    "{} {error}; free the port, or exclude the node with orlop.dev/node-selector",
                     self.shared.node
                 );
                 report::warn(&self.events, &class, "PortUnavailable", message);

@@ -1,15 +1,32 @@
-//! What a route changes of requests and answers, in the words of Gateway API.
+//! Gateway API filters, which modify requests and responses.
 
 use crate::{items, port, text};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
+
+/// A feature of an HTTPRoute that is not supported. The route is rejected until its owner removes the feature.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unsupported {
+    #[error("a header of {field} is not supported")]
+    Header { field: &'static str },
+    #[error("the filter {0} is not supported")]
+    Filter(String),
+    #[error("filters on a single backend are not supported")]
+    BackendFilter,
+    #[error("a regular expression is not supported")]
+    RegularExpression,
+    #[error("the timeout `{0}` is not supported")]
+    Timeout(String),
+    #[error("{0} is not supported")]
+    Field(&'static str),
+}
 
 #[derive(Default)]
 pub(crate) struct Filters {
     pub(crate) request: Headers,
     pub(crate) response: Headers,
     pub(crate) host: Option<String>,
-    /// With whether it replaces only the prefix that matched.
+    /// The replacement path, and whether it replaces only the matched prefix.
     path: Option<(String, bool)>,
     pub(crate) redirect: Option<Redirect>,
 }
@@ -20,13 +37,13 @@ pub(crate) struct Redirect {
     port: Option<u16>,
 }
 
-/// Those to remove, then those to add.
+/// The headers to remove, and then the headers to add.
 #[derive(Default)]
 pub(crate) struct Headers(Vec<HeaderName>, Vec<(HeaderName, HeaderValue)>);
 
 impl Headers {
     fn of(modifier: &Value) -> Option<Self> {
-        // Where a message ends is hyper's to say.
+        // Message framing is left to hyper.
         let name = |name: &Value| {
             text(name)
                 .parse::<HeaderName>()
@@ -47,18 +64,17 @@ impl Headers {
 }
 
 impl Filters {
-    /// The error says what is not supported.
-    pub(crate) fn of(list: &Value) -> Result<Self, String> {
+    pub(crate) fn of(list: &Value) -> Result<Self, Unsupported> {
         let mut all = Self::default();
         for filter in items(list) {
-            let headers = |field| Headers::of(&filter[field]).ok_or_else(|| format!("a header of {field}"));
+            let headers = |field| Headers::of(&filter[field]).ok_or(Unsupported::Header { field });
             match text(&filter["type"]) {
                 "RequestHeaderModifier" => all.request = headers("requestHeaderModifier")?,
                 "ResponseHeaderModifier" => all.response = headers("responseHeaderModifier")?,
-                "URLRewrite" => all.lead_to(&filter["urlRewrite"]),
+                "URLRewrite" => all.set_destination(&filter["urlRewrite"]),
                 "RequestRedirect" => {
                     let to = &filter["requestRedirect"];
-                    all.lead_to(to);
+                    all.set_destination(to);
                     let status = port(&to["statusCode"])
                         .and_then(|code| code.try_into().ok())
                         .unwrap_or(StatusCode::FOUND);
@@ -68,7 +84,7 @@ impl Filters {
                         port: port(&to["port"]),
                     });
                 }
-                other => return Err(format!("the filter {other}")),
+                other => return Err(Unsupported::Filter(other.to_owned())),
             }
         }
         Ok(all)
@@ -79,13 +95,13 @@ impl Filters {
         Self { host, ..Self::default() }
     }
 
-    fn lead_to(&mut self, to: &Value) {
+    fn set_destination(&mut self, to: &Value) {
         self.host = to["hostname"].as_str().map(str::to_owned);
-        let said = |field: &str, is_prefix| Some((to["path"][field].as_str()?.to_owned(), is_prefix));
-        self.path = said("replaceFullPath", false).or_else(|| said("replacePrefixMatch", true));
+        let declared = |field: &str, is_prefix| Some((to["path"][field].as_str()?.to_owned(), is_prefix));
+        self.path = declared("replaceFullPath", false).or_else(|| declared("replacePrefixMatch", true));
     }
 
-    /// Path and query, where `path` has matched `prefix`.
+    /// Returns the rewritten path and query, given that `path` matched `prefix`.
     pub(crate) fn target(&self, path: &str, prefix: &str, query: Option<&str>) -> String {
         let mut target = match &self.path {
             None => path.to_owned(),
@@ -103,7 +119,7 @@ impl Filters {
 }
 
 impl Redirect {
-    /// Where to, from a listener.
+    /// Returns the `Location` for a request on a listener.
     pub(crate) fn location(&self, is_tls: bool, port: u16, host: &str, target: &str) -> String {
         let (scheme, usual) = if self.is_tls.unwrap_or(is_tls) { ("https", 443) } else { ("http", 80) };
         match self.port.or(self.is_tls.is_none().then_some(port)).filter(|port| *port != usual) {

@@ -1,4 +1,4 @@
-//! One request: from its route to an endpoint, and the response back.
+//! Proxies one request: finds its route, sends it to an endpoint, and returns the response.
 
 pub(crate) mod body;
 pub(crate) mod headers;
@@ -11,7 +11,7 @@ use crate::policy::ACME_CHALLENGE;
 use crate::pool::{Connection, Endpoint};
 use crate::request_line::{Original, percent_encoded};
 use crate::server::Client;
-use crate::table::{Route, Table, normal};
+use crate::table::{Route, Table, normalize};
 use crate::template::Context;
 use body::{Download, Upload};
 use bytes::Bytes;
@@ -29,28 +29,30 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Connections that one request is tried on.
-const TRIES: usize = 3;
+/// The maximum number of connection attempts for one request.
+const MAX_ATTEMPTS: usize = 3;
 
-type Answer = Response<Either<Download, Full<Bytes>>>;
+type HttpResponse = Response<Either<Download, Full<Bytes>>>;
 
-/// A response of our own.
+/// An error response that the ingress generates itself.
 #[derive(Clone, Copy)]
 pub(crate) struct Refusal(pub(crate) StatusCode, pub(crate) &'static str);
 
 pub(crate) const MALFORMED: Refusal = Refusal(StatusCode::BAD_REQUEST, "the host or the path is malformed\n");
-pub(crate) const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no route has this host and path\n");
+pub(crate) const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no route matches this host and path\n");
 const CLOSED: Refusal = Refusal(
     StatusCode::FORBIDDEN,
     "the route has a setting that this ingress cannot enforce; see its Events\n",
 );
 const TOO_LARGE: Refusal = Refusal(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large\n");
-const NO_BACKEND: Refusal = Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the route leads to no Service\n");
+const NO_BACKEND: Refusal =
+    Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the route has no valid backend Service\n");
 const NO_ENDPOINT: Refusal = Refusal(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint\n");
-const BROKEN: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the endpoint gave no answer\n");
-const LATE: Refusal = Refusal(StatusCode::GATEWAY_TIMEOUT, "the endpoint did not answer in time\n");
+const BAD_GATEWAY: Refusal = Refusal(StatusCode::BAD_GATEWAY, "the endpoint did not respond\n");
+const GATEWAY_TIMEOUT: Refusal =
+    Refusal(StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n");
 
-impl From<Refusal> for Answer {
+impl From<Refusal> for HttpResponse {
     fn from(Refusal(status, words): Refusal) -> Self {
         let mut answer = Self::new(Either::Right(words.into()));
         *answer.status_mut() = status;
@@ -59,19 +61,19 @@ impl From<Refusal> for Answer {
     }
 }
 
-fn redirect(status: StatusCode, location: &str) -> Result<Answer, Refusal> {
-    let mut answer = Answer::from(Refusal(status, ""));
+fn redirect(status: StatusCode, location: &str) -> Result<HttpResponse, Refusal> {
+    let mut answer = HttpResponse::from(Refusal(status, ""));
     answer.headers_mut().insert(LOCATION, percent_encoded(location).parse().map_err(|_| MALFORMED)?);
     Ok(answer)
 }
 
-/// A request's route, and what it was found by.
+/// A request's route, and the values that it was matched by.
 struct Routed<'a> {
     client: &'a Arc<Client>,
     route: &'a Route,
     origin: &'a Origin,
     authority: Authority,
-    /// As [`normal`] makes it.
+    /// The path as normalized by [`normalize`].
     path: String,
     begun: Instant,
 }
@@ -90,7 +92,7 @@ fn route<'a>(
     };
     let authority =
         authority.filter(|it| it.host().len() < 256 && !it.as_str().contains('@')).ok_or(MALFORMED)?;
-    let path = normal(request.uri.path())
+    let path = normalize(request.uri.path())
         .filter(|path| path.starts_with('/') && request.method != "CONNECT")
         .ok_or(MALFORMED)?;
     let host = authority.host().trim_end_matches('.').to_ascii_lowercase();
@@ -99,7 +101,7 @@ fn route<'a>(
     Ok((route, authority, path.into_owned()))
 }
 
-pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Answer {
+pub(crate) async fn answer(client: Arc<Client>, request: Request<Incoming>) -> HttpResponse {
     let (begun, (request, body)) = (Instant::now(), request.into_parts());
     let (body, table) = (Upload::new(&request, body), client.served.table.load_full());
     let origin = Origin::direct(client.address, client.is_tls, client.port)
@@ -134,7 +136,7 @@ impl Routed<'_> {
         Context { request, origin: self.origin, authority: &self.authority }
     }
 
-    async fn respond(&self, request: Parts, body: Upload) -> Answer {
+    async fn respond(&self, request: Parts, body: Upload) -> HttpResponse {
         let (action, policy) = (&self.route.action, &self.route.action.policy);
         let allowed_origin = policy.cors.as_ref().and_then(|cors| cors.allowed_origin(&request.headers));
         let mut answer = match self.immediate(&request, allowed_origin.is_some()).transpose() {
@@ -164,7 +166,7 @@ impl Routed<'_> {
     }
 
     /// The response to a request that never reaches a backend, and that nginx answers before access control too.
-    fn immediate(&self, request: &Parts, is_cors: bool) -> Result<Option<Answer>, Refusal> {
+    fn immediate(&self, request: &Parts, is_cors: bool) -> Result<Option<HttpResponse>, Refusal> {
         let (action, context) = (&self.route.action, self.context(request));
         if action.is_closed {
             return Err(CLOSED);
@@ -198,7 +200,7 @@ impl Routed<'_> {
         mut request: Parts,
         mut body: Upload,
         granted: Vec<(http::HeaderName, HeaderValue)>,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<HttpResponse, Refusal> {
         let (action, policy) = (&self.route.action, &self.route.action.policy);
         let target = self.route.target(&self.context(&request), &self.path, request.uri.query())?;
         if !target.starts_with('/') {
@@ -220,16 +222,16 @@ impl Routed<'_> {
         let end = || {
             deadline.or_else(|| match progress.as_ref().map(|progress| *progress.lock()) {
                 Some(upload) if !upload.is_complete => {
-                    Some(upload.at.max(begun) + policy.send_timeout.or(action.silence)?)
+                    Some(upload.at.max(begun) + policy.send_timeout.or(action.idle_timeout)?)
                 }
-                upload => Some(upload.map_or(begun, |upload| upload.at) + action.silence?),
+                upload => Some(upload.map_or(begun, |upload| upload.at) + action.idle_timeout?),
             })
         };
         let destination = Destination { backend, preferred, connect_timeout: policy.connect_timeout };
         let exchanged = tokio::select! {
             biased;
             exchanged = exchange(destination, Request::from_parts(request, body)) => exchanged,
-            () = until(end) => Err(LATE),
+            () = until(end) => Err(GATEWAY_TIMEOUT),
         };
         if progress.is_some_and(|progress| progress.lock().is_too_large) {
             return Err(TOO_LARGE);
@@ -240,7 +242,7 @@ impl Routed<'_> {
         headers::strip(answer.headers_mut());
         *answer.version_mut() = Version::HTTP_11;
         if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let (front, requested) = upgrade.ok_or(BROKEN)?;
+            let (front, requested) = upgrade.ok_or(BAD_GATEWAY)?;
             headers::upgrade(answer.headers_mut(), accepted.unwrap_or(requested));
             tokio::spawn(tunnel(self.client.clone(), front, hyper::upgrade::on(&mut answer)));
         }
@@ -291,9 +293,9 @@ impl Routed<'_> {
     }
 }
 
-/// Waits for a time that may move, or forever if there is none.
+/// Waits for a deadline that may change, or forever if there is none.
 async fn until(end: impl Fn() -> Option<Instant>) {
-    /// The end can also move closer: when an upload is complete, the read timeout replaces the send timeout.
+    /// The deadline can also move closer: when an upload is complete, the read timeout replaces the send timeout.
     const RECHECK: Duration = Duration::from_secs(1);
     loop {
         let now = Instant::now();
@@ -307,7 +309,7 @@ async fn until(end: impl Fn() -> Option<Instant>) {
 /// Where a request is sent.
 pub(crate) struct Destination<'a> {
     pub(crate) backend: &'a Backend,
-    /// Tried first; otherwise the endpoints take turns.
+    /// The endpoint to try first. Otherwise endpoints are used round-robin.
     pub(crate) preferred: Option<Arc<Endpoint>>,
     pub(crate) connect_timeout: Option<Duration>,
 }
@@ -316,10 +318,10 @@ fn next_endpoint(backend: &Backend) -> Option<Arc<Endpoint>> {
     let endpoints = backend.endpoints.load();
     let (before, after) =
         endpoints.split_at(backend.turn.fetch_add(1, Ordering::Relaxed).checked_rem(endpoints.len())?);
-    after.iter().chain(before).find(|endpoint| !endpoint.is_shunned()).or(after.first()).cloned()
+    after.iter().chain(before).find(|endpoint| !endpoint.failed_recently()).or(after.first()).cloned()
 }
 
-/// Sends a request to an endpoint. It is sent again only if none of it was sent, or it has no body and changes nothing.
+/// Sends a request to an endpoint. It is retried only if none of it was sent, or if it has no body and a safe method.
 pub(crate) async fn exchange(
     Destination { backend, mut preferred, connect_timeout }: Destination<'_>,
     mut request: Request<Upload>,
@@ -327,35 +329,37 @@ pub(crate) async fn exchange(
     let is_http2 = request.version() == Version::HTTP_2;
     let original =
         request.uri().path_and_query().and_then(|target| Original::of(request.method(), target.as_str()));
-    for attempt in 0..TRIES {
+    for attempt in 0..MAX_ATTEMPTS {
         // A pooled connection that the endpoint has just closed is no reason to move a client to another one.
         let endpoint = preferred.clone().or_else(|| next_endpoint(backend)).ok_or(NO_ENDPOINT)?;
-        let mut connection =
-            match (attempt == 0 && original.is_none()).then(|| endpoint.reuse(is_http2)).flatten() {
-                Some(kept) => kept,
-                None => {
-                    preferred = None;
-                    match Box::pin(endpoint.connect(is_http2, connect_timeout, original.as_ref())).await {
-                        Ok(new) => new,
-                        Err(error) => {
-                            tracing::debug!(%error, endpoint = %endpoint.address, "no connection");
-                            continue;
-                        }
+        let mut connection = match (attempt == 0 && original.is_none())
+            .then(|| endpoint.reuse(is_http2))
+            .flatten()
+        {
+            Some(kept) => kept,
+            None => {
+                preferred = None;
+                match Box::pin(endpoint.connect(is_http2, connect_timeout, original.as_ref())).await {
+                    Ok(new) => new,
+                    Err(error) => {
+                        tracing::debug!(%error, endpoint = %endpoint.address, "failed to connect to an endpoint");
+                        continue;
                     }
                 }
-            };
+            }
+        };
         let (head, body) = request.into_parts();
         let again = (body.is_end_stream() && head.method.is_safe())
             .then(|| Request::from_parts(head.clone(), Upload::empty()));
         match connection.send(Request::from_parts(head, body)).await {
             Ok(answer) => return Ok((answer, connection)),
-            Err(mut error) => request = error.take_message().or(again).ok_or(BROKEN)?,
+            Err(mut error) => request = error.take_message().or(again).ok_or(BAD_GATEWAY)?,
         }
     }
-    Err(BROKEN)
+    Err(BAD_GATEWAY)
 }
 
-/// Joins two upgraded connections. The client keeps its seat meanwhile.
+/// Relays between two upgraded connections. The client's connection slot is held until they close.
 async fn tunnel(_client: Arc<Client>, front: OnUpgrade, back: OnUpgrade) {
     if let Ok((front, back)) = tokio::try_join!(front, back) {
         _ = tokio::io::copy_bidirectional(&mut TokioIo::new(front), &mut TokioIo::new(back)).await;

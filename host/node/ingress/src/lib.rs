@@ -1,10 +1,10 @@
-//! Ingresses and HTTPRoutes, served on the ports of a node.
+//! The ingress controller, which serves Ingresses and HTTPRoutes on the ports of each node.
 //!
-//! Each node makes the same table of routes of the objects (`routes`), and passes requests on by it (`server`, `forward`);
-//! hyper speaks HTTP. One master writes down what came of each object (`report`).
+//! Every node builds the same routing table from the API objects (`routes`) and proxies requests with hyper (`server`,
+//! `forward`). The leading master writes the status of each object (`report`).
 //!
-//! A change of endpoints costs its Service. Any other change makes the table anew, which requests under way do not notice.
-//! No port is opened before a route needs it.
+//! An endpoint change updates only its Service. Any other change rebuilds the table, without affecting requests in
+//! progress. A port is opened only when a route needs it.
 #![forbid(unsafe_code)]
 
 mod access;
@@ -33,26 +33,19 @@ mod tests;
 mod tls;
 mod watches;
 
-pub use controller::{Ingress, Leads};
+pub use controller::{Ingress, IsLeader};
 
+use orlop_apimachinery::json::{items, text};
 use serde_json::Value;
 
 /// Namespace and name.
 type Key = (String, String);
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> + Clone {
-    list.as_array().into_iter().flatten()
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
 fn port(value: &Value) -> Option<u16> {
     value.as_u64()?.try_into().ok()
 }
 
-/// Whether an annotation's value has only the characters of an object's name. It goes into a field selector.
+/// Returns whether an annotation's value has only the characters of an object name. It is used in a field selector.
 fn is_name(text: &str) -> bool {
     (1..=253).contains(&text.len())
         && text.bytes().all(|c| matches!(c, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'))

@@ -1,6 +1,6 @@
-//! Answers and their times, by the object that routed them.
+//! Response counts and latencies, by the object that routed the request.
 
-use std::fmt::Write as _;
+use orlop_telemetry::metrics::Exposition;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 const SECONDS: [f64; 9] = [0.001, 0.005, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0, f64::INFINITY];
 
 #[derive(Default)]
-pub(crate) struct Counts {
+pub(crate) struct RouteMetrics {
     /// `Kind namespace/name`; empty for requests without a route.
     pub(crate) route: String,
     /// 1xx to 5xx.
@@ -17,7 +17,7 @@ pub(crate) struct Counts {
     micros: AtomicU64,
 }
 
-impl Counts {
+impl RouteMetrics {
     pub(crate) fn new(route: String) -> Self {
         Self { route, ..Self::default() }
     }
@@ -34,32 +34,22 @@ impl Counts {
     }
 }
 
-/// In Prometheus' text format.
-pub(crate) fn render<'a>(all: impl Iterator<Item = &'a Counts>) -> String {
+/// Encodes the metrics in the Prometheus text format.
+pub(crate) fn render<'a>(all: impl Iterator<Item = &'a RouteMetrics>) -> String {
     const REQUESTS: &str = "orlop_ingress_requests_total";
     const TIMES: &str = "orlop_ingress_header_duration_seconds";
-    let (mut requests, mut times) =
-        (format!("# TYPE {REQUESTS} counter\n"), format!("# TYPE {TIMES} histogram\n"));
-    for Counts { route, codes, buckets, micros } in all {
-        for (class, count) in (1..).zip(codes) {
-            let _ = writeln!(
-                requests,
-                "{REQUESTS}{{route={route:?},code=\"{class}xx\"}} {}",
-                count.load(Relaxed)
-            );
+    let mut out = Exposition::default();
+    for RouteMetrics { route, codes, buckets, micros } in all {
+        for (class, count) in ["1xx", "2xx", "3xx", "4xx", "5xx"].into_iter().zip(codes) {
+            out.counter(REQUESTS, "", &[("route", route), ("code", class)], count.load(Relaxed));
         }
         let mut count = 0;
-        for (most, bucket) in SECONDS.iter().zip(buckets) {
+        let cumulative = buckets.each_ref().map(|bucket| {
             count += bucket.load(Relaxed);
-            let _ = writeln!(
-                times,
-                "{TIMES}_bucket{{route={route:?},le={:?}}} {count}",
-                most.to_string().replace("inf", "+Inf")
-            );
-        }
+            count
+        });
         let sum = Duration::from_micros(micros.load(Relaxed)).as_secs_f64();
-        let _ =
-            writeln!(times, "{TIMES}_sum{{route={route:?}}} {sum}\n{TIMES}_count{{route={route:?}}} {count}");
+        out.histogram(TIMES, "", &[("route", route)], SECONDS.into_iter().zip(cumulative), count, sum);
     }
-    requests + &times
+    out.text()
 }

@@ -67,12 +67,12 @@ impl Patterns {
         self.0.get(text).cloned()
     }
 
-    /// The expression that ingress-nginx makes of a path.
+    /// Returns the expression that ingress-nginx derives from a path.
     pub(crate) fn path(&mut self, path: &str) -> Option<Arc<Pattern>> {
         self.get(&format!("(?i)^{path}"))
     }
 
-    /// Forgets those that no route uses.
+    /// Drops the expressions that no route uses.
     pub(crate) fn sweep(&mut self) {
         self.0.retain(|_, pattern| Arc::strong_count(pattern) > 1);
     }

@@ -1,4 +1,4 @@
-//! What the annotations of an Ingress add to all its rules.
+//! The settings that an Ingress's annotations apply to all of its rules.
 
 use crate::access::Access;
 use crate::backends::Protocol;
@@ -25,9 +25,9 @@ pub(crate) struct Policy {
     pub(crate) hash_by: Option<Template>,
     pub(crate) max_body_bytes: Option<u64>,
     pub(crate) connect_timeout: Option<Duration>,
-    /// Between two parts of the request body.
+    /// The timeout between two chunks of the request body.
     pub(crate) send_timeout: Option<Duration>,
-    /// Between two parts of the response body.
+    /// The timeout between two chunks of the response body.
     pub(crate) read_timeout: Option<Duration>,
     pub(crate) forwarded_prefix: Option<HeaderValue>,
     pub(crate) adds_request_id: bool,

@@ -1,4 +1,4 @@
-//! Connections to one endpoint, kept for further requests.
+//! The connection pool of one endpoint.
 
 use crate::balance::stable_hash;
 use crate::forward::body::Upload;
@@ -19,13 +19,14 @@ use tokio_rustls::TlsConnector;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long an endpoint that took no connection is asked last.
-const SHUNNED: Duration = Duration::from_secs(10);
-/// How long, and how many, connections wait for another request.
+/// How long an endpoint is tried last after a failed connection attempt.
+const FAILURE_PENALTY: Duration = Duration::from_secs(10);
+/// The idle timeout and the maximum number of idle connections.
 const IDLE: Duration = Duration::from_secs(60);
 const MAX_IDLE: usize = 512;
-/// Requests on one connection of HTTP/2: what servers allow at least, as RFC 9113 recommends.
-const STREAMS: usize = 100;
+/// The maximum number of concurrent requests on one HTTP/2 connection. RFC 9113 recommends that servers allow at least
+/// this many.
+const MAX_STREAMS: usize = 100;
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
@@ -33,7 +34,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
-    /// Stands for the address in affinity cookies.
+    /// Identifies the endpoint in affinity cookies.
     pub(crate) id: u64,
     /// `None` without TLS.
     server_name: Option<ServerName<'static>>,
@@ -53,7 +54,7 @@ enum Sender {
     Http2(Arc<http2::SendRequest<Upload>>),
 }
 
-/// A connection for one request. It is closed unless it is given back.
+/// A connection for one request. It is closed unless it is returned to the pool.
 pub(crate) struct Connection {
     pub(crate) endpoint: Arc<Endpoint>,
     sender: Sender,
@@ -74,8 +75,8 @@ impl Endpoint {
         }
     }
 
-    pub(crate) fn is_shunned(&self) -> bool {
-        self.state.lock().failed.is_some_and(|at| at.elapsed() < SHUNNED)
+    pub(crate) fn failed_recently(&self) -> bool {
+        self.state.lock().failed.is_some_and(|at| at.elapsed() < FAILURE_PENALTY)
     }
 
     pub(crate) fn reuse(self: &Arc<Self>, is_http2: bool) -> Option<Connection> {
@@ -85,7 +86,7 @@ impl Endpoint {
                 state
                     .shared
                     .iter()
-                    .find(|one| !one.is_closed() && Arc::strong_count(one) <= STREAMS)?
+                    .find(|one| !one.is_closed() && Arc::strong_count(one) <= MAX_STREAMS)?
                     .clone(),
             )
         } else {
@@ -118,7 +119,7 @@ impl Endpoint {
             stream = Box::new(restoring(stream, original).await?);
         }
         let stream = TokioIo::new(stream);
-        // Either task ends with its sender and the last answer.
+        // Each connection task ends when its sender and the last response are dropped.
         let sender = if is_http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             builder.max_header_list_size(orlop_serving::MAX_HEADER_LIST_BYTES);
@@ -155,8 +156,9 @@ impl Connection {
         }
     }
 
-    /// hyper says when it is ready for another request, which after half an answer it never is.
-    pub(crate) fn give_back(self) {
+    /// Returns the connection to the pool. hyper reports when it is ready for reuse, which never happens after an
+    /// incomplete response.
+    pub(crate) fn return_to_pool(self) {
         let mut state = self.endpoint.state.lock();
         if let Sender::Http1(sender) = self.sender
             && state.idle.len() < MAX_IDLE

@@ -1,21 +1,22 @@
-//! The header by which a load balancer says whose connection it passes on, in both versions.
+//! Parses PROXY protocol headers of versions 1 and 2, in which a load balancer passes on the client's address.
 
 use ppp::{v1, v2};
 use std::net::IpAddr;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Bytes of the longest header in text, and of the longest binary one that is read.
+/// The maximum length in bytes of a text header and of a binary header.
 const MAX_LINE: usize = 107;
-const LONGEST: usize = 4096;
+const MAX_BINARY_HEADER: usize = 4096;
 
-/// Reads the header and not a byte more. Returns the client, which is `peer` for a health check; `None` where there is no header.
+/// Reads exactly the header. Returns the client's address, which is `peer` for a health check, or `None` if there is no
+/// valid header.
 pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin), peer: IpAddr) -> Option<IpAddr> {
     let mut header = vec![0; "PROXY UNKNOWN\r\n".len()];
     stream.read_exact(&mut header).await.ok()?;
     if header.starts_with(v2::PROTOCOL_PREFIX) {
         header.push(stream.read_u8().await.ok()?);
         let (fixed, length) = (header.len(), usize::from(u16::from_be_bytes(*header.last_chunk()?)));
-        header.resize((length <= LONGEST).then_some(fixed + length)?, 0);
+        header.resize((length <= MAX_BINARY_HEADER).then_some(fixed + length)?, 0);
         stream.read_exact(header.get_mut(fixed..)?).await.ok()?;
         let header = v2::Header::try_from(&header[..]).ok()?;
         return Some(match (header.command, header.addresses) {

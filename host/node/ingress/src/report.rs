@@ -1,6 +1,6 @@
-//! What one master writes: statuses, Events, and the objects that the nodes need.
+//! The writes of the leading master: statuses, Events, and the objects that the nodes need.
 
-use crate::settings::{CLASS, CONTROLLER, FRONT};
+use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE};
 use crate::watches::{CLASSES, INGRESSES};
 use crate::{Key, items, text};
 use orlop_apimachinery::{Gvr, Object};
@@ -16,18 +16,18 @@ use std::sync::Arc;
 
 const MANAGER: &str = "orlop-ingress";
 const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
-/// Of the Role and its binding in each namespace with Secrets that nodes need.
+/// The name of the Role and RoleBinding in each namespace that has Secrets that nodes need.
 const ROLE: &str = "system:orlop:ingress";
 static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "roles");
 static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
-/// What there is to say and to keep.
+/// The statuses, warnings and managed objects that result from building the table.
 #[derive(Default)]
 pub(crate) struct Findings {
-    /// Only those that differ.
+    /// Only the statuses that changed.
     pub(crate) statuses: Vec<(&'static Gvr, Arc<Object>, Value)>,
-    /// The status of each Ingress that is ours.
+    /// The status of each Ingress that this controller serves.
     served: HashMap<Key, Value>,
     pub(crate) warnings: Vec<(Arc<Object>, &'static str, String)>,
     objects: HashMap<(&'static Gvr, Key), Value>,
@@ -62,7 +62,7 @@ impl Findings {
         );
     }
 
-    /// Lets these nodes, or all, read these Secrets.
+    /// Grants these nodes, or all nodes, read access to these Secrets.
     pub(crate) fn share<'a>(
         &mut self,
         secrets: impl Iterator<Item = &'a Key>,
@@ -88,7 +88,7 @@ impl Findings {
         }
     }
 
-    /// Makes the nodes the endpoints of the Service in front of them.
+    /// Sets the nodes as the endpoints of the Service in front of them.
     pub(crate) fn front(&mut self, service: &Value, nodes: &[(&str, IpAddr)]) {
         let ports: Value = items(&service["spec"]["ports"])
             .map(|one| json!({ "name": text(&one["name"]), "port": one["targetPort"].as_u64() }))
@@ -98,10 +98,10 @@ impl Findings {
             .filter(|(_, ip)| ip.is_ipv4())
             .map(|(name, ip)| json!({ "addresses": [ip], "nodeName": name }))
             .collect();
-        let labels = json!({ "kubernetes.io/service-name": FRONT.1, "endpointslice.kubernetes.io/managed-by": MANAGER });
+        let labels = json!({ "kubernetes.io/service-name": LOAD_BALANCER_SERVICE.1, "endpointslice.kubernetes.io/managed-by": MANAGER });
         self.keep(
             &SLICES,
-            FRONT,
+            LOAD_BALANCER_SERVICE,
             json!({
                 "kind": "EndpointSlice", "metadata": { "labels": labels },
                 "addressType": "IPv4", "ports": ports, "endpoints": endpoints,
@@ -130,7 +130,7 @@ pub(crate) fn warn(events: &EventRecorder, object: &Object, reason: &str, messag
     });
 }
 
-/// What was written since this master leads.
+/// Tracks what this master has written since it became the leader.
 #[derive(Default)]
 pub(crate) struct Reporter {
     served: HashMap<Key, Value>,
@@ -143,12 +143,12 @@ fn options() -> WriteOptions {
 }
 
 impl Reporter {
-    /// Has the objects looked for again, since somebody may have changed them.
-    pub(crate) fn doubt(&mut self) {
+    /// Makes the next publish check the managed objects again, in case they were changed.
+    pub(crate) fn invalidate(&mut self) {
         self.objects = None;
     }
 
-    /// Writes all that can be written; the error is one of those that could not.
+    /// Writes as much as possible. If some writes fail, returns one of their errors.
     pub(crate) async fn publish(
         &mut self,
         client: &dyn ApiClient,
@@ -157,8 +157,8 @@ impl Reporter {
     ) -> Result<(), ApiError> {
         let before = std::mem::take(&mut self.warned);
         for (object, reason, message) in findings.warnings {
-            let said = (object.uid().to_owned(), message.clone());
-            if self.warned.insert(said.clone()) && !before.contains(&said) {
+            let declared = (object.uid().to_owned(), message.clone());
+            if self.warned.insert(declared.clone()) && !before.contains(&declared) {
                 warn(events, &object, reason, message);
             }
         }
@@ -176,7 +176,7 @@ impl Reporter {
             .filter(|(key, _)| !self.served.contains_key(key))
         {
             let patch = json!([{ "op": "test", "path": "/status", "value": status }, { "op": "add", "path": "/status/loadBalancer", "value": {} }]);
-            // It fails where the Ingress is gone, or another controller has taken over.
+            // This fails if the Ingress is deleted or another controller has taken it over.
             _ = client
                 .patch(
                     ResourceRef::new(&INGRESSES, &key.0, &key.1).subresource("status"),

@@ -51,7 +51,7 @@ pub(crate) fn percent_encoded(target: &str) -> Cow<'_, str> {
 /// The start of a request line that must be sent in place of what hyper writes.
 pub(crate) struct Original {
     bytes: Vec<u8>,
-    /// The length of hyper's version.
+    /// The length of the text that hyper writes, which is replaced.
     replaces: usize,
 }
 
@@ -110,7 +110,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Restoring<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // The request line goes out in one piece.
+        // The request line is sent in one write.
         if self.discard > 0 { Poll::Ready(Ok(())) } else { Pin::new(&mut self.stream).poll_flush(cx) }
     }
 
@@ -137,7 +137,7 @@ enum State {
     Off,
 }
 
-/// Finds the request lines of a connection. Anything but the plainest framing turns it off, so it never changes a body.
+/// Finds the request lines of a connection. Any unusual framing turns it off, so it never changes a body.
 #[derive(Default)]
 struct Scanner {
     state: State,
@@ -226,7 +226,7 @@ impl Scanner {
 pub(crate) struct Escaping<S> {
     stream: S,
     scanner: Scanner,
-    /// Scanned, but not yet read.
+    /// Bytes that have been scanned but not yet read.
     pending: bytes::Bytes,
 }
 

@@ -1,4 +1,4 @@
-//! From objects to the table, and to what is said of each. Where two want the same, the older one has it.
+//! Builds the routing table and the statuses from the API objects. In a conflict, the older object wins.
 
 mod annotations;
 mod canary;
@@ -11,8 +11,9 @@ mod shared_hosts;
 mod tests;
 
 use crate::Key;
-use crate::backends::{Backend, Backends, Protocol};
-use crate::metrics::Counts;
+use crate::backends::{Backend, BackendError, Backends, Protocol};
+use crate::filters::Unsupported;
+use crate::metrics::RouteMetrics;
 use crate::pattern::Patterns;
 use crate::report::Findings;
 use crate::secrets::Secrets;
@@ -26,8 +27,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where a route says nothing, a backend may be silent for so long.
-const SILENCE: Duration = Duration::from_secs(60);
+/// How long a backend may be idle if the route sets no timeout.
+const DEFAULT_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Builder<'a> {
     pub(crate) watcher: &'a Watcher,
@@ -35,34 +36,34 @@ pub(crate) struct Builder<'a> {
     pub(crate) secrets: &'a mut Secrets,
     pub(crate) patterns: &'a mut Patterns,
     pub(crate) cluster_domain: &'a str,
-    pub(crate) counts: &'a mut BTreeMap<String, Arc<Counts>>,
-    /// Services that routes name, whether they exist or not.
+    pub(crate) counts: &'a mut BTreeMap<String, Arc<RouteMetrics>>,
+    /// The Services that routes refer to, whether they exist or not.
     pub(crate) named: &'a Mutex<HashSet<Key>>,
-    /// Where the ingress is reached, as in `status.loadBalancer.ingress`.
+    /// The addresses of the ingress, in the form of `status.loadBalancer.ingress`.
     pub(crate) addresses: Vec<Value>,
     pub(crate) table: &'a mut Table,
     pub(crate) findings: &'a mut Findings,
 }
 
-/// The objects of a cache, the oldest first.
+/// Returns the objects of a cache, oldest first.
 fn by_age(cache: &Cache) -> Vec<(Arc<Object>, Value)> {
     let mut all = cache.list();
     all.sort_by(|a, b| age(a).cmp(&age(b)));
     all.into_iter().map(|object| (object.clone(), object.to_unmanaged_value())).collect()
 }
 
-/// Orders objects, the oldest first.
+/// The sort key that orders objects oldest first.
 fn age(object: &Object) -> (&str, &str, &str) {
     (&object.meta().creation_timestamp, object.namespace(), object.name())
 }
 
-/// Such as `90s` or `1h30m`, up to a year. Zero, which means no limit, is `Ok(None)`.
-fn timeout(said: &str) -> Result<Option<Duration>, String> {
-    let time = said
+/// Parses a timeout such as `90s` or `1h30m`, capped at one year. Zero means no limit and returns `Ok(None)`.
+fn timeout(declared: &str) -> Result<Option<Duration>, Unsupported> {
+    let time = declared
         .parse::<jiff::SignedDuration>()
         .ok()
         .and_then(|time| Duration::try_from(time).ok())
-        .ok_or_else(|| format!("the timeout `{said}`"))?;
+        .ok_or_else(|| Unsupported::Timeout(declared.to_owned()))?;
     Ok((!time.is_zero()).then(|| time.min(Duration::from_hours(365 * 24))))
 }
 
@@ -75,9 +76,9 @@ impl Builder<'_> {
         self.table.ports.values().for_each(|port| shared_hosts::report(port, self.findings));
     }
 
-    fn counts(&mut self, kind: &str, object: &Object) -> Arc<Counts> {
+    fn counts(&mut self, kind: &str, object: &Object) -> Arc<RouteMetrics> {
         let route = format!("{kind} {}/{}", object.namespace(), object.name());
-        self.counts.entry(route.clone()).or_insert_with(|| Arc::new(Counts::new(route))).clone()
+        self.counts.entry(route.clone()).or_insert_with(|| Arc::new(RouteMetrics::new(route))).clone()
     }
 
     fn backend(
@@ -85,7 +86,7 @@ impl Builder<'_> {
         key: Key,
         port: &Value,
         protocol: Option<Protocol>,
-    ) -> Result<Arc<Backend>, String> {
+    ) -> Result<Arc<Backend>, BackendError> {
         self.named.lock().insert(key.clone());
         self.backends.get(key, port, protocol)
     }

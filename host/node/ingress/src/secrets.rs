@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio_util::sync::DropGuard;
 
-/// What is parsed from a Secret.
+/// The parsed contents of a Secret.
 pub(crate) trait Content: Default + Send + Sync + 'static {
     /// The Secret was created, changed or deleted.
     fn update(&self, secret: Option<&Object>);
@@ -30,7 +30,7 @@ struct Entry<T> {
 pub(crate) struct Watched<T>(BTreeMap<Key, Entry<T>>);
 
 impl<T: Content> Watched<T> {
-    /// The content of a Secret, and what is wrong with it: that it is missing, or what `problem` returns.
+    /// Returns the contents of a Secret and its problem, if any: that it is missing, or what `problem` returns.
     pub(crate) fn get(
         &mut self,
         watcher: &Watcher,
@@ -72,18 +72,18 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    /// Forgets those that were not asked for since the last call.
+    /// Stops watching the Secrets that were not requested since the last call.
     pub(crate) fn sweep(&mut self) {
         self.certificates.sweep();
         self.passwords.sweep();
     }
 
-    /// Whether all have been listed.
+    /// Returns whether all Secrets have been listed.
     pub(crate) fn are_known(&self) -> bool {
         self.certificates.are_known() && self.passwords.are_known()
     }
 
-    /// Those that nodes must be allowed to read.
+    /// Returns the Secrets that nodes must be allowed to read.
     pub(crate) fn needed(&self) -> BTreeSet<&Key> {
         self.certificates.needed().chain(self.passwords.needed()).collect()
     }

@@ -1,6 +1,6 @@
-//! The open ports, and their connections.
+//! The listening ports and their connections.
 
-use crate::metrics::Counts;
+use crate::metrics::RouteMetrics;
 use crate::request_line::Escaping;
 use crate::table::Table;
 use crate::{forward, proxy_protocol};
@@ -21,33 +21,33 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-/// For the PROXY header, and for TLS.
-const GREETING: Duration = Duration::from_secs(10);
+/// The timeout for the PROXY header and for the TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const LIMITS: Limits = Limits {
     streams: 250,
     connections: 65_536,
-    patience: Some(Duration::from_secs(60)),
+    authentication_timeout: Some(Duration::from_secs(60)),
     drain: Duration::from_secs(5),
     idle: Duration::from_secs(75),
 };
 
-/// What all ports share.
+/// The state that all ports share.
 pub(crate) struct Served {
     pub(crate) table: ArcSwap<Table>,
-    pub(crate) unrouted: Arc<Counts>,
+    pub(crate) unrouted: Arc<RouteMetrics>,
     seats: Arc<Semaphore>,
 }
 
 impl Default for Served {
     fn default() -> Self {
-        // Each client takes a second file for its backend, and the rest of the node needs some.
+        // Each client needs a second file descriptor for its backend, and the rest of the node needs some too.
         let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
         let seats = usize::try_from(files / 4).unwrap_or(usize::MAX).min(LIMITS.connections);
         Self { table: ArcSwap::default(), unrouted: Arc::default(), seats: Arc::new(Semaphore::new(seats)) }
     }
 }
 
-/// One connection.
+/// A client connection.
 pub(crate) struct Client {
     pub(crate) served: Arc<Served>,
     pub(crate) address: IpAddr,
@@ -83,7 +83,7 @@ impl ResolvesServerCert for Listener {
     }
 }
 
-/// Serves a port for as long as the guard lives.
+/// Serves a port until the returned guard is dropped.
 pub(crate) fn open(
     served: Arc<Served>,
     port: u16,
@@ -121,7 +121,7 @@ impl Listener {
                         tls.clone(),
                     ))
                 }
-                // Out of files, mostly.
+                // This usually means that the process is out of file descriptors.
                 Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }
@@ -136,7 +136,7 @@ impl Listener {
     ) -> Option<()> {
         orlop_serving::prepare(&stream);
         if self.served.table.load().settings.proxies.iter().any(|range| range.contains(&from)) {
-            from = timeout(GREETING, proxy_protocol::read(&mut stream, from)).await.ok()??;
+            from = timeout(HANDSHAKE_TIMEOUT, proxy_protocol::read(&mut stream, from)).await.ok()??;
         }
         let (port, is_tls) = (self.port, self.served.table.load().ports.get(&self.port)?.is_tls);
         let client = Arc::new(Client {
@@ -150,13 +150,13 @@ impl Listener {
         let asking = client.clone();
         let service = service_fn(move |request| {
             let client = asking.clone();
-            client.peer.welcome();
+            client.peer.mark_authenticated();
             async move { Ok::<_, Infallible>(forward::answer(client, request).await) }
         });
-        // A token of its own, or all connections would take one lock whenever they wake.
+        // Use a child token, or all connections would contend for one lock whenever they wake.
         let (tasks, cancel) = (self.tasks.clone(), self.cancel.child_token());
         if is_tls {
-            let stream = timeout(GREETING, Box::pin(tls.accept(stream))).await.ok()?.ok()?;
+            let stream = timeout(HANDSHAKE_TIMEOUT, Box::pin(tls.accept(stream))).await.ok()?.ok()?;
             Box::pin(orlop_serving::connection(
                 Escaping::new(stream),
                 &client.peer,

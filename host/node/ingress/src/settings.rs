@@ -1,23 +1,23 @@
-//! What the annotations of the IngressClass `orlop` say.
+//! The settings in the annotations of the IngressClass `orlop`.
 
 use crate::{Key, is_name};
 use ipnet::IpNet;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::selector::Selector;
+use orlop_apimachinery::selector::{Selector, SelectorError};
 use std::net::IpAddr;
 
 pub(crate) const CLASS: &str = "orlop";
-/// As IngressClasses and GatewayClasses name it.
+/// The controller name in IngressClasses and GatewayClasses.
 pub(crate) const CONTROLLER: &str = "orlop.dev/ingress";
-/// The Service whose load balancer leads to the nodes, where a user makes it.
-pub(crate) const FRONT: (&str, &str) = ("kube-system", "orlop-ingress");
+/// The optional, user-created Service whose load balancer forwards to the nodes.
+pub(crate) const LOAD_BALANCER_SERVICE: (&str, &str) = ("kube-system", "orlop-ingress");
 
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) nodes: Selector,
-    /// Connections from these begin with a header of the PROXY protocol.
+    /// Connections from these CIDRs start with a PROXY protocol header.
     pub(crate) proxies: Vec<IpNet>,
-    /// The `X-Forwarded-*` headers of these are believed.
+    /// The `X-Forwarded-*` headers from these CIDRs are trusted.
     pub(crate) trusted_proxies: Vec<IpNet>,
     /// The Secret for hosts that have no certificate of their own.
     pub(crate) default_certificate: Option<Key>,
@@ -25,7 +25,7 @@ pub(crate) struct Settings {
 }
 
 impl Default for Settings {
-    /// No node serves.
+    /// By default, no node is selected.
     fn default() -> Self {
         Self {
             nodes: Selector::nothing(),
@@ -37,36 +37,60 @@ impl Default for Settings {
     }
 }
 
-/// Parses a comma-separated list of CIDRs and addresses. The error is the first invalid entry.
-pub(crate) fn cidrs(list: &str) -> Result<Vec<IpNet>, &str> {
+/// An entry of a list that is neither a CIDR nor an IP address.
+#[derive(Debug, thiserror::Error)]
+#[error("`{entry}` is not a CIDR")]
+pub(crate) struct InvalidCidr {
+    entry: String,
+}
+
+/// An invalid annotation of the IngressClass. The operator must correct it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SettingsError {
+    #[error("{annotation}")]
+    Cidrs { annotation: &'static str, source: InvalidCidr },
+    #[error("orlop.dev/default-certificate: expected NAMESPACE/NAME of a Secret")]
+    DefaultCertificate,
+    #[error("orlop.dev/node-selector")]
+    NodeSelector(#[source] SelectorError),
+}
+
+/// Parses a comma-separated list of CIDRs and IP addresses.
+pub(crate) fn cidrs(list: &str) -> Result<Vec<IpNet>, InvalidCidr> {
     let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
     entries
-        .map(|entry| entry.parse().or_else(|_| entry.parse::<IpAddr>().map(IpNet::from)).map_err(|_| entry))
+        .map(|entry| {
+            entry
+                .parse()
+                .or_else(|_| entry.parse::<IpAddr>().map(IpNet::from))
+                .map_err(|_| InvalidCidr { entry: entry.to_owned() })
+        })
         .collect()
 }
 
 impl Settings {
-    pub(crate) fn of(class: &Object) -> Result<Self, String> {
+    pub(crate) fn of(class: &Object) -> Result<Self, SettingsError> {
         let class = class.to_value();
-        let said = |name: &str| crate::text(&class["metadata"]["annotations"][name]);
-        let list = |name: &str| cidrs(said(name)).map_err(|entry| format!("{name}: `{entry}` is not a CIDR"));
-        let default_certificate = match said("orlop.dev/default-certificate") {
+        let declared = |name: &str| crate::text(&class["metadata"]["annotations"][name]);
+        let list = |annotation| {
+            cidrs(declared(annotation)).map_err(|source| SettingsError::Cidrs { annotation, source })
+        };
+        let default_certificate = match declared("orlop.dev/default-certificate") {
             "" => None,
             reference => {
                 let key =
                     reference.split_once('/').filter(|(namespace, name)| is_name(namespace) && is_name(name));
-                let (namespace, name) =
-                    key.ok_or("orlop.dev/default-certificate: expected NAMESPACE/NAME of a Secret")?;
+                let (namespace, name) = key.ok_or(SettingsError::DefaultCertificate)?;
                 Some((namespace.to_owned(), name.to_owned()))
             }
         };
         Ok(Self {
-            nodes: Selector::parse(said("orlop.dev/node-selector"))
-                .map_err(|e| format!("orlop.dev/node-selector: {e}"))?,
+            nodes: Selector::parse(declared("orlop.dev/node-selector"))
+                .map_err(SettingsError::NodeSelector)?,
             proxies: list("orlop.dev/proxy-protocol-from")?,
             trusted_proxies: list("orlop.dev/forwarded-headers-from")?,
             default_certificate,
-            logs: said("orlop.dev/access-log") == "true",
+            logs: declared("orlop.dev/access-log") == "true",
         })
     }
 }

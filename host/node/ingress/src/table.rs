@@ -1,18 +1,18 @@
-//! Which request goes where.
+//! The routing table, which matches requests to routes.
 
 use crate::backends::Backend;
 use crate::balance::Canary;
 use crate::certificates::Certificate;
 use crate::filters::Filters;
 use crate::forward::{MALFORMED, NO_ROUTE, Refusal};
-use crate::metrics::Counts;
+use crate::metrics::RouteMetrics;
 use crate::pattern::{Pattern, decode};
 use crate::policy::Policy;
 use crate::settings::Settings;
 use crate::template::Context;
 use http::request::Parts;
 use orlop_apimachinery::Object;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::cmp::Reverse;
@@ -27,7 +27,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// The rule that an Ingress has for exactly this host, which may be a wildcard or empty, and that matches a path.
+    /// Returns the Ingress rule that matches a path and has exactly this host, which may be a wildcard or empty.
     pub(crate) fn ingress_rule(&self, host: &str, path: &str) -> Option<&Route> {
         let (routes, path) =
             (self.ports.get(&80)?.routes.0.get(host.trim_start_matches('*'))?, Path::new(path));
@@ -41,7 +41,7 @@ impl Table {
 pub(crate) struct Port {
     pub(crate) is_tls: bool,
     pub(crate) certificates: Hosts<Arc<Certificate>>,
-    /// For the hosts without a usable certificate, and after that a self-signed one.
+    /// The certificate for hosts without a usable one. Without it, a self-signed certificate is used.
     pub(crate) default_certificate: Option<Arc<Certificate>>,
     pub(crate) has_self_signed: bool,
     pub(crate) routes: Hosts<Route>,
@@ -49,7 +49,7 @@ pub(crate) struct Port {
     pub(crate) listeners: Hosts<Arc<str>>,
 }
 
-/// Things by a name, by `*.name`, or for all hosts. A wildcard is kept without its star.
+/// Values by exact hostname, by `*.name`, or for all hosts. A wildcard is stored without its `*`.
 pub(crate) struct Hosts<T>(HashMap<String, Vec<T>>);
 
 impl<T> Default for Hosts<T> {
@@ -63,14 +63,14 @@ impl<T> Hosts<T> {
         self.0.entry(host.trim_start_matches('*').to_owned()).or_default()
     }
 
-    /// Each name, with `*` for a wildcard, and what is there for exactly it.
+    /// Iterates over the hostnames, with `*` for a wildcard, and their values.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (String, &[T])> {
         self.0
             .iter()
             .map(|(key, all)| (if key.starts_with('.') { format!("*{key}") } else { key.clone() }, &all[..]))
     }
 
-    /// What is there for a host, the most specific first; each with how many labels its star stands for.
+    /// Returns the values that match a host, most specific first, each with the number of labels that its `*` matched.
     pub(crate) fn of(&self, host: &str) -> impl Iterator<Item = (usize, &T)> {
         let wildcards = host.match_indices('.').filter_map(|(at, _)| host.get(at..));
         let keys = std::iter::once(host).chain(wildcards).enumerate().chain([(0, "")]);
@@ -89,31 +89,32 @@ pub(crate) enum Syntax {
     Regex(Arc<Pattern>),
 }
 
-/// What a request must have.
+/// The conditions that a request must meet.
 #[derive(Clone, Default)]
 pub(crate) struct Match {
-    /// A regular expression, or as [`normal`] makes it. A prefix has no `/` at its end.
+    /// A regular expression, or a path normalized by [`normalize`]. A prefix has no trailing `/`.
     pub(crate) path: String,
     pub(crate) syntax: Syntax,
     pub(crate) is_exact: bool,
     pub(crate) method: Option<String>,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) query: Vec<(String, String)>,
-    /// The star of an Ingress stands for one label, that of an HTTPRoute for several.
+    /// An Ingress wildcard matches one label, and an HTTPRoute wildcard matches several.
     pub(crate) one_label: bool,
-    /// Only where nothing else matches.
+    /// The route applies only if nothing else matches.
     pub(crate) is_default: bool,
     /// For an HTTPRoute, the hostname of its listener; empty if that has none.
     pub(crate) listener: Option<Arc<str>>,
 }
 
-/// The paths that a route with access control takes. They include the other spellings that a backend, or the controller
-/// that the route was written for, treats as the same path: those must not reach the backend by a broader, open route.
+/// The paths that a route with access control matches. They include the other spellings that a backend, or the
+/// controller that the route was written for, treats as the same path. Those must not reach the backend through a
+/// broader, open route.
 #[derive(Clone)]
 pub(crate) struct Spellings {
-    /// As [`loose`] makes it.
+    /// The prefix in the form that [`loose`] returns.
     prefix: String,
-    /// The path is a regular expression or a glob, and `prefix` is only what all its matches begin with.
+    /// The path is a regular expression or a glob, and `prefix` is only the literal prefix of its matches.
     is_pattern: bool,
 }
 
@@ -147,7 +148,7 @@ impl Spellings {
     }
 }
 
-/// A path decoded and in lower case, without empty segments and `;parameters`.
+/// Returns a path decoded and in lowercase, without empty segments and `;parameters`.
 fn loose(path: &str) -> String {
     let decoded = percent_decode_str(path).decode_utf8_lossy().to_lowercase();
     let segments = decoded.split(['/', '\\']).filter_map(|segment| segment.split(';').next());
@@ -156,29 +157,29 @@ fn loose(path: &str) -> String {
 
 /// The path of a request. Its other spellings are computed when a route first needs them.
 struct Path<'a> {
-    normal: &'a str,
+    normalize: &'a str,
     decoded: OnceCell<Vec<u8>>,
     loose: OnceCell<String>,
 }
 
 impl<'a> Path<'a> {
-    const fn new(normal: &'a str) -> Self {
-        Self { normal, decoded: OnceCell::new(), loose: OnceCell::new() }
+    const fn new(normalize: &'a str) -> Self {
+        Self { normalize, decoded: OnceCell::new(), loose: OnceCell::new() }
     }
 
     fn decoded(&self) -> &[u8] {
-        self.decoded.get_or_init(|| decode(self.normal))
+        self.decoded.get_or_init(|| decode(self.normalize))
     }
 
     fn loose(&self) -> &str {
-        self.loose.get_or_init(|| loose(self.normal))
+        self.loose.get_or_init(|| loose(self.normalize))
     }
 }
 
 impl Match {
     pub(crate) fn path(path: &str, is_exact: bool) -> Self {
         let path = if is_exact { path } else { path.trim_end_matches('/') };
-        Self { path: normal(path).unwrap_or(path.into()).into_owned(), is_exact, ..Self::default() }
+        Self { path: normalize(path).unwrap_or(path.into()).into_owned(), is_exact, ..Self::default() }
     }
 
     pub(crate) fn covers(&self, path: &str) -> bool {
@@ -186,7 +187,7 @@ impl Match {
     }
 
     fn covers_path(&self, path: &Path<'_>) -> bool {
-        let rest = || path.normal.strip_prefix(&self.path);
+        let rest = || path.normalize.strip_prefix(&self.path);
         match &self.syntax {
             Syntax::Segments => {
                 rest().is_some_and(|rest| rest.is_empty() || !self.is_exact && rest.starts_with('/'))
@@ -204,8 +205,8 @@ impl Match {
                 == (other.one_label, other.is_default, &other.listener)
     }
 
-    /// Whether a request has the method, headers and query.
-    fn takes(&self, request: &Parts) -> bool {
+    /// Returns whether a request matches the method, headers and query.
+    fn matches_request(&self, request: &Parts) -> bool {
         let parameter = |name: &str| {
             let pairs =
                 request.uri.query()?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
@@ -221,8 +222,8 @@ impl Match {
             && self.query.iter().all(|(name, value)| parameter(name).is_some_and(|found| found == *value))
     }
 
-    /// Gateway API's precedence, which includes that of Ingresses; the least wins. Regular expressions are ordered as by
-    /// ingress-nginx: the longest first, then in reverse alphabetical order.
+    /// The sort key for Gateway API's precedence, which includes that of Ingresses. The smallest key wins. Regular
+    /// expressions are ordered as in ingress-nginx: longest first, then in reverse alphabetical order.
     fn rank(&self) -> impl Ord {
         (
             self.is_default,
@@ -250,10 +251,10 @@ impl Route {
     fn covers(&self, path: &Path<'_>) -> bool {
         match (&self.action.spellings, &self.when.syntax) {
             (None, _) => self.when.covers_path(path),
-            // In doubt, access control applies.
+            // If the match cannot be decided, access control applies.
             (Some(_), Syntax::Regex(pattern)) => {
                 let loose = path.loose();
-                let with_slash = path.normal.ends_with('/').then(|| format!("{loose}/"));
+                let with_slash = path.normalize.ends_with('/').then(|| format!("{loose}/"));
                 [path.decoded(), with_slash.as_deref().unwrap_or(loose).as_bytes()]
                     .into_iter()
                     .any(|spelling| pattern.matches(spelling) != Some(false))
@@ -275,19 +276,19 @@ impl Route {
         };
         let target = rewrite.apply(pattern, context, path, query).ok_or(NO_ROUTE)?;
         // A capture can complete a `..` that the request did not have, as `/app..` does for `/app(.*)`.
-        let is_safe = rewrite.is_redirect || target.split('?').next().and_then(normal).is_some();
+        let is_safe = rewrite.is_redirect || target.split('?').next().and_then(normalize).is_some();
         is_safe.then_some(target).ok_or(MALFORMED)
     }
 }
 
-/// What is done with a request.
+/// How a matched request is handled.
 #[derive(Default)]
 pub(crate) struct Action {
-    /// With their weights; `None` for a reference that leads nowhere.
+    /// The backends with their weights. `None` is an unresolved reference.
     pub(crate) backends: Vec<(u64, Option<Arc<Backend>>)>,
     pub(crate) filters: Filters,
     pub(crate) policy: Arc<Policy>,
-    /// Host and path, as an Ingress's rule has them.
+    /// The host and path of the Ingress rule.
     pub(crate) host: String,
     pub(crate) path: String,
     /// The expression whose captures `rewrite-target` uses.
@@ -298,15 +299,15 @@ pub(crate) struct Action {
     pub(crate) is_closed: bool,
     /// Set if the route is closed or has access control.
     pub(crate) spellings: Option<Spellings>,
-    /// How long a backend may neither read nor begin its answer.
-    pub(crate) silence: Option<Duration>,
-    /// How long all of it may take.
+    /// How long a backend may go without reading the request or starting its response.
+    pub(crate) idle_timeout: Option<Duration>,
+    /// The timeout of the whole request.
     pub(crate) deadline: Option<Duration>,
-    pub(crate) counts: Arc<Counts>,
+    pub(crate) counts: Arc<RouteMetrics>,
 }
 
 impl Port {
-    /// Adds a route, unless there is one for the same requests; then returns that.
+    /// Adds a route. If another route matches the same requests, returns that one instead.
     pub(crate) fn add(&mut self, host: &str, route: Route) -> Option<Route> {
         let routes = self.routes.at(host);
         if let Some(earlier) = routes.iter().find(|other| other.when.is_same(&route.when)) {
@@ -317,7 +318,8 @@ impl Port {
         None
     }
 
-    /// Of HTTPRoutes, only those of the listener with the most specific hostname are considered.
+    /// Finds the route for a request. Among HTTPRoutes, only those of the listener with the most specific hostname are
+    /// considered.
     pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Option<&Route> {
         let listener = self.listeners.of(host).next().map(|(_, hostname)| hostname);
         let path = Path::new(path);
@@ -326,7 +328,7 @@ impl Port {
             (when.listener.is_none() || when.listener.as_ref() == listener)
                 && (*labels <= 1 || !when.one_label)
                 && route.covers(&path)
-                && when.takes(request)
+                && when.matches_request(request)
         });
         let mut default: Option<&Route> = None;
         for (_, route) in fitting {
@@ -341,9 +343,9 @@ impl Port {
     }
 }
 
-/// One spelling of a path (RFC 3986, 6.2.2), so that a backend reads no other than the one that was matched. `None` for one
-/// with `.` or `..` as a segment.
-pub(crate) fn normal(path: &str) -> Option<Cow<'_, str>> {
+/// Normalizes a path (RFC 3986, 6.2.2), so that a backend sees the same path that was matched. Returns `None` if it has
+/// a `.` or `..` segment.
+pub(crate) fn normalize(path: &str) -> Option<Cow<'_, str>> {
     let decoded: Cow<[u8]> = percent_decode_str(path).into();
     if decoded
         .split(|byte| b"/\\".contains(byte))
@@ -359,7 +361,7 @@ pub(crate) fn normal(path: &str) -> Option<Cow<'_, str>> {
             .filter(|(digits, _)| digits.bytes().all(|digit| digit.is_ascii_hexdigit()))?;
         match u8::from_str_radix(digits, 16).ok()? {
             plain if plain.is_ascii_alphanumeric() || b"-._~".contains(&plain) => out.push(plain.into()),
-            other => out.push_str(&format!("%{other:02X}")),
+            other => out.push_str(percent_encode_byte(other)),
         }
         out.push_str(tail);
     }
@@ -399,17 +401,17 @@ mod tests {
 
     #[test]
     fn no_path_leaves_its_prefix() {
-        assert_eq!(normal("/%61dmin/a%2fb..c").unwrap(), "/admin/a%2Fb..c");
+        assert_eq!(normalize("/%61dmin/a%2fb..c").unwrap(), "/admin/a%2Fb..c");
         for path in ["/a/../b", "/a/%2e%2E/b", "/a/..%2fb", "/a/..;/b", "/a/%%32e", "/%"] {
-            assert_eq!(normal(path), None, "{path}");
+            assert_eq!(normalize(path), None, "{path}");
         }
     }
 
     proptest::proptest! {
         #[test]
-        fn a_normal_path_stays_so(path in "[/.%2e5fé]{0,12}") {
-            if let Some(once) = normal(&path) {
-                assert_eq!(normal(&once).as_ref(), Some(&once));
+        fn normalization_is_idempotent(path in "[/.%2e5fé]{0,12}") {
+            if let Some(once) = normalize(&path) {
+                assert_eq!(normalize(&once).as_ref(), Some(&once));
             }
         }
     }

@@ -85,7 +85,7 @@ fn variable(name: &str) -> Option<Piece> {
     Some(Piece::Variable(value))
 }
 
-/// See the module.
+/// A parsed template.
 #[derive(Clone)]
 pub(crate) struct Template(Vec<Piece>);
 

@@ -1,4 +1,4 @@
-//! From objects to responses, over real sockets.
+//! End-to-end tests from API objects to responses, over real sockets.
 
 use crate::backends::Backends;
 use crate::pattern::Patterns;
@@ -45,7 +45,7 @@ pub(crate) async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
         api.put(gvr, object).unwrap();
     }
     for (gvr, object) in fixed {
-        // A test may have its own.
+        // A test may supply its own version of an object.
         _ = api.put(gvr, object);
     }
     let watcher = Watcher {
@@ -55,8 +55,9 @@ pub(crate) async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
         cancel: Default::default(),
     };
     let mut watches = Watches::new(&watcher);
-    let mut known =
-        || watches.settle(&watcher, "") && watches.gateway_api.as_ref().is_some_and(|api| api.is_known());
+    let mut known = || {
+        watches.update_watches(&watcher, "") && watches.gateway_api.as_ref().is_some_and(|api| api.is_known())
+    };
     eventually("the objects are known", &mut known).await.unwrap();
     let services = watcher.watch_with(&SERVICES, "", "", |_| false);
     let by_service = |slice: &Object| vec![format!("a/{}", slice.name().trim_end_matches(char::is_numeric))];
@@ -69,7 +70,7 @@ pub(crate) async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
     table.settings = Settings::of(&watches.classes.get("", "orlop").unwrap()).unwrap();
     Builder {
         watcher: &watcher,
-        backends: &mut Backends::new(services, slices),
+        backends: &mut Backends::new(orlop_client::ServiceCaches { services, slices }),
         secrets: &mut secrets,
         patterns: &mut Patterns::default(),
         cluster_domain: "cluster.local",
@@ -121,7 +122,7 @@ async fn mirror(stream: impl AsyncRead + AsyncWrite + Unpin, port: u16) -> std::
     stream.shutdown().await
 }
 
-/// The Service `a/NAME`, with a mirror for each endpoint. Port 443 has TLS.
+/// Creates the Service `a/NAME` with an echo server for each endpoint. Port 443 uses TLS.
 async fn service(name: &str, port: u16, endpoints: usize) -> Vec<(&'static Gvr, Value)> {
     let spec = json!({"ipFamilies": ["IPv4"], "ports": [{"name": "web", "port": port, "protocol": "TCP"}]});
     let mut objects = vec![(&SERVICES, json!({"metadata": {"namespace": "a", "name": name}, "spec": spec}))];
@@ -190,7 +191,7 @@ struct Site {
 }
 
 impl Site {
-    /// Has the Services `web` with three endpoints, `canary` and `tls`.
+    /// Starts an ingress with the Services `web` (three endpoints), `canary` and `tls`.
     async fn start(ingresses: Vec<Value>, mut objects: Vec<(&'static Gvr, Value)>) -> Self {
         for (name, port, endpoints) in [("web", 80, 3), ("canary", 80, 1), ("tls", 443, 1)] {
             objects.extend(service(name, port, endpoints).await);
@@ -436,7 +437,7 @@ async fn an_authentication_service_decides() {
         ("c.test/", claims, "HTTP/1.1 500"),
         ("d.test/", claims, "HTTP/1.1 500"),
         ("f.test/", claims, "HTTP/1.1 200"),
-        // The Host header does not lead the check to a server that answers everything with 200.
+        // The Host header must not divert the check to a server that responds to everything with 200.
         ("open.test/private", "", "HTTP/1.1 500"),
     ])
     .await;

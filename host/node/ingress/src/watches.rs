@@ -1,4 +1,4 @@
-//! The objects that routes are made of. Gateway API is watched once its definitions are installed.
+//! Watches the objects that routes are built from. Gateway API objects are watched once their CRDs are installed.
 
 use crate::items;
 use orlop_apimachinery::{Gvr, Object};
@@ -27,7 +27,7 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    /// One whose informers end with the guard.
+    /// Returns a watcher whose informers stop when the guard is dropped.
     pub(crate) fn part(&self) -> (Self, DropGuard) {
         let cancel = self.cancel.child_token();
         (Self { cancel: cancel.clone(), ..self.clone() }, cancel.drop_guard())
@@ -37,7 +37,8 @@ impl Watcher {
         self.watch_with(gvr, "", "", |_| true)
     }
 
-    /// Watches the object of a name, or all; wakes once they are known, and for each change that `matters`.
+    /// Watches one object by name, or all objects. It wakes the controller after the initial list and for each change
+    /// that `matters`.
     pub(crate) fn watch_with(
         &self,
         gvr: &Gvr,
@@ -77,12 +78,12 @@ pub(crate) struct Watches {
     pub(crate) classes: Cache,
     pub(crate) ingresses: Cache,
     pub(crate) gateway_api: Option<GatewayApi>,
-    /// From the first route on.
+    /// Nodes are watched only once there is a route.
     pub(crate) nodes: Option<Cache>,
     definition: Cache,
 }
 
-/// The address of a node that is Ready.
+/// Returns the address of a node if it is Ready.
 pub(crate) fn ready_at(node: &Object) -> Option<IpAddr> {
     let status: serde_json::Value = serde_json::from_slice(&node.part("status")?).ok()?;
     items(&status["conditions"]).find(|c| c["type"] == "Ready" && c["status"] == "True")?;
@@ -103,8 +104,9 @@ impl Watches {
         }
     }
 
-    /// Begins and ends what depends on other objects; `node` is empty for all nodes. Returns whether enough is known.
-    pub(crate) fn settle(&mut self, watcher: &Watcher, node: &str) -> bool {
+    /// Starts and stops the watches that depend on other objects. An empty `node` watches all nodes. Returns whether
+    /// the required caches are synced.
+    pub(crate) fn update_watches(&mut self, watcher: &Watcher, node: &str) -> bool {
         let start = || {
             let (watcher, ends) = watcher.part();
             GatewayApi {

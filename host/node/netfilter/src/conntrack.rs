@@ -1,9 +1,8 @@
-//! Forgets UDP flows that go where nobody serves them.
+//! Deletes conntrack entries of UDP flows that no longer lead to an endpoint.
 //!
-//! A UDP client that goes on sending keeps its conntrack entry alive, and with it the way that its
-//! first packet took: to an endpoint that is gone, or to none at all where there was none then.
-//! Flows to endpoints that still serve are left alone, whatever new ones would do: a change of a
-//! Service does not cut off its clients, as with TCP.
+//! A UDP client that keeps sending keeps its conntrack entry alive, and with it the NAT decision for its first packet.
+//! That may point to a removed endpoint, or to none if there was no endpoint at the time. Flows to endpoints that still
+//! serve are kept, wherever new flows would go. As with TCP, changing a Service does not disconnect its clients.
 
 use crate::Family;
 use crate::netlink::{NESTED, Request, Socket, attribute, put};
@@ -32,27 +31,27 @@ const AF_INET: u8 = 2;
 const AF_INET6: u8 = 10;
 const ENOENT: i32 = 2;
 
-/// Who serves what UDP clients send to.
+/// The endpoints that serve each UDP destination.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UdpTargets {
-    /// By the address that clients send to.
+    /// The endpoints by destination address.
     pub addresses: BTreeMap<SocketAddr, BTreeSet<SocketAddr>>,
-    /// By the port, on every address of this host that `addresses` does not name.
+    /// The endpoints by port, for every address of this host that is not in `addresses`.
     pub local_ports: BTreeMap<u16, BTreeSet<SocketAddr>>,
 }
 
-/// Why flows could not be forgotten.
+/// Why stale flows could not be deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum ConntrackError {
-    /// The kernel refused. Retryable.
-    #[error("cannot read or change the kernel's table of connections")]
+    /// The netlink request failed. Retryable.
+    #[error("cannot read or update the conntrack table")]
     Kernel(#[from] std::io::Error),
-    /// The program is ending.
-    #[error("the program is ending")]
-    Ending,
+    /// The process is shutting down.
+    #[error("the process is shutting down")]
+    ShuttingDown,
 }
 
-/// One flow: where its client sends to, and who it is led to.
+/// A flow's original destination and the endpoint that it is translated to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Flow {
     to: SocketAddr,
@@ -60,25 +59,25 @@ struct Flow {
 }
 
 impl UdpTargets {
-    /// Whether there is nothing to look after.
+    /// Returns whether there are no targets.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.addresses.is_empty() && self.local_ports.is_empty()
     }
 
-    /// Takes over what `other` says; it goes before what was known.
+    /// Merges `other` into this set. Its entries replace existing ones.
     pub fn extend(&mut self, other: &Self) {
         self.addresses.extend(other.addresses.iter().map(|(to, servers)| (*to, servers.clone())));
         self.local_ports.extend(other.local_ports.iter().map(|(port, servers)| (*port, servers.clone())));
     }
 
-    /// Remembers that nobody serves what `other` names.
-    pub fn abandon(&mut self, other: &Self) {
+    /// Records that the destinations in `other` have no endpoints.
+    pub fn clear_endpoints(&mut self, other: &Self) {
         self.addresses.extend(other.addresses.keys().map(|to| (*to, BTreeSet::new())));
         self.local_ports.extend(other.local_ports.keys().map(|port| (*port, BTreeSet::new())));
     }
 
-    /// Whether a flow goes to somebody who does not serve it.
+    /// Returns whether a flow is translated to an address that does not serve its destination.
     fn is_stale(&self, flow: &Flow, is_local: impl FnOnce(IpAddr) -> bool) -> bool {
         let servers = match self.addresses.get(&flow.to) {
             Some(servers) => servers,
@@ -91,18 +90,18 @@ impl UdpTargets {
     }
 }
 
-/// Removes the UDP flows that go to one of `targets` and are led to nobody who serves it. One pass
-/// over the kernel's table, whatever the number of targets; how many flows were removed.
+/// Deletes the UDP flows to `targets` that do not lead to one of their endpoints, and returns their number. It scans
+/// the conntrack table once, regardless of the number of targets.
 ///
 /// # Errors
-/// [`ConntrackError`]; what was removed before stays removed.
-pub async fn forget_stale(family: Family, targets: UdpTargets) -> Result<usize, ConntrackError> {
+/// [`ConntrackError`]. Some flows may already have been deleted.
+pub async fn delete_stale_flows(family: Family, targets: UdpTargets) -> Result<usize, ConntrackError> {
     if targets.is_empty() {
         return Ok(0);
     }
     match tokio::task::spawn_blocking(move || remove_stale(family, &targets)).await {
         Ok(done) => Ok(done?),
-        Err(_) => Err(ConntrackError::Ending),
+        Err(_) => Err(ConntrackError::ShuttingDown),
     }
 }
 
@@ -137,7 +136,7 @@ fn remove_stale(family: Family, targets: &UdpTargets) -> std::io::Result<usize> 
     for entry in &stale {
         match socket.request(&request(IPCTNL_MSG_CT_DELETE, false, entry), |_| {}) {
             Ok(()) => removed += 1,
-            // It ended meanwhile.
+            // The entry has expired since the dump.
             Err(error) if error.raw_os_error() == Some(ENOENT) => {}
             Err(error) => return Err(error),
         }
@@ -145,7 +144,7 @@ fn remove_stale(family: Family, targets: &UdpTargets) -> std::io::Result<usize> 
     Ok(removed)
 }
 
-/// What names exactly this entry in a request.
+/// Returns the attributes that identify exactly this entry in a request.
 fn name(entry: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(96);
     put(&mut out, CTA_TUPLE_ORIG | NESTED, attribute(entry, CTA_TUPLE_ORIG)?);
@@ -169,7 +168,7 @@ fn port(protocol: &[u8], kind: u16) -> Option<u16> {
     Some(u16::from_be_bytes(attribute(protocol, kind)?.try_into().ok()?))
 }
 
-/// Reads an entry; `None` where it is no UDP flow.
+/// Parses an entry. Returns `None` if it is not a UDP flow.
 fn flow(entry: &[u8]) -> Option<Flow> {
     let original = attribute(entry, CTA_TUPLE_ORIG)?;
     let protocol = attribute(original, CTA_TUPLE_PROTO)?;
@@ -220,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_are_read() {
+    fn entries_are_parsed() {
         let read = |protocol, to, server| flow(&entry(protocol, "10.0.0.9:4000", to, server));
         let expected = Flow { to: at("10.96.0.1:53"), server: at("10.0.0.2:5353") };
         assert_eq!(read(IPPROTO_UDP, "10.96.0.1:53", "10.0.0.2:5353"), Some(expected));
@@ -234,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn only_flows_to_nobody_who_serves_are_stale() {
+    fn only_flows_without_a_serving_endpoint_are_stale() {
         let servers = |all: &[&str]| all.iter().map(|s| at(s)).collect::<BTreeSet<_>>();
         let targets = UdpTargets {
             addresses: BTreeMap::from([
@@ -252,7 +251,10 @@ mod tests {
         assert!(stale("10.96.0.1:53", "10.0.0.2:5353"), "the endpoint serves another port");
         assert!(stale("10.96.0.1:53", "10.96.0.1:53"), "it began before there was an endpoint");
         assert!(!stale("10.96.0.1:54", "10.0.0.9:53"), "another port of the same address");
-        assert!(!stale("192.0.2.1:53", "10.0.0.4:53"), "an address goes before a port of all addresses");
+        assert!(
+            !stale("192.0.2.1:53", "10.0.0.4:53"),
+            "a specific address takes precedence over a port on all addresses"
+        );
         assert!(stale("192.0.2.2:53", "10.0.0.4:53"));
         assert!(!stale("127.0.0.1:53", "10.0.0.5:53"));
         assert!(stale("127.0.0.1:99", "127.0.0.1:99"));

@@ -1,26 +1,25 @@
-//! The kernel's packet filter: iptables rules that stay, and flows that conntrack remembers.
+//! Manages iptables rules and conntrack entries.
 //!
-//! [`OwnedRules`] writes the chains of one part of the program, and notices when somebody else has
-//! flushed or replaced them. [`forget_stale`] removes UDP flows that go where nobody serves them.
-//! It works with either backend of iptables (nf_tables or legacy): the names lead to the one that
-//! the host has chosen.
+//! [`OwnedRules`] writes the chains of one component and detects when another tool has flushed or replaced them.
+//! [`delete_stale_flows`] deletes UDP flows that no longer lead to an endpoint. Both iptables backends (nf_tables and legacy)
+//! work, because the command names resolve to the host's choice.
 #![forbid(unsafe_code)]
 
+mod command;
 mod conntrack;
 mod embedding;
 mod netlink;
 mod owned;
-mod program;
 
-pub use conntrack::{ConntrackError, UdpTargets, forget_stale};
-pub use embedding::{Embedding, Spelling};
+pub use command::{NetfilterError, run};
+pub use conntrack::{ConntrackError, UdpTargets, delete_stale_flows};
+pub use embedding::{AddressMapping, Embedding};
 pub use netlink::rules_generation;
-pub use owned::{Jump, OwnedRules, Owner, Place, new_mark};
-pub use program::{NetfilterError, run};
+pub use owned::{Jump, OwnedRules, Owner, Position, new_mark};
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// IPv4 or IPv6: each has its own rules.
+/// An IP family. Each family has its own rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
     /// `iptables`
@@ -30,22 +29,22 @@ pub enum Family {
 }
 
 impl Family {
-    /// Whether an address is of this family.
+    /// Returns whether an address belongs to this family.
     #[must_use]
     pub const fn has(self, ip: IpAddr) -> bool {
         matches!((self, ip), (Self::V4, IpAddr::V4(_)) | (Self::V6, IpAddr::V6(_)))
     }
 
-    /// The address that is all zeros but for its last byte.
+    /// Returns the address that is all zeros except for its last byte.
     #[must_use]
-    pub fn ending(self, last: u8) -> IpAddr {
+    pub fn with_last_byte(self, last: u8) -> IpAddr {
         match self {
             Self::V4 => Ipv4Addr::from_bits(last.into()).into(),
             Self::V6 => Ipv6Addr::from_bits(last.into()).into(),
         }
     }
 
-    /// `iptables` or `ip6tables` with a suffix such as `-save`.
+    /// Returns `iptables` or `ip6tables`, followed by a suffix such as `-save`.
     fn program(self, suffix: &str) -> String {
         let name = match self {
             Self::V4 => "iptables",

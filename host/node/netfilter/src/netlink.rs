@@ -1,7 +1,7 @@
-//! The kernel's netlink protocol as far as netfilter needs it: requests, dumps, attributes.
+//! The subset of netlink that netfilter needs: requests, dumps and attributes.
 //!
-//! Blocking: not for async threads. A socket belongs to the network namespace of the thread that
-//! makes it.
+//! All calls block, so they must not run on async threads. A socket belongs to the network namespace of the thread that
+//! creates it.
 
 use nix::errno::Errno;
 use nix::sys::socket::{
@@ -19,18 +19,18 @@ const NLM_F_REQUEST: u16 = 1;
 const NLM_F_ACK: u16 = 4;
 const NLM_F_DUMP: u16 = 0x300;
 
-/// Message header, and the header that all messages of netfilter begin with.
+/// The sizes of the netlink header and of the netfilter header that follows it.
 const HEADER: usize = 16;
 const NETFILTER_HEADER: usize = 4;
 
-/// Bits of an attribute's type that say how it is encoded.
+/// Clears the bits of an attribute's type that describe its encoding.
 const TYPE_MASK: u16 = 0x3fff;
 pub(crate) const NESTED: u16 = 0x8000;
 
-/// The kernel fills at most half of it in one answer of a dump.
+/// The receive buffer size. One datagram of a dump fills at most half of it.
 const BUFFER: usize = 64 << 10;
 
-/// The kernel answers at once; this only bounds what cannot be foreseen.
+/// The kernel responds immediately. This timeout only guards against unexpected hangs.
 const TIMEOUT_SECONDS: i64 = 5;
 
 const NFNL_SUBSYS_NFTABLES: u16 = 10;
@@ -48,7 +48,7 @@ pub(crate) struct Request<'a> {
     pub(crate) message: u16,
     /// `AF_INET`, `AF_INET6` or 0.
     pub(crate) family: u8,
-    /// All entries, instead of the one that the attributes name.
+    /// Requests all entries instead of the one that the attributes identify.
     pub(crate) dump: bool,
     pub(crate) attributes: &'a [u8],
 }
@@ -74,7 +74,7 @@ impl Socket {
         Ok(Self { fd, sequence: Cell::new(0) })
     }
 
-    /// Sends a request and shows the attributes of each answer.
+    /// Sends a request and passes the attributes of each response message to `each`.
     pub(crate) fn request(&self, request: &Request<'_>, mut each: impl FnMut(&[u8])) -> io::Result<()> {
         let sequence = self.sequence.get().wrapping_add(1);
         self.sequence.set(sequence);
@@ -97,7 +97,7 @@ impl Socket {
                 other => other?,
             };
             let Some(answers) = buffer.get(..n) else {
-                return Err(io::Error::other("an answer of the kernel is too long"));
+                return Err(io::Error::other("the netlink response is too long"));
             };
             if read(answers, sequence, &mut each)? {
                 return Ok(());
@@ -106,14 +106,14 @@ impl Socket {
     }
 }
 
-/// Reads the messages of one answer; whether the last one was among them.
+/// Parses the messages of one datagram. Returns whether it contained the final message.
 fn read(mut answers: &[u8], expected: u32, each: &mut impl FnMut(&[u8])) -> io::Result<bool> {
     while let (Some(length), Some(kind), Some(sequence)) =
         (number(answers, 0), short(answers, 4), number(answers, 8))
     {
         let length = length as usize;
         let Some(message) = answers.get(HEADER..length) else {
-            return Err(io::Error::other("an answer of the kernel is cut off"));
+            return Err(io::Error::other("the netlink response is truncated"));
         };
         if sequence == expected {
             match kind {
@@ -122,7 +122,7 @@ fn read(mut answers: &[u8], expected: u32, each: &mut impl FnMut(&[u8])) -> io::
                     return match number(message, 0).map(u32::cast_signed) {
                         Some(0) => Ok(true),
                         Some(code) => Err(io::Error::from_raw_os_error(code.saturating_neg())),
-                        None => Err(io::Error::other("an answer of the kernel is cut off")),
+                        None => Err(io::Error::other("the netlink response is truncated")),
                     };
                 }
                 _ => each(message.get(NETFILTER_HEADER..).unwrap_or_default()),
@@ -133,7 +133,7 @@ fn read(mut answers: &[u8], expected: u32, each: &mut impl FnMut(&[u8])) -> io::
     Ok(false)
 }
 
-/// The attributes in `buf`: type and content. What is cut off is left out.
+/// Iterates over the type and payload of each attribute in `buf`. A truncated attribute is skipped.
 pub(crate) fn attributes(mut buf: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let (length, kind) = (usize::from(short(buf, 0)?), short(buf, 2)?);
@@ -143,14 +143,14 @@ pub(crate) fn attributes(mut buf: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     })
 }
 
-/// Content of the first attribute of a type.
+/// Returns the payload of the first attribute of a type.
 pub(crate) fn attribute(buf: &[u8], kind: u16) -> Option<&[u8]> {
     attributes(buf).find(|(k, _)| *k == kind).map(|(_, content)| content)
 }
 
 /// Appends an attribute.
 pub(crate) fn put(out: &mut Vec<u8>, kind: u16, content: &[u8]) {
-    // What we send is a few dozen bytes long.
+    // Our requests are only a few dozen bytes long.
     let length = u16::try_from(content.len() + 4).unwrap_or(u16::MAX);
     out.extend(length.to_ne_bytes());
     out.extend(kind.to_ne_bytes());
@@ -158,8 +158,8 @@ pub(crate) fn put(out: &mut Vec<u8>, kind: u16, content: &[u8]) {
     out.resize(out.len().next_multiple_of(4), 0);
 }
 
-/// A number that grows with every change of the nf_tables rules of this network namespace, which
-/// those of `iptables-nft` are.
+/// Returns the nf_tables generation of this network namespace. It increases with every rule change, including those of
+/// `iptables-nft`.
 pub fn rules_generation() -> io::Result<Option<u32>> {
     let request = Request {
         subsystem: NFNL_SUBSYS_NFTABLES,
@@ -181,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attributes_go_there_and_back() {
+    fn attributes_round_trip() {
         let mut inner = Vec::new();
         put(&mut inner, 1, &[7]);
         put(&mut inner, 2, &[1, 2, 3, 4]);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn no_answer_makes_the_reader_fail_or_hang() {
+    fn no_response_makes_the_parser_panic_or_hang() {
         let mut answer = Vec::new();
         for (kind, body) in [(0x100u16, &[0; 12][..]), (NLMSG_ERROR, &(-2i32).to_ne_bytes()[..])] {
             answer.extend(u32::try_from(HEADER + body.len()).unwrap().to_ne_bytes());
@@ -209,7 +209,7 @@ mod tests {
         let mut seen = 0;
         let error = read(&answer, 9, &mut |_| seen += 1).unwrap_err();
         assert_eq!((seen, error.raw_os_error()), (1, Some(2)));
-        assert!(!read(&answer, 8, &mut |_| panic!("an answer to somebody else")).unwrap());
+        assert!(!read(&answer, 8, &mut |_| panic!("a response to another request")).unwrap());
         for cut in 0..answer.len() {
             let _ = read(&answer[..cut], 9, &mut |a| assert!(attributes(a).count() < 9));
             for flip in [1, 0x80, 0xff] {

@@ -1,63 +1,61 @@
-//! The rules of one part of the program, and whether they are still there.
+//! Writes the iptables rules of one component and detects whether they are still in place.
 //!
-//! Others change the packet filter too: `iptables -F`, the restart of a firewall, a saved ruleset
-//! that is loaded again with old rules of ours in it. So each write leaves a mark in a chain of its
-//! own, the canary, which nobody else can have: where the mark is another, or a rule that leads to
-//! our chains is missing, everything is to be written again. Rules of others are never touched.
+//! Other tools also change the rules: `iptables -F`, a firewall restart, or restoring a saved ruleset that contains
+//! outdated rules of ours. Each write therefore leaves a unique mark in a dedicated canary chain. If the mark differs,
+//! or a jump to our chains is missing, all rules must be rewritten. The rules of other tools are never modified.
 
-use crate::program::{NetfilterError, WAIT, run};
+use crate::command::{NetfilterError, WAIT, run};
 use crate::{Family, netlink};
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Where a [`Jump`] stands among the rules of others.
+/// The position of a [`Jump`] among the rules of other tools.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// Before all of them, when it is made.
+pub enum Position {
+    /// Inserted before all existing rules.
     First,
-    /// After all of them, but before one that refuses whatever comes to it: many firewalls end
-    /// with such a rule.
+    /// After all rules, but before an unconditional reject or drop, with which many firewalls end a chain.
     Last,
 }
 
-/// A rule of a built-in chain that leads to one of ours.
+/// A rule in a built-in chain that jumps to one of our chains.
 #[derive(Clone, Copy, Debug)]
 pub struct Jump {
     /// The table of both chains.
     table: &'static str,
     /// The built-in chain.
     chain: &'static str,
-    /// What a packet must be like, as iptables wants it.
+    /// The iptables match arguments.
     matches: &'static [&'static str],
-    /// A comment; empty for none.
+    /// The rule's comment, or an empty string.
     comment: &'static str,
     /// Our chain.
     target: &'static str,
-    place: Place,
+    position: Position,
 }
 
-/// What a part of the program has in the packet filter.
+/// The fixed chains and jumps of one component.
 #[derive(Debug)]
 pub struct Owner {
-    /// Name of the chain for the marks.
+    /// The name of the canary chain, which holds the marks.
     pub canary: &'static str,
-    /// Those of one chain with the place `First` stand in the reverse order of this list.
+    /// Jumps of one chain with the position `First` end up in the reverse order of this list.
     pub jumps: &'static [Jump],
-    /// Chains that always have rules: table, name.
-    pub filled: &'static [(&'static str, &'static str)],
+    /// The table and name of each chain that is never empty.
+    pub non_empty: &'static [(&'static str, &'static str)],
 }
 
-/// Rules of one [`Owner`] and one family of addresses.
+/// The rules of one [`Owner`] for one IP family.
 #[derive(Debug)]
 pub struct OwnedRules {
     owner: &'static Owner,
     family: Family,
-    /// What the last write left in the canary of each table.
+    /// The mark that the last write left in the canary of each table.
     marks: Vec<(String, String)>,
-    /// Generation of the kernel's rules when all was last found in place; `None` where there is no
-    /// such number, as with the legacy backend.
+    /// The nf_tables generation at which the rules were last found intact. It is `None` with the legacy backend, which
+    /// has no generations.
     seen: Option<u32>,
     backend: Option<Backend>,
 }
@@ -68,7 +66,7 @@ enum Backend {
     Legacy,
 }
 
-/// A mark that no other write has left, of this process or any other.
+/// Returns a mark that is unique across writes and processes.
 #[must_use]
 pub fn new_mark() -> String {
     static COUNT: AtomicU64 = AtomicU64::new(0);
@@ -76,13 +74,13 @@ pub fn new_mark() -> String {
     format!("{now:x}-{:x}-{:x}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// The tables that a restore text writes.
+/// Returns the tables in an `iptables-restore` input.
 fn tables(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter_map(|line| line.strip_prefix('*'))
 }
 
-/// Adds the canary with its mark to each table of a restore text. The transaction of a table in `expected` deletes that
-/// mark, and so fails if the table has another one.
+/// Adds the canary and its mark to each table of an `iptables-restore` input. For a table in `expected`, the
+/// transaction also deletes the expected mark, so it fails if the table has a different one.
 fn marked(text: &str, canary: &str, mark: &str, expected: &[(String, String)]) -> String {
     let mut out = String::with_capacity(text.len() + 256);
     let mut previous: Option<&(String, String)> = None;
@@ -104,14 +102,14 @@ fn marked(text: &str, canary: &str, mark: &str, expected: &[(String, String)]) -
     out
 }
 
-/// What a rule, as `iptables -S` prints it, does with packets.
+/// Returns the target of a rule as printed by `iptables -S`.
 fn target(rule: &str) -> Option<&str> {
-    // A comment may hold anything, but stands in quotes as soon as it holds a space.
+    // A comment may contain anything, but is quoted if it contains a space.
     rule.rsplit_once(" -j ").or_else(|| rule.rsplit_once(" -g ")).and_then(|(_, t)| t.split(' ').next())
 }
 
-/// Whether a rule of `chain` refuses everything that comes to it.
-fn refuses_all(rule: &str, chain: &str) -> bool {
+/// Returns whether a rule of `chain` rejects or drops all packets.
+fn rejects_all(rule: &str, chain: &str) -> bool {
     let Some(mut rest) = rule.strip_prefix("-A ").and_then(|r| r.strip_prefix(chain)) else { return false };
     if let Some(comment) = rest.strip_prefix(" -m comment --comment ") {
         rest = match comment.strip_prefix('"') {
@@ -124,25 +122,30 @@ fn refuses_all(rule: &str, chain: &str) -> bool {
 }
 
 impl Jump {
-    /// Leads all packets of the built-in `chain` to our chain `target` of the same table.
+    /// Creates a jump for all packets from the built-in `chain` to our chain `target` in the same table.
     #[must_use]
-    pub const fn new(table: &'static str, chain: &'static str, target: &'static str, place: Place) -> Self {
-        Self { table, chain, matches: &[], comment: "", target, place }
+    pub const fn new(
+        table: &'static str,
+        chain: &'static str,
+        target: &'static str,
+        position: Position,
+    ) -> Self {
+        Self { table, chain, matches: &[], comment: "", target, position }
     }
 
-    /// Only packets that are like this, as iptables wants it.
+    /// Restricts the jump with iptables match arguments.
     #[must_use]
     pub const fn matching(self, matches: &'static [&'static str]) -> Self {
         Self { matches, ..self }
     }
 
-    /// Says in the rule what it is for.
+    /// Adds a comment to the rule.
     #[must_use]
     pub const fn comment(self, comment: &'static str) -> Self {
         Self { comment, ..self }
     }
 
-    /// Arguments of iptables: a verb, where the rule is to stand, and the rule.
+    /// Returns the iptables arguments: the command, the rule number, and the rule.
     fn arguments(&self, verb: &'static str, number: Option<&str>) -> Vec<String> {
         let mut args = vec!["-t", self.table, verb, self.chain];
         args.extend(number);
@@ -154,35 +157,35 @@ impl Jump {
         args.into_iter().map(str::to_owned).collect()
     }
 
-    /// Whether the rules of its chain, as `iptables -S` prints them, have it where it has an effect.
-    fn stands(&self, rules: &str) -> bool {
+    /// Returns whether the chain's `iptables -S` output has this jump in a position where it takes effect.
+    fn is_effective(&self, rules: &str) -> bool {
         let mut rules = rules.lines().filter(|line| line.starts_with("-A "));
         rules
             .find(|rule| {
                 target(rule) == Some(self.target)
-                    || (self.place == Place::Last && refuses_all(rule, self.chain))
+                    || (self.position == Position::Last && rejects_all(rule, self.chain))
             })
             .is_some_and(|rule| target(rule) == Some(self.target))
     }
 
-    /// The number that the rule gets; `None` for the end of the chain.
+    /// Returns the rule number at which to insert the jump, or `None` to append it.
     fn number(&self, rules: &str) -> Option<usize> {
         let mut rules = rules.lines().filter(|line| line.starts_with("-A "));
-        match self.place {
-            Place::First => Some(1),
-            Place::Last => rules.position(|rule| refuses_all(rule, self.chain)).map(|n| n + 1),
+        match self.position {
+            Position::First => Some(1),
+            Position::Last => rules.position(|rule| rejects_all(rule, self.chain)).map(|n| n + 1),
         }
     }
 }
 
 impl OwnedRules {
-    /// Knows of nothing that is there yet.
+    /// Creates a handle that assumes nothing about existing rules.
     #[must_use]
     pub const fn new(owner: &'static Owner, family: Family) -> Self {
         Self { owner, family, marks: Vec::new(), seen: None, backend: None }
     }
 
-    /// The family.
+    /// Returns the IP family.
     #[must_use]
     pub const fn family(&self) -> Family {
         self.family
@@ -192,50 +195,49 @@ impl OwnedRules {
         run(&self.family.program(""), &[&WAIT, args].concat(), None).await
     }
 
-    /// Runs iptables; `false` where what it looks for is not there.
+    /// Runs iptables. Returns `false` if the rule or chain does not exist.
     async fn has(&self, args: &[String]) -> Result<bool, NetfilterError> {
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
         match self.iptables(&args).await {
             Ok(_) => Ok(true),
-            Err(error) if error.is_absence() => Ok(false),
+            Err(error) if error.is_not_found() => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// The rules of a chain; `None` where there is no such chain.
+    /// Lists the rules of a chain. Returns `None` if the chain does not exist.
     async fn rules(&self, table: &str, chain: &str) -> Result<Option<String>, NetfilterError> {
         match self.iptables(&["-t", table, "-S", chain]).await {
             Ok(rules) => Ok(Some(rules)),
-            Err(error) if error.is_absence() => Ok(None),
+            Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Executes the input of `iptables-restore`, which declares all of our chains, and makes the
-    /// rules that lead to them.
+    /// Applies an `iptables-restore` input that declares all of our chains, and creates the jumps to them.
     ///
     /// # Errors
-    /// [`NetfilterError`]; what is there is not known then.
+    /// [`NetfilterError`]. The state of the rules is then unknown.
     pub async fn restore(&mut self, text: &str) -> Result<(), NetfilterError> {
         self.replace(text).await?;
         self.ensure_jumps().await
     }
 
-    /// Like [`Self::restore`], but leaves the rules that lead to our chains to [`Self::intact`].
+    /// Like [`Self::restore`], but does not create the jumps. [`Self::intact`] detects missing ones.
     ///
     /// # Errors
-    /// [`NetfilterError`]; the state of the rules is then unknown.
+    /// [`NetfilterError`]. The state of the rules is then unknown.
     pub async fn replace(&mut self, text: &str) -> Result<(), NetfilterError> {
         self.marks.clear();
         self.update(text).await
     }
 
-    /// Executes the input of `iptables-restore`: per table all of it or nothing. Chains that it does
-    /// not declare stay as they are. Fails if the rules were flushed, or replaced by a saved copy, since the last write:
-    /// a new mark would hide that the other chains are out of date.
+    /// Applies an `iptables-restore` input, atomically for each table. Chains that it does not declare are unchanged.
+    /// It fails if the rules were flushed or replaced by a saved copy since the last write, because a new mark would
+    /// hide that the other chains are out of date.
     ///
     /// # Errors
-    /// [`NetfilterError`]; what is there is not known then.
+    /// [`NetfilterError`]. The state of the rules is then unknown.
     pub async fn update(&mut self, text: &str) -> Result<(), NetfilterError> {
         let mark = new_mark();
         let input = marked(text, self.owner.canary, &mark, &self.marks);
@@ -247,7 +249,7 @@ impl OwnedRules {
         run(&self.family.program("-restore"), &args, Some(&input)).await.map(|_| ())
     }
 
-    /// Makes the rules that lead to our chains, which must exist. Those that stand are left alone.
+    /// Creates the missing jumps to our chains, which must exist.
     async fn ensure_jumps(&self) -> Result<(), NetfilterError> {
         let mut known: BTreeMap<(&str, &str), String> = BTreeMap::new();
         for jump in self.owner.jumps {
@@ -258,11 +260,11 @@ impl OwnedRules {
                     rules.insert(self.rules(jump.table, jump.chain).await?.unwrap_or_default())
                 }
             };
-            if jump.stands(rules) {
+            if jump.is_effective(rules) {
                 continue;
             }
             known.remove(&chain);
-            // One that stands where it has no effect.
+            // Delete copies in positions where they have no effect.
             while self.has(&jump.arguments("-D", None)).await? {}
             let rules = self.rules(jump.table, jump.chain).await?.unwrap_or_default();
             let number = jump.number(&rules).map(|n| n.to_string());
@@ -273,11 +275,11 @@ impl OwnedRules {
         Ok(())
     }
 
-    /// Whether all that was written is still there. Costs next to nothing for as long as nobody
-    /// has changed a rule, and a few runs of iptables otherwise.
+    /// Returns whether all written rules are still in place. This is almost free while no rule has changed, and runs
+    /// iptables a few times otherwise.
     ///
     /// # Errors
-    /// [`NetfilterError`]: nothing is known, which is no reason to write anything.
+    /// [`NetfilterError`]. The state is unknown, which is not a reason to rewrite the rules.
     pub async fn intact(&mut self) -> Result<bool, NetfilterError> {
         let generation = match self.backend().await? {
             Backend::Nft => {
@@ -299,11 +301,11 @@ impl OwnedRules {
         for (table, chain) in chains {
             let rules = self.rules(table, chain).await?.unwrap_or_default();
             let mut jumps = self.owner.jumps.iter().filter(|j| (j.table, j.chain) == (table, chain));
-            if !jumps.all(|jump| jump.stands(&rules)) {
+            if !jumps.all(|jump| jump.is_effective(&rules)) {
                 return Ok(false);
             }
         }
-        for (table, chain) in self.owner.filled {
+        for (table, chain) in self.owner.non_empty {
             if !self.rules(table, chain).await?.is_some_and(|rules| rules.contains("\n-A ")) {
                 return Ok(false);
             }
@@ -322,7 +324,7 @@ impl OwnedRules {
         Ok(backend)
     }
 
-    /// Chains of a table, built-in ones included.
+    /// Lists the chains of a table, including built-in ones.
     ///
     /// # Errors
     /// [`NetfilterError`]
@@ -335,8 +337,7 @@ impl OwnedRules {
         Ok(listed.lines().filter_map(name).collect())
     }
 
-    /// Removes the rules that lead to our chains, and the chains that `is_ours` names by table and
-    /// name. Twice changes nothing.
+    /// Removes the jumps to our chains, and the chains that `is_ours` selects by table and name. Idempotent.
     ///
     /// # Errors
     /// [`NetfilterError`]
@@ -346,7 +347,7 @@ impl OwnedRules {
         is_ours: impl Fn(&str, &str) -> bool,
     ) -> Result<(), NetfilterError> {
         for jump in self.owner.jumps {
-            // Once for each time that it is there.
+            // Delete every copy of the jump.
             while self.has(&jump.arguments("-D", None)).await? {}
         }
         for table in tables {
@@ -376,7 +377,7 @@ impl OwnedRules {
 mod tests {
     use super::*;
 
-    const JUMP: Jump = Jump::new("filter", "FORWARD", "OURS", Place::Last)
+    const JUMP: Jump = Jump::new("filter", "FORWARD", "OURS", Position::Last)
         .matching(&["-m", "conntrack", "--ctstate", "NEW"])
         .comment("our rules");
 
@@ -398,22 +399,25 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_stands_before_what_refuses_everything() {
+    fn a_jump_is_inserted_before_an_unconditional_reject() {
         let ours = "-A FORWARD -m comment --comment \"our rules\" -j OURS\n";
         let refusal = "-A FORWARD -j REJECT --reject-with icmp-host-prohibited\n";
         let noted = "-A FORWARD -m comment --comment \"no -j OURS here\" -j DROP\n";
         let other = "-P FORWARD ACCEPT\n-A FORWARD -s 192.0.2.0/24 -j DROP\n-A FORWARD -j OURSELVES\n";
-        for (rules, stands, number) in [
+        for (rules, is_effective, number) in [
             (other.to_owned(), false, None),
             (format!("{other}{ours}"), true, None),
             (format!("{other}{ours}{refusal}"), true, Some(4)),
             (format!("{other}{refusal}{ours}"), false, Some(3)),
             (format!("{noted}{ours}"), false, Some(1)),
         ] {
-            assert_eq!((JUMP.stands(&rules), JUMP.number(&rules)), (stands, number), "{rules}");
+            assert_eq!((JUMP.is_effective(&rules), JUMP.number(&rules)), (is_effective, number), "{rules}");
         }
-        let first = Jump { place: Place::First, ..JUMP };
-        assert!(first.stands(&format!("{refusal}{ours}")), "where it once was first it may stay");
+        let first = Jump { position: Position::First, ..JUMP };
+        assert!(
+            first.is_effective(&format!("{refusal}{ours}")),
+            "a jump that was inserted first may stay where it is"
+        );
         assert_eq!(first.number(other), Some(1));
         assert_eq!(
             JUMP.arguments("-I", Some("3")).join(" "),

@@ -1,4 +1,4 @@
-//! Keeps the rules as the policies want them.
+//! The controller that keeps the iptables rules in sync with the policies.
 
 use crate::isolation::{Isolation, Shared};
 use crate::ruleset;
@@ -13,14 +13,14 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-/// How long a change waits for others that come with it.
+/// How long to wait for more changes before applying them.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
-/// How often to look whether somebody else has removed rules.
-const CHECK: Duration = Duration::from_secs(5);
+/// How often to check whether another tool has removed rules.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Longest pause between two tries to write the rules.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// The maximum backoff between attempts to write the rules.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Enforces the NetworkPolicies for the pods of one node.
 pub struct PolicyController {
@@ -29,26 +29,26 @@ pub struct PolicyController {
     shared: Arc<Shared>,
 }
 
-/// What is known of the packet filter.
+/// The known state of the kernel's rules.
 struct Applied {
     rules: OwnedRules,
-    /// Whether all that was written so far is there.
+    /// Whether all rules written so far are known to be in place.
     is_known: bool,
-    /// Whether anything of ours is, or may be.
+    /// Whether any of our rules may exist.
     is_used: bool,
 }
 
 impl PolicyController {
-    /// A controller for the node `node`, which hears of its pods through `isolation`. It does nothing before
+    /// Creates a controller for `node`, which learns about local pods through `isolation`. It does nothing before
     /// [`PolicyController::run`].
     #[must_use]
     pub fn new(client: Arc<dyn ApiClient>, node: &str, isolation: &Isolation) -> Self {
         Self { client, node: node.into(), shared: isolation.0.clone() }
     }
 
-    /// Keeps the rules current until `cancel`, then returns; the rules stay.
+    /// Keeps the rules in sync until `cancel`. The rules stay in place afterwards.
     pub async fn run(self, cancel: CancellationToken) {
-        // The watches live and die with this call.
+        // The watches stop when this call ends.
         let cancel = cancel.child_token();
         let _stop = cancel.clone().drop_guard();
         let mut watches = Watches::new(self.client, self.node, self.shared.clone(), cancel.clone());
@@ -59,12 +59,12 @@ impl PolicyController {
         watches.end().await;
     }
 
-    /// Removes all rules of policies. Twice changes nothing.
+    /// Removes all NetworkPolicy rules. Idempotent.
     ///
     /// # Errors
-    /// [`NetfilterError`]; retryable. Where iptables is not installed there is nothing to remove.
+    /// [`NetfilterError`], which is retryable. It is not an error if iptables is not installed.
     pub async fn cleanup() -> Result<(), NetfilterError> {
-        // A kernel may have no IPv6.
+        // The kernel may not support IPv6.
         let _ = ruleset::clean_up(Family::V6).await;
         match ruleset::clean_up(Family::V4).await {
             Err(NetfilterError::Missing { .. }) => Ok(()),
@@ -74,28 +74,28 @@ impl PolicyController {
 }
 
 async fn work(shared: &Shared, watches: &mut Watches) {
-    // Rules of an earlier process stay until all policies are known.
+    // The rules of a previous process stay in place until all policies are known.
     if !watches.policies().await {
         return;
     }
-    let family = shared.state.lock().rules.spelling.family();
+    let family = shared.state.lock().rules.mapping.family();
     let mut applied = Applied { rules: ruleset::owned(family), is_known: false, is_used: true };
     let mut failures = 0u32;
     // Outside the loop, so that a stream of changes cannot postpone the check.
-    let mut check = tokio::time::interval_at(Instant::now() + CHECK, CHECK);
+    let mut check = tokio::time::interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let started = Instant::now();
         match sync(shared, watches, &mut applied).await {
             Ok(()) => {
                 failures = 0;
-                // A storm of changes gets half of the time at most.
+                // Under constant changes, spend at most half of the time syncing.
                 tokio::time::sleep(started.elapsed().min(Duration::from_secs(1))).await;
             }
             Err(error) => {
-                tracing::error!(error = %ErrorChain(&error), "the rules of network policies could not be applied, trying again");
+                tracing::error!(error = %ErrorChain(&error), "failed to apply network policy rules; retrying");
                 applied.is_known = false;
-                let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(8)).min(MAX_PAUSE);
+                let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(8)).min(MAX_BACKOFF);
                 failures = failures.saturating_add(1);
                 tokio::time::sleep(pause).await;
                 continue;
@@ -111,12 +111,12 @@ async fn work(shared: &Shared, watches: &mut Watches) {
                     match applied.rules.intact().await {
                         Ok(true) => {}
                         Ok(false) => {
-                            tracing::warn!("somebody else removed rules of network policies, writing all of them again");
+                            tracing::warn!("network policy rules were removed by another process; rewriting them");
                             applied.is_known = false;
                             break;
                         }
                         Err(error) => {
-                            tracing::warn!(error = %ErrorChain(&error), "cannot see whether the rules of network policies are there");
+                            tracing::warn!(error = %ErrorChain(&error), "failed to check the network policy rules");
                         }
                     }
                 }
@@ -125,26 +125,28 @@ async fn work(shared: &Shared, watches: &mut Watches) {
     }
 }
 
-/// Writes what differs.
+/// Writes the chains that changed.
 async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> Result<(), NetfilterError> {
     let present = match (applied.is_known, applied.is_used) {
         (false, true) => ruleset::chains(&applied.rules).await?,
         _ => BTreeSet::new(),
     };
-    if shared.state.lock().has_policies() && !watches.surroundings().await {
+    if shared.state.lock().has_policies() && !watches.local_pods_and_namespaces().await {
         tracing::warn!(
-            "masters do not say which pods this node has; network policies hold for those that are known"
+            "cannot list this node's pods from the API server; network policies apply only to known pods"
         );
     }
     let (text, revision) = loop {
         let needed = {
             let mut state = shared.state.lock();
-            state.settle();
+            state.render_dirty();
             state.needed()
         };
-        // A rule that asks for pods must not stand before they are known: it would let nobody in.
+        // A rule that selects pods must not be written before those pods are known, because it would block them all.
         if !watches.pods(&needed).await {
-            tracing::warn!("not all pods are known that network policies speak of; these are kept out");
+            tracing::warn!(
+                "cannot list all pods that network policies select; traffic of the unknown pods is denied"
+            );
         }
         if let Some(done) = difference(shared, &needed, applied, &present) {
             break done;
@@ -164,7 +166,8 @@ async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> 
     Ok(())
 }
 
-/// What is to be written, and the revision that the packet filter has then. `None` where by now other pods are needed.
+/// Returns the changes to write and the state revision that they represent, or `None` if the set of needed pods has
+/// changed in the meantime.
 fn difference(
     shared: &Shared,
     needed: &Needed,
@@ -172,7 +175,7 @@ fn difference(
     present: &BTreeSet<Box<str>>,
 ) -> Option<(String, u64)> {
     let mut state = shared.state.lock();
-    state.settle();
+    state.render_dirty();
     if state.needed() != *needed {
         return None;
     }

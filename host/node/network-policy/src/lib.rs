@@ -1,16 +1,15 @@
-//! NetworkPolicies of `networking.k8s.io/v1`, enforced for the pods of one node by iptables.
+//! Enforces `networking.k8s.io/v1` NetworkPolicies for the pods of one node with iptables.
 //!
-//! A pod that a policy selects is *isolated*: what no policy allows is dropped, on the node of the sender for what leaves it
-//! and on the node of the receiver for what comes. [`PolicyController`] watches the API and keeps the rules;
-//! [`Isolation`] lets whoever starts a pod wait until the policies hold for it.
+//! A pod that a policy selects is *isolated*: traffic that no policy allows is dropped. Egress rules are enforced on
+//! the sender's node and ingress rules on the receiver's node. [`PolicyController`] watches the API and maintains the
+//! rules. [`Isolation`] lets the runtime delay a pod's start until its policies are enforced.
 //!
-//! - A flow is judged when it begins: one that is established goes on.
-//! - What a node sends to its own pods, such as probes, and what they send to it, passes always; so does what a pod sends to
-//!   itself.
-//! - A packet passes a number of rules that grows with the logarithm of the cluster, and a change of a pod rewrites a few
-//!   chains: see `tree`.
+//! - Policies are evaluated when a connection starts. Established connections continue.
+//! - Traffic between a node and its own pods, such as probes, is always allowed. So is traffic from a pod to itself.
+//! - The number of rules that a packet traverses is logarithmic in the cluster size, and a pod change rewrites only a
+//!   few chains; see `tree`.
 //!
-//! Where no pod of the node needs it nothing is watched but the policies, and nothing is in the packet filter.
+//! If no policy applies to the node's pods, only policies are watched and no rules are installed.
 #![forbid(unsafe_code)]
 
 mod controller;

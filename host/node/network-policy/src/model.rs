@@ -1,13 +1,13 @@
-//! What is read of NetworkPolicies and pods, reduced to what rules are made of.
+//! The fields of NetworkPolicies and pods that the rules depend on.
 
+use ipnet::IpNet;
 use orlop_apimachinery::selector::{Selector, SelectorError};
 use orlop_apimachinery::{ErrorChain, Object};
 use serde::Deserialize;
 use serde_json::Value;
-use std::fmt;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
-/// Labels as objects have them: sorted by key.
+/// An object's labels, sorted by key.
 pub(crate) type Labels = Vec<(Box<str>, Box<str>)>;
 
 /// Protocol of a port.
@@ -20,40 +20,24 @@ pub(crate) enum Protocol {
     Sctp,
 }
 
-/// A network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Network {
-    pub(crate) address: IpAddr,
-    bits: u8,
-}
-
-impl Network {
-    /// `None` for what is none.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (address, bits) = text.split_once('/')?;
-        let (address, bits): (IpAddr, u8) = (address.parse().ok()?, bits.parse().ok()?);
-        (bits <= if address.is_ipv4() { 32 } else { 128 }).then_some(Self { address, bits })
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.address, self.bits)
-    }
+/// Parses the CIDR of an `ipBlock`. Unlike the parser of `ipnet`, it rejects octets with leading zeros.
+pub(crate) fn parse_cidr(text: &str) -> Option<IpNet> {
+    let (address, prefix_len) = text.split_once('/')?;
+    IpNet::new(address.parse().ok()?, prefix_len.parse().ok()?).ok()
 }
 
 /// Ports that a rule allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Port {
-    /// All of a protocol.
+    /// All ports of a protocol.
     All(Protocol),
-    /// From the first to the last.
+    /// An inclusive port range.
     Range(Protocol, u16, u16),
-    /// Those that pods call so.
+    /// The container ports with this name.
     Named(Protocol, Box<str>),
 }
 
-/// Pods at the other end.
+/// Peer pods, selected by labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Group {
     /// `None` for the policy's own namespace.
@@ -61,19 +45,19 @@ pub(crate) struct Group {
     pub(crate) pods: Selector,
 }
 
-/// Who may be at the other end.
+/// An allowed source or destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Peer {
     Pods(Group),
-    Block { network: Network, except: Vec<Network> },
+    Block { network: IpNet, except: Vec<IpNet> },
 }
 
-/// What is allowed: any of the ports with any of the peers.
+/// Allows any of the ports with any of the peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rule {
-    /// `None` for all.
+    /// `None` allows all ports.
     pub(crate) ports: Option<Vec<Port>>,
-    /// `None` for everybody.
+    /// `None` allows all peers.
     pub(crate) peers: Option<Vec<Peer>>,
 }
 
@@ -81,13 +65,13 @@ pub(crate) struct Rule {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
     pub(crate) pods: Selector,
-    /// `None` where it says nothing about what comes in.
+    /// `None` if the policy does not restrict ingress.
     pub(crate) ingress: Option<Vec<Rule>>,
-    /// `None` where it says nothing about what goes out.
+    /// `None` if the policy does not restrict egress.
     pub(crate) egress: Option<Vec<Rule>>,
 }
 
-/// A port that a container has a name for.
+/// A named container port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NamedPort {
     pub(crate) name: Box<str>,
@@ -99,12 +83,12 @@ pub(crate) struct NamedPort {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pod {
     pub(crate) labels: Labels,
-    /// `None` until its node says it.
+    /// `None` until the pod's node reports it.
     pub(crate) address: Option<Ipv4Addr>,
     pub(crate) ports: Vec<NamedPort>,
 }
 
-// === the objects' shapes ===
+// === API object shapes ===
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -121,7 +105,7 @@ struct RawPolicySpec {
     policy_types: Option<Vec<String>>,
 }
 
-/// Of either direction; the other's field is never there.
+/// An ingress or egress rule. Only one of `from` and `to` is ever present.
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct RawRule {
@@ -217,12 +201,12 @@ impl RawPort {
 }
 
 impl RawPeer {
-    /// `None` for a block that is no network.
+    /// Returns `None` for an `ipBlock` with an invalid CIDR.
     fn read(self) -> Result<Option<Peer>, SelectorError> {
         if let Some(block) = self.ip_block {
             let except = block.except.unwrap_or_default();
-            let except = except.iter().filter_map(|text| Network::parse(text)).collect();
-            return Ok(Network::parse(&block.cidr).map(|network| Peer::Block { network, except }));
+            let except = except.iter().filter_map(|text| parse_cidr(text)).collect();
+            return Ok(parse_cidr(&block.cidr).map(|network| Peer::Block { network, except }));
         }
         let selector = |selector: Option<Value>| {
             selector.filter(|s| !s.is_null()).map(|s| Selector::from_label_selector(&s)).transpose()
@@ -264,23 +248,28 @@ impl RawPolicySpec {
     }
 }
 
-/// Reads a NetworkPolicy. One that cannot be read isolates all pods of its namespace: what it was to forbid is not known.
+/// Parses a NetworkPolicy. An invalid policy isolates all pods of its namespace, because its intent is unknown.
 pub(crate) fn policy(object: &Object) -> Policy {
     let read = object.parse::<RawPolicy>().map_err(|error| ErrorChain(&error).to_string());
     read.and_then(|raw| raw.spec.read().map_err(|error| error.to_string())).unwrap_or_else(|error| {
         let (namespace, name) = (object.namespace(), object.name());
-        tracing::error!(namespace, name, error, "a NetworkPolicy cannot be read; it forbids everything");
+        tracing::error!(
+            namespace,
+            name,
+            error,
+            "cannot parse a NetworkPolicy; denying all traffic in its namespace"
+        );
         Policy { pods: Selector::everything(), ingress: Some(Vec::new()), egress: Some(Vec::new()) }
     })
 }
 
-/// Reads a pod; `None` where it has no address of its own, or none any more.
+/// Parses a pod. Returns `None` if it uses the host network or has terminated.
 pub(crate) fn pod(object: &Object) -> Option<Pod> {
     let raw: RawPod = match object.parse() {
         Ok(raw) => raw,
         Err(error) => {
             let (namespace, name) = (object.namespace(), object.name());
-            tracing::warn!(namespace, name, error = %ErrorChain(&error), "a pod cannot be read");
+            tracing::warn!(namespace, name, error = %ErrorChain(&error), "cannot parse a pod");
             return None;
         }
     };
@@ -314,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_speaks_of_its_types() {
+    fn a_policy_applies_to_its_policy_types() {
         let silent = read(json!({"podSelector": {}}));
         assert_eq!((silent.ingress, silent.egress), (Some(vec![]), None));
         let outward = read(json!({"podSelector": {}, "egress": [{}], "policyTypes": ["Egress"]}));
@@ -343,7 +332,7 @@ mod tests {
             ])
         );
         let labels = Selector::parse("a=b").unwrap();
-        let network = |text| Network::parse(text).unwrap();
+        let network = |text| parse_cidr(text).unwrap();
         assert_eq!(
             rule.peers,
             Some(vec![
@@ -356,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_forbids_everything() {
+    fn an_invalid_policy_denies_everything() {
         let bad = read(json!({"podSelector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}));
         assert_eq!((bad.ingress, bad.egress), (Some(vec![]), Some(vec![])));
     }

@@ -1,4 +1,4 @@
-//! Pods that rules name by labels: who they are, and the chain that knows their addresses.
+//! The pods that rules select by labels, and the chains that match their addresses.
 
 use crate::model::{Labels, Pod, Protocol};
 use crate::ruleset::{FOUND, Ruleset, chain_name};
@@ -6,31 +6,31 @@ use crate::tree::{Side, Tree};
 use orlop_apimachinery::selector::Selector;
 use std::net::Ipv4Addr;
 
-/// Where pods are.
+/// The namespaces in which pods are selected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     One(Box<str>),
     Matching(Selector),
 }
 
-/// Which pods, and on which of their ports.
+/// A selection of pods and, optionally, of a named port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peers {
-    /// Which address of a packet is theirs.
+    /// Whether the pods are the source or the destination of a packet.
     pub(crate) side: Side,
     pub(crate) scope: Scope,
     pub(crate) pods: Selector,
-    /// Only packets to the port that each of them calls so.
+    /// Matches only packets to each pod's port of this name.
     pub(crate) port: Option<(Protocol, Box<str>)>,
 }
 
-/// The matches of iptables for ports from `first` to `last`.
+/// Returns the iptables match for the ports from `first` to `last`.
 pub(crate) fn port_match(protocol: Protocol, first: u16, last: u16) -> String {
     let ports = if first == last { first.to_string() } else { format!("{first}:{last}") };
     match protocol {
         Protocol::Tcp => format!(" -p tcp -m tcp --dport {ports}"),
         Protocol::Udp => format!(" -p udp -m udp --dport {ports}"),
-        // Not every kernel has the match that SCTP has of its own.
+        // Not every kernel has the dedicated SCTP match.
         Protocol::Sctp => format!(" -p sctp -m multiport --dports {ports}"),
     }
 }
@@ -45,7 +45,7 @@ impl Scope {
 }
 
 impl Peers {
-    /// The chain that packets come to; equal peers share one.
+    /// Returns the name of the entry chain. Equal selections share one chain.
     pub(crate) fn chain(&self) -> Box<str> {
         let scope = match &self.scope {
             Scope::One(name) => format!("in {name}"),
@@ -54,7 +54,7 @@ impl Peers {
         chain_name(&format!("{:?} {scope}; {}; {:?}", self.side, self.pods, self.port))
     }
 
-    /// What a pod of the scope has in the chain: its address, and ends of rules.
+    /// Returns the chain entries of a pod in scope: its address with the tail of each rule.
     fn entries(&self, pod: &Pod) -> Vec<(Ipv4Addr, String)> {
         let Some(address) = pod.address.filter(|_| self.pods.matches(&pod.labels)) else { return Vec::new() };
         let Some((protocol, name)) = &self.port else { return vec![(address, format!("-g {FOUND}"))] };
@@ -65,27 +65,27 @@ impl Peers {
     }
 }
 
-/// Peers with their addresses.
+/// The selected pods and their addresses.
 pub(crate) struct PeerSet {
     pub(crate) peers: Peers,
     tree: Tree,
 }
 
 impl PeerSet {
-    /// Nobody yet.
+    /// Creates an empty set.
     pub(crate) fn new(peers: Peers, rules: &mut Ruleset) -> Self {
         let tree = Tree::new(&peers.chain(), peers.side, rules);
         Self { peers, tree }
     }
 
-    /// Takes in a pod of the scope.
+    /// Adds a pod that is in scope.
     pub(crate) fn insert(&mut self, pod: &Pod, rules: &mut Ruleset) {
         for (address, end) in self.peers.entries(pod) {
             self.tree.insert(address, &end, rules);
         }
     }
 
-    /// Takes back one [`Self::insert`].
+    /// Undoes one [`Self::insert`].
     pub(crate) fn remove(&mut self, pod: &Pod, rules: &mut Ruleset) {
         for (address, end) in self.peers.entries(pod) {
             self.tree.remove(address, &end, rules);

@@ -1,4 +1,4 @@
-//! The chains of one isolated pod: what its policies allow, and that all else is dropped.
+//! Renders the chains of one isolated pod, which accept what its policies allow and drop everything else.
 
 use crate::model::{Group, Peer, Pod, Port, Protocol, Rule};
 use crate::peers::{Peers, Scope, port_match};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-/// The way of a packet, as the pod sees it.
+/// The direction of a packet relative to the pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
     Egress,
@@ -17,7 +17,7 @@ pub(crate) enum Direction {
 }
 
 impl Direction {
-    /// The pod's own address in a packet.
+    /// Returns the side of the packet that has the pod's address.
     pub(crate) const fn own(self) -> Side {
         match self {
             Self::Egress => Side::Source,
@@ -25,7 +25,7 @@ impl Direction {
         }
     }
 
-    /// The other's.
+    /// Returns the side of the packet that has the peer's address.
     const fn other(self) -> Side {
         match self {
             Self::Egress => Side::Destination,
@@ -34,19 +34,19 @@ impl Direction {
     }
 }
 
-/// What isolates a pod in one direction.
+/// The chains that isolate a pod in one direction.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Isolating {
+pub(crate) struct IsolationChains {
     /// Rules by chain.
     pub(crate) chains: BTreeMap<Box<str>, String>,
-    /// The peers that the rules ask for, by the name of their chain.
+    /// The peer selections that the rules refer to, by chain name.
     pub(crate) peers: BTreeMap<Box<str>, Peers>,
 }
 
-/// What a rule asks of a packet's ports.
+/// The port matches of a rule.
 struct Ports {
     matches: String,
-    /// The name of a port that each receiver has a number for.
+    /// A named port, whose number depends on the destination pod.
     name: Option<(Protocol, Box<str>)>,
 }
 
@@ -79,19 +79,20 @@ impl Ports {
     }
 }
 
-/// Renders the chain `chain` of a pod in `namespace`, which any of `rules` allow. `None` where one allows everything.
+/// Renders `chain` for a pod in `namespace`, accepting what any of `rules` allows. Returns `None` if a rule allows
+/// everything.
 pub(crate) fn isolate<'a>(
     chain: &str,
     direction: Direction,
-    spelling: orlop_netfilter::Spelling,
+    mapping: orlop_netfilter::AddressMapping,
     (namespace, pod, address): (&str, &Pod, Ipv4Addr),
     rules: impl Iterator<Item = &'a Rule>,
-) -> Option<Isolating> {
+) -> Option<IsolationChains> {
     let other = direction.other();
-    // Matches of packets that pass, and those with the chain that finds the other end.
-    let (mut passing, mut asking) = (BTreeSet::new(), BTreeSet::new());
-    let mut out = Isolating::default();
-    let ask = |out: &mut Isolating, scope: Scope, pods: &Selector, port| {
+    // The matches that accept a packet directly, and those that first jump to a chain that looks up the peer.
+    let (mut accepted, mut lookups) = (BTreeSet::new(), BTreeSet::new());
+    let mut out = IsolationChains::default();
+    let ask = |out: &mut IsolationChains, scope: Scope, pods: &Selector, port| {
         let peers = Peers { side: other, scope, pods: pods.clone(), port };
         let name = peers.chain();
         out.peers.insert(name.clone(), peers);
@@ -104,11 +105,11 @@ pub(crate) fn isolate<'a>(
                 match name {
                     None if matches.is_empty() => return None,
                     None => {
-                        passing.insert(matches);
+                        accepted.insert(matches);
                     }
                     name => {
                         let found = ask(&mut out, everywhere(), &Selector::everything(), name);
-                        asking.insert((matches, found));
+                        lookups.insert((matches, found));
                     }
                 }
                 continue;
@@ -121,11 +122,11 @@ pub(crate) fn isolate<'a>(
                             Some(selector) => Scope::Matching(selector.clone()),
                         };
                         let found = ask(&mut out, scope, pods, name.clone());
-                        asking.insert((matches.clone(), found));
+                        lookups.insert((matches.clone(), found));
                     }
-                    Peer::Block { network, .. } if !spelling.family().has(network.address) => {}
+                    Peer::Block { network, .. } if !mapping.family().has(network.addr()) => {}
                     Peer::Block { network, except } if except.is_empty() && name.is_none() => {
-                        passing.insert(format!("{matches} {} {network}", other.option()));
+                        accepted.insert(format!("{matches} {} {network}", other.option()));
                     }
                     Peer::Block { network, except } => {
                         let next = match name.clone() {
@@ -139,21 +140,21 @@ pub(crate) fn isolate<'a>(
                         }
                         let _ = writeln!(text, "-A {block} {} {network} -g {next}", other.option());
                         out.chains.insert(block.clone(), text);
-                        asking.insert((matches.clone(), block));
+                        lookups.insert((matches.clone(), block));
                     }
                 }
             }
         }
     }
-    // Nobody keeps a pod from itself, whom it also meets behind a Service.
-    let mut text = format!("-A {chain} {} {} -j RETURN\n", other.option(), spelling.network(address, 32));
-    for matches in passing {
+    // A pod can always reach itself, also through a Service.
+    let mut text = format!("-A {chain} {} {} -j RETURN\n", other.option(), mapping.network(address, 32));
+    for matches in accepted {
         let _ = writeln!(text, "-A {chain}{matches} -j RETURN");
     }
-    for (matches, next) in &asking {
+    for (matches, next) in &lookups {
         let _ = writeln!(text, "-A {chain}{matches} -j {next}");
     }
-    if !asking.is_empty() {
+    if !lookups.is_empty() {
         let _ = writeln!(text, "-A {chain} -m mark --mark {MARK} -g {PASS}");
     }
     let _ = writeln!(text, "-A {chain} -j DROP");
@@ -164,7 +165,7 @@ pub(crate) fn isolate<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{NamedPort, Network};
+    use crate::model::{NamedPort, parse_cidr};
 
     const OWN: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 5);
 
@@ -177,13 +178,13 @@ mod tests {
         Rule { ports, peers }
     }
 
-    fn chain(direction: Direction, rules: &[Rule]) -> Option<(String, Isolating)> {
+    fn chain(direction: Direction, rules: &[Rule]) -> Option<(String, IsolationChains)> {
         let all = isolate("C", direction, Default::default(), ("default", &pod(), OWN), rules.iter())?;
         Some((all.chains["C"].clone(), all))
     }
 
     #[test]
-    fn without_rules_a_pod_has_itself() {
+    fn without_rules_a_pod_reaches_only_itself() {
         let (text, all) = chain(Direction::Ingress, &[]).unwrap();
         assert_eq!(text, "-A C -s 10.244.0.5/32 -j RETURN\n-A C -j DROP\n");
         assert!(all.peers.is_empty());
@@ -225,7 +226,7 @@ mod tests {
 
     #[test]
     fn peers_are_pods_and_networks() {
-        let network = |text| Network::parse(text).unwrap();
+        let network = |text| parse_cidr(text).unwrap();
         let here = Peer::Pods(Group { namespaces: None, pods: Selector::parse("a=b").unwrap() });
         let whole = Peer::Block { network: network("192.0.2.0/24"), except: Vec::new() };
         let holed = Peer::Block { network: network("10.0.0.0/8"), except: vec![network("10.9.0.0/16")] };

@@ -1,71 +1,71 @@
-//! All chains of the policies, and the input of `iptables-restore` that leads from what is applied to what should be.
+//! All policy chains, and the `iptables-restore` input that updates the applied rules to the desired ones.
 //!
-//! They are in the table `mangle`, whose FORWARD comes before that of `filter`: whatever a firewall, Services or the pod
-//! network accept there has passed the policies already.
+//! The chains are in the `mangle` table, whose FORWARD chain runs before that of `filter`. Anything that a firewall,
+//! Services or the pod network accept there has already passed the policies.
 
-use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place, Spelling};
+use orlop_netfilter::{AddressMapping, Family, Jump, NetfilterError, OwnedRules, Owner, Position};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 pub(crate) const TABLE: &str = "mangle";
 
-/// All packets that the node forwards.
+/// The entry chain for all forwarded packets.
 const ROOT: &str = "ORLOP-NETPOL";
-/// Those by the address of a sender, and of a receiver, that is isolated.
+/// The chains that dispatch on the address of an isolated source or destination.
 pub(crate) const FROM: &str = "ORLOP-NP-FROM";
 pub(crate) const TO: &str = "ORLOP-NP-TO";
-/// Notes that the other end is among those looked for.
+/// Marks a packet whose peer is in the selection.
 pub(crate) const FOUND: &str = "ORLOP-NP-FOUND";
-/// Takes the note away and lets the packet pass.
+/// Clears the mark and allows the packet.
 pub(crate) const PASS: &str = "ORLOP-NP-PASS";
 
-/// What all of our chains but the first begin with.
+/// The prefix of all our chains except the entry chain.
 const PREFIX: &str = "ORLOP-NP-";
 
-/// The bit of a packet's mark that is the note.
+/// The packet mark bit that records a matching peer.
 pub(crate) const MARK: &str = "0x10000/0x10000";
 
 static OWNER: Owner = Owner {
     canary: "ORLOP-NP-CANARY",
-    jumps: &[Jump::new(TABLE, "FORWARD", ROOT, Place::First).comment("network policies")],
-    filled: &[(TABLE, ROOT), (TABLE, PASS)],
+    jumps: &[Jump::new(TABLE, "FORWARD", ROOT, Position::First).comment("network policies")],
+    non_empty: &[(TABLE, ROOT), (TABLE, PASS)],
 };
 
-/// The rules of the policies, of which none is known to be there.
+/// Returns a handle to the policy rules that assumes nothing about existing rules.
 pub(crate) const fn owned(family: Family) -> OwnedRules {
     OwnedRules::new(&OWNER, family)
 }
 
-/// Chains of ours that are in the packet filter.
+/// Lists our chains that exist in the kernel.
 pub(crate) async fn chains(rules: &OwnedRules) -> Result<BTreeSet<Box<str>>, NetfilterError> {
     let ours = |chain: &String| chain == ROOT || (chain.starts_with(PREFIX) && chain != OWNER.canary);
     Ok(rules.chains(TABLE).await?.into_iter().filter(ours).map(String::into_boxed_str).collect())
 }
 
-/// Removes all that the policies have there. Twice changes nothing.
+/// Removes all policy rules. Idempotent.
 pub(crate) async fn clean_up(family: Family) -> Result<(), NetfilterError> {
     owned(family).clean_up(&[TABLE], |_, chain| chain == ROOT || chain.starts_with(PREFIX)).await
 }
 
-/// A name for the chain of whatever `text` says: kernels want short ones.
+/// Derives a chain name from `text` by hashing, because the kernel limits the length of names.
 pub(crate) fn chain_name(text: &str) -> Box<str> {
     let digest = Sha256::digest(text.as_bytes());
     format!("{PREFIX}{}", hex::encode(digest.get(..8).unwrap_or_default())).into()
 }
 
-/// Chains by their names.
+/// The rules of all chains, by chain name.
 pub(crate) struct Ruleset {
-    pub(crate) spelling: Spelling,
+    pub(crate) mapping: AddressMapping,
     chains: BTreeMap<Box<str>, String>,
-    /// Names of those that differ from what was last taken.
+    /// The chains that changed since the last write.
     touched: BTreeSet<Box<str>>,
 }
 
 impl Ruleset {
-    /// What is there whatever the policies say.
-    pub(crate) fn new(spelling: Spelling) -> Self {
-        // Pods of one bridge must find each other, and must not get past their policies by addresses of the link.
+    /// Creates the chains that exist regardless of the policies.
+    pub(crate) fn new(mapping: AddressMapping) -> Self {
+        // Pods on one bridge need Neighbor Discovery, but must not bypass their policies with link-local addresses.
         let link = [
             "-p icmpv6 --icmpv6-type 135 -j RETURN",
             "-p icmpv6 --icmpv6-type 136 -j RETURN",
@@ -74,14 +74,14 @@ impl Ruleset {
         ];
         let link: String = link
             .iter()
-            .filter(|_| spelling.family() == Family::V6)
+            .filter(|_| mapping.family() == Family::V6)
             .map(|rule| format!("-A {ROOT} {rule}\n"))
             .collect();
         let root = format!(
             "-A {ROOT} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN\n\
              {link}-A {ROOT} -j {FROM}\n-A {ROOT} -j {TO}\n"
         );
-        let mut all = Self { spelling, chains: BTreeMap::new(), touched: BTreeSet::new() };
+        let mut all = Self { mapping, chains: BTreeMap::new(), touched: BTreeSet::new() };
         all.set(ROOT, root);
         all.set(FROM, String::new());
         all.set(TO, String::new());
@@ -90,7 +90,7 @@ impl Ruleset {
         all
     }
 
-    /// Gives a chain these rules, each a whole line.
+    /// Sets the rules of a chain, one per line.
     pub(crate) fn set(&mut self, name: &str, rules: String) {
         if self.chains.get(name) != Some(&rules) {
             self.chains.insert(name.into(), rules);
@@ -98,20 +98,21 @@ impl Ruleset {
         }
     }
 
-    /// Removes a chain, to which nothing leads any more.
+    /// Removes a chain that is no longer referenced.
     pub(crate) fn remove(&mut self, name: &str) {
         if self.chains.remove(name).is_some() {
             self.touched.insert(name.into());
         }
     }
 
-    /// What makes the difference since this or [`Self::full`] was last called; empty for none.
+    /// Returns the changes since the last call of this method or [`Self::full`], or an empty string.
     pub(crate) fn difference(&mut self) -> String {
         let touched = std::mem::take(&mut self.touched);
         self.text(touched.iter().map(AsRef::as_ref))
     }
 
-    /// Everything, whatever is there now; `present` are chains of ours that may have to go.
+    /// Returns the complete ruleset. `present` lists our existing chains, which are deleted if they are no longer
+    /// needed.
     pub(crate) fn full(&mut self, present: &BTreeSet<Box<str>>) -> String {
         self.touched.clear();
         let stale = present.iter().filter(|name| !self.chains.contains_key(*name));
@@ -121,7 +122,7 @@ impl Ruleset {
     fn text<'a>(&self, names: impl Iterator<Item = &'a str>) -> String {
         let (mut declared, mut rules, mut removed) = (String::new(), String::new(), String::new());
         for name in names {
-            // A declared chain is empty, and only an empty one can be removed.
+            // Declaring a chain flushes it, and only an empty chain can be deleted.
             let _ = writeln!(declared, ":{name} - [0:0]");
             match self.chains.get(name) {
                 Some(chain) => rules.push_str(chain),
@@ -139,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_differs_is_written() {
+    fn only_changed_chains_are_written() {
         let mut all = Ruleset::new(Default::default());
         assert!(all.difference().contains(":ORLOP-NETPOL - [0:0]\n"));
         assert_eq!(all.difference(), "");
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_chains_are_short() {
+    fn chain_names_are_short() {
         let name = chain_name("default/web");
         assert!(name.len() <= 28 && name != chain_name("default/api"), "{name}");
     }

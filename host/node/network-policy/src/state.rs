@@ -1,24 +1,24 @@
-//! What is known of policies and pods, and the chains that follow from it.
+//! The known policies and pods, and the chains derived from them.
 //!
-//! A change costs what it concerns: a pod elsewhere its entries among the peers that this node asks for, a policy the pods of
-//! this node in its namespace.
+//! Updates are incremental. A change to a remote pod touches only its entries in the peer sets that this node uses. A
+//! change to a policy touches only this node's pods in that namespace.
 
 use crate::model::{Labels, Pod, Policy};
 use crate::peers::{PeerSet, Scope};
 use crate::render::{Direction, isolate};
 use crate::ruleset::{FROM, Ruleset, TO, chain_name};
 use crate::tree::{Side, Tree};
-use orlop_netfilter::Spelling;
+use orlop_netfilter::AddressMapping;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
 /// Namespace and name.
 pub(crate) type Key = (Box<str>, Box<str>);
 
-/// Beyond so many namespaces the pods of all are watched at once.
+/// With more namespaces than this, one watch covers the pods of all namespaces.
 const MAX_NAMESPACES: usize = 16;
 
-/// Longest comment of a rule.
+/// The maximum length of a rule's comment.
 const MAX_COMMENT: usize = 255;
 
 /// Which pods of the cluster the rules of this node need.
@@ -28,14 +28,14 @@ pub(crate) enum Needed {
     Of(BTreeSet<Box<str>>),
 }
 
-/// The address that a pod of this node has.
+/// The source of a local pod's address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 enum Address {
-    /// The one that the API says: the pod ran before this process.
+    /// The address comes from the API, because the pod started before this process.
     #[default]
-    Told,
-    /// Its sandbox got one.
-    Given {
+    FromApi,
+    /// The address was reported when the sandbox was attached.
+    FromSandbox {
         sandbox: Box<str>,
         address: Ipv4Addr,
     },
@@ -45,47 +45,47 @@ enum Address {
 /// A pod of this node.
 #[derive(Default)]
 struct Local {
-    /// `None` before the API tells of it.
+    /// `None` until the API reports the pod.
     pod: Option<Pod>,
     address: Address,
-    /// The revision that last concerned it.
+    /// The last revision that affected the pod.
     revision: u64,
     isolated: Vec<Isolated>,
 }
 
-/// What a pod has in the rules for one direction.
+/// A pod's rules for one direction.
 struct Isolated {
     side: Side,
     address: Ipv4Addr,
-    /// The end of the rule that leads to its chain.
+    /// The tail of the rule that jumps to the pod's chain.
     end: String,
     chains: BTreeSet<Box<str>>,
     peers: BTreeSet<Box<str>>,
 }
 
-/// All of it.
+/// All known policies, namespaces and pods, and the resulting rules.
 pub(crate) struct State {
     policies: BTreeMap<Box<str>, BTreeMap<Box<str>, Policy>>,
     namespaces: HashMap<Box<str>, Labels>,
     /// Pods of the cluster by namespace.
     pods: HashMap<Box<str>, HashMap<Box<str>, Pod>>,
     local: BTreeMap<Key, Local>,
-    /// Pods of this node whose chains are to be rendered anew.
+    /// Local pods whose chains must be rendered again.
     dirty: BTreeSet<Key>,
     peers: BTreeMap<Box<str>, PeerSet>,
     from: Tree,
     to: Tree,
     pub(crate) rules: Ruleset,
-    /// Grows with each change.
+    /// Increases with each change.
     revision: u64,
-    /// Whether all policies, and all that they need, have been heard of.
+    /// Whether all policies and the objects that they depend on are known.
     pub(crate) is_complete: bool,
 }
 
 impl State {
-    /// Nothing is known.
-    pub(crate) fn new(spelling: Spelling) -> Self {
-        let mut rules = Ruleset::new(spelling);
+    /// Creates an empty state.
+    pub(crate) fn new(mapping: AddressMapping) -> Self {
+        let mut rules = Ruleset::new(mapping);
         Self {
             policies: BTreeMap::new(),
             namespaces: HashMap::new(),
@@ -105,12 +105,12 @@ impl State {
         self.revision
     }
 
-    /// Whether there is any policy.
+    /// Returns whether any policy exists.
     pub(crate) fn has_policies(&self) -> bool {
         !self.policies.is_empty()
     }
 
-    /// A policy is new, changed or gone. Whether that makes a difference.
+    /// Adds, updates or removes a policy. Returns whether the state changed.
     pub(crate) fn set_policy(&mut self, (namespace, name): Key, policy: Option<Policy>) -> bool {
         let all = self.policies.entry(namespace.clone()).or_default();
         let is_same = all.get(&name) == policy.as_ref();
@@ -125,12 +125,12 @@ impl State {
             let here = (namespace.clone(), Box::from(""))..;
             let concerned = self.local.range(here).map(|(key, _)| key).take_while(|key| key.0 == namespace);
             let concerned: Vec<Key> = concerned.cloned().collect();
-            self.concern(concerned);
+            self.mark_dirty(concerned);
         }
         !is_same
     }
 
-    fn concern(&mut self, pods: impl IntoIterator<Item = Key>) {
+    fn mark_dirty(&mut self, pods: impl IntoIterator<Item = Key>) {
         self.revision += 1;
         for key in pods {
             if let Some(local) = self.local.get_mut(&key) {
@@ -140,7 +140,7 @@ impl State {
         }
     }
 
-    /// A namespace is new, has other labels, or is gone. Whether that makes a difference.
+    /// Adds, relabels or removes a namespace. Returns whether the state changed.
     pub(crate) fn set_namespace(&mut self, name: &str, labels: Option<Labels>) -> bool {
         let old = match labels.clone() {
             Some(labels) => self.namespaces.insert(name.into(), labels),
@@ -164,7 +164,7 @@ impl State {
         true
     }
 
-    /// A pod of the cluster is new, changed or gone. Whether that makes a difference.
+    /// Adds, updates or removes a pod of the cluster. Returns whether the state changed.
     pub(crate) fn set_pod(&mut self, (namespace, name): Key, pod: Option<Pod>) -> bool {
         let all = self.pods.entry(namespace.clone()).or_default();
         let old = match pod.clone() {
@@ -180,7 +180,7 @@ impl State {
         self.revision += 1;
         let labels = self.namespaces.get(&namespace);
         for set in self.peers.values_mut().filter(|set| set.peers.scope.has(&namespace, labels)) {
-            // In this order nothing that stays is removed in between.
+            // Insert before removing, so that unchanged entries never disappear temporarily.
             if let Some(pod) = &pod {
                 set.insert(pod, &mut self.rules);
             }
@@ -191,7 +191,7 @@ impl State {
         true
     }
 
-    /// Forgets the pods of namespaces that nobody watches any more.
+    /// Forgets the pods of namespaces that are no longer watched.
     pub(crate) fn keep_pods(&mut self, needed: &Needed) {
         let Needed::Of(needed) = needed else { return };
         let strange = self.pods.iter().filter(|(namespace, _)| !needed.contains(*namespace));
@@ -202,42 +202,42 @@ impl State {
         }
     }
 
-    /// The API tells of a pod of this node. Whether that makes a difference.
+    /// Updates a local pod from the API. Returns whether the state changed.
     pub(crate) fn set_local(&mut self, key: Key, pod: Option<Pod>) -> bool {
         let local = self.local.entry(key.clone()).or_default();
         if local.pod == pod && pod.is_some() {
             return false;
         }
         local.pod = pod;
-        self.concern([key]);
+        self.mark_dirty([key]);
         true
     }
 
-    /// The sandbox of a pod of this node got an address.
-    pub(crate) fn give_address(&mut self, key: Key, sandbox: &str, address: Ipv4Addr) {
+    /// Records the address of a local pod's sandbox.
+    pub(crate) fn set_address(&mut self, key: Key, sandbox: &str, address: Ipv4Addr) {
         self.local.entry(key.clone()).or_default().address =
-            Address::Given { sandbox: sandbox.into(), address };
-        self.concern([key]);
+            Address::FromSandbox { sandbox: sandbox.into(), address };
+        self.mark_dirty([key]);
     }
 
-    /// A sandbox lost its address. Another pod of the same name may have come after its pod, and keeps its own.
-    pub(crate) fn take_address(&mut self, key: Key, sandbox: &str) {
+    /// Removes a sandbox's address. A newer pod with the same name keeps its own.
+    pub(crate) fn clear_address(&mut self, key: Key, sandbox: &str) {
         let Some(local) = self.local.get_mut(&key) else { return };
-        if matches!(&local.address, Address::Given { sandbox: own, .. } if **own == *sandbox) {
+        if matches!(&local.address, Address::FromSandbox { sandbox: own, .. } if **own == *sandbox) {
             local.address = Address::Taken;
-            self.concern([key]);
+            self.mark_dirty([key]);
         }
     }
 
-    /// Whether the policies of a pod hold when the rules of `applied` do. `None` where too little is known.
-    pub(crate) fn holds(&self, key: &Key, applied: u64) -> Option<bool> {
+    /// Returns whether a pod's policies are enforced at the revision `applied`, or `None` if that is not known yet.
+    pub(crate) fn is_enforced(&self, key: &Key, applied: u64) -> Option<bool> {
         if !self.policies.contains_key(&key.0) {
             return self.is_complete.then_some(true);
         }
         self.local.get(key).filter(|local| local.pod.is_some()).map(|local| local.revision <= applied)
     }
 
-    /// Which pods the rules need.
+    /// Returns which pods the rules need.
     pub(crate) fn needed(&self) -> Needed {
         let mut all = BTreeSet::new();
         for set in self.peers.values() {
@@ -255,8 +255,8 @@ impl State {
         if all.len() > MAX_NAMESPACES { Needed::All } else { Needed::Of(all) }
     }
 
-    /// Brings the rules up to date.
-    pub(crate) fn settle(&mut self) {
+    /// Renders the chains of all dirty pods.
+    pub(crate) fn render_dirty(&mut self) {
         let dirty = std::mem::take(&mut self.dirty);
         if dirty.is_empty() {
             return;
@@ -278,9 +278,9 @@ impl State {
         let Some(local) = self.local.get_mut(key) else { return };
         let before = std::mem::take(&mut local.isolated);
         let address = match (&local.address, &local.pod) {
-            (Address::Given { address, .. }, _) => Some(*address),
-            (Address::Told, Some(pod)) => pod.address,
-            (Address::Taken, _) | (Address::Told, None) => None,
+            (Address::FromSandbox { address, .. }, _) => Some(*address),
+            (Address::FromApi, Some(pod)) => pod.address,
+            (Address::Taken, _) | (Address::FromApi, None) => None,
         };
         let mut after = Vec::new();
         if let (Some(pod), Some(address)) = (&local.pod, address) {
@@ -296,7 +296,7 @@ impl State {
                 }
                 let chain = chain_name(&format!("{direction:?} of {}/{}", key.0, key.1));
                 let Some(all) =
-                    isolate(&chain, direction, self.rules.spelling, (&key.0, pod, address), rules.flatten())
+                    isolate(&chain, direction, self.rules.mapping, (&key.0, pod, address), rules.flatten())
                 else {
                     continue;
                 };
@@ -335,7 +335,7 @@ impl State {
         for name in before.iter().flat_map(|one| &one.chains).filter(|name| !kept.contains(name)) {
             self.rules.remove(name);
         }
-        if local.pod.is_none() && !matches!(local.address, Address::Given { .. }) {
+        if local.pod.is_none() && !matches!(local.address, Address::FromSandbox { .. }) {
             self.local.remove(key);
         } else {
             local.isolated = after;

@@ -1,4 +1,4 @@
-//! What of the API is watched: no more than the rules of this node need.
+//! Watches only the API objects that this node's rules need.
 
 use crate::isolation::Shared;
 use crate::model;
@@ -16,11 +16,11 @@ const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
 const NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 const PODS: Gvr = Gvr::new("", "v1", "pods");
 
-/// How long new watches may take before the rules are written without what they would tell: masters that do not answer must
-/// not keep what is known from being enforced.
+/// How long to wait for new watches before writing the rules without their data. An unreachable API server must not
+/// prevent known policies from being enforced.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One thing to watch.
+/// The objects of one watch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     Policies,
@@ -39,7 +39,7 @@ struct Watch {
     task: JoinHandle<()>,
 }
 
-/// The informers that run.
+/// The running informers.
 pub(crate) struct Watches {
     client: Arc<dyn ApiClient>,
     node: Arc<str>,
@@ -53,11 +53,11 @@ fn key(object: &Object) -> Key {
     (object.namespace().into(), object.name().into())
 }
 
-/// Takes a change into the state; whether it makes a difference.
+/// Applies a change to the state. Returns whether the state changed.
 fn note(shared: &Shared, subject: &Subject, delta: &Delta) -> bool {
     let Some(latest) = delta.latest() else { return false };
     let new = delta.new.as_deref();
-    // Reading an object takes longer than taking it in.
+    // Parse outside the lock, because parsing takes longer than the update.
     match subject {
         Subject::Policies => {
             let policy = new.map(model::policy);
@@ -87,7 +87,7 @@ impl Watches {
         Self { client, node, shared, cancel, tracker: TaskTracker::new(), running: BTreeMap::new() }
     }
 
-    /// Waits until all policies are known. Returns `false` where the watch ended first.
+    /// Waits until all policies are known. Returns `false` if the watch ended first.
     pub(crate) async fn policies(&mut self) -> bool {
         self.watch(Subject::Policies);
         let cache = self.running.get(&Subject::Policies).map(|watch| watch.cache.clone());
@@ -98,13 +98,13 @@ impl Watches {
     }
 
     /// Waits until the pods of this node and all namespaces are known.
-    pub(crate) async fn surroundings(&mut self) -> bool {
+    pub(crate) async fn local_pods_and_namespaces(&mut self) -> bool {
         self.watch(Subject::Own);
         self.watch(Subject::Namespaces);
         self.synced().await
     }
 
-    /// Watches the pods that are needed, and no others. Returns whether all of them are known.
+    /// Watches exactly the pods that are needed. Returns whether all of them are known.
     pub(crate) async fn pods(&mut self, needed: &Needed) -> bool {
         let wanted: BTreeSet<Subject> = match needed {
             Needed::All => [Subject::All].into(),
@@ -120,7 +120,7 @@ impl Watches {
         for subject in running.difference(&wanted) {
             if let Some(watch) = self.running.remove(subject) {
                 watch.cancel.cancel();
-                // What it told last must not come after it is forgotten.
+                // Wait for the task, so that no late event arrives after its pods are forgotten.
                 let _ = watch.task.await;
             }
         }
@@ -167,7 +167,7 @@ impl Watches {
         self.running.insert(subject, Watch { cache, cancel, task });
     }
 
-    /// Ends all of them.
+    /// Stops all watches.
     pub(crate) async fn end(self) {
         self.cancel.cancel();
         self.tracker.close();

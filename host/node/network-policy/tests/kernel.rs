@@ -1,4 +1,4 @@
-//! Policies on the real kernel: the pods `a` and `b` of the namespace `x` and `c` of `y`, on one host.
+//! Tests policies on a real kernel, with the pods `a` and `b` in namespace `x` and `c` in `y`, all on one host.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 const PODS: Gvr = Gvr::new("", "v1", "pods");
 const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
 const NAMES: [&str; 3] = ["a", "b", "c"];
-/// Kernels answer within the call that asks.
+/// Local packets are handled within the system call that sends them.
 const SHORT: Duration = Duration::from_millis(20);
 
 fn address(pod: usize, port: u16) -> SocketAddr {
@@ -66,7 +66,7 @@ impl World {
         Self { host, pods, api, isolation, cancel }
     }
 
-    /// The one policy, which is of `a`.
+    /// Sets the only policy, which selects `a`.
     fn allow(&self, direction: &str, rules: &Value) {
         let mut spec = pods("a");
         spec["policyTypes"] = json!([direction]);
@@ -74,7 +74,7 @@ impl World {
         self.api.modify(&POLICIES, "x", "p", |policy| policy["spec"] = spec).unwrap();
     }
 
-    /// The ways that are closed, each as sender, receiver and port.
+    /// Returns the blocked paths, each as sender, receiver and port.
     fn closed(&self) -> String {
         let ways = [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)]
             .into_iter()
@@ -86,7 +86,8 @@ impl World {
             .join(" ")
     }
 
-    /// Whether a packet of `b` comes to `a`. By raw sockets: many kernels filter SCTP and do not speak it.
+    /// Returns whether an SCTP packet from `b` reaches `a`. It uses raw sockets, because many kernels can filter SCTP
+    /// but do not implement it.
     fn passes_sctp(&self, port: u8) -> bool {
         let raw = || Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::SCTP)).unwrap();
         let mut receiver = self.pods[0].run(raw);
@@ -99,11 +100,11 @@ impl World {
 }
 
 #[test]
-fn each_policy_closes_its_ways_and_no_others() {
+fn each_policy_blocks_exactly_the_expected_paths() {
     let world = World::new();
     let y = json!({"matchLabels": {"is": "y"}});
     let block = json!({"ipBlock": {"cidr": "10.88.0.0/16", "except": ["10.88.2.0/24"]}});
-    // No two neighbours have the same outcome.
+    // Consecutive cases have different outcomes.
     for (direction, rules, closed) in [
         ("Ingress", json!([]), "ba80 ba81 ca80 ca81"),
         ("Ingress", json!([{"from": [{"podSelector": {}}]}]), "ca80 ca81"),
@@ -126,7 +127,7 @@ fn each_policy_closes_its_ways_and_no_others() {
         wait_until(&format!("{direction} {rules} closes `{closed}`"), || world.closed() == closed);
     }
     world.api.modify(&PODS, "x", "b", |pod| pod["metadata"]["labels"]["is"] = "other".into());
-    wait_until("a label counts", || world.closed() == "ab80 ab81 ac80 ac81");
+    wait_until("the label takes effect", || world.closed() == "ab80 ab81 ac80 ac81");
 
     world.allow(
         "Ingress",
@@ -138,9 +139,10 @@ fn each_policy_closes_its_ways_and_no_others() {
     assert_eq!([80, 81].map(|port| world.pods[1].ask_udp(999, address(0, port), 3).is_some()), [false, true]);
 }
 
-/// Full networks of senders and of receivers, behind a block with a named port: the longest way that rules can have.
+/// Full networks of senders and receivers, behind an `ipBlock` with a named port, produce the longest possible path of
+/// chains.
 #[test]
-fn the_kernel_takes_the_rules_of_many_pods() {
+fn the_kernel_accepts_the_rules_of_many_pods() {
     let world = World::new();
     for (net, node) in [(0, "here"), (2, "there")] {
         for n in 3..100 {
@@ -197,6 +199,6 @@ fn a_pod_does_not_start_without_its_rules() {
     };
     wait_until("the rules are written", || starts("x", "a"));
     world.cancel.cancel();
-    wait_until("nobody writes them", || !starts("x", "b"));
+    wait_until("the rules are not written", || !starts("x", "b"));
     assert!(starts("y", "c"), "its namespace has no policy");
 }

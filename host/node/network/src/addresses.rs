@@ -1,11 +1,12 @@
-//! Which pod has which address: one small file per address, so that a host that is killed at any
-//! instant knows it again.
+//! IP address management for pods. Each allocated address has a small lease file, so allocations survive a crash at any
+//! moment.
 //!
-//! A file is made before the pod's interface and removed after it. A file without an interface is
-//! therefore an address that is free.
+//! The file is created before the pod's interface and removed after it. A file without an interface is therefore a free
+//! address.
 
-use crate::cidr::Cidr;
-use crate::remembered;
+use crate::checkpoint;
+use crate::cidr::PodAddresses;
+use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
@@ -26,7 +27,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// As iptables spells it.
+    /// Returns the name that iptables uses.
     #[must_use]
     pub const fn lower(self) -> &'static str {
         match self {
@@ -37,7 +38,7 @@ impl Protocol {
     }
 }
 
-/// A port of the host that leads to a pod.
+/// A host port that is forwarded to a pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HostPort {
@@ -53,13 +54,13 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// The only address of the host that it listens on; `None` for all.
+    /// Returns the host address that the port is bound to, or `None` for all addresses.
     pub(crate) fn address(&self) -> Option<Ipv4Addr> {
         self.host_ip.filter(|ip| !ip.is_unspecified())
     }
 }
 
-/// What one file says. Version 1.
+/// The contents of a lease file, format 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Lease {
@@ -73,28 +74,27 @@ pub(crate) struct Lease {
 #[derive(Debug)]
 pub(crate) struct Addresses {
     directory: PathBuf,
-    cidr: Cidr,
+    cidr: Ipv4Net,
     leases: BTreeMap<Ipv4Addr, Lease>,
     by_pod: BTreeMap<String, Ipv4Addr>,
     next: u32,
 }
 
 impl Addresses {
-    /// Reads the leases in `directory`, which is made where it is missing. New ones are of `cidr`; those
-    /// of the networks `former` are kept. Other files are removed: nothing else has business in the
-    /// folder.
-    pub(crate) fn load(directory: &Path, cidr: Cidr, former: &[Cidr]) -> io::Result<Self> {
+    /// Loads the leases in `directory`, which is created if it is missing. New addresses come from `cidr`, and leases
+    /// in the `former` CIDRs are kept. All other files are removed, because the directory must contain only leases.
+    pub(crate) fn load(directory: &Path, cidr: Ipv4Net, former: &[Ipv4Net]) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut leases = BTreeMap::new();
         let mut by_pod = BTreeMap::new();
         for file in fs::read_dir(directory)? {
             let file = file?;
-            if file.file_name() == remembered::FILE {
+            if file.file_name() == checkpoint::FILE {
                 continue;
             }
             let read = || {
                 let address: Ipv4Addr = file.file_name().to_str()?.parse().ok()?;
-                std::iter::once(&cidr).chain(former).find_map(|range| range.number(address))?;
+                std::iter::once(&cidr).chain(former).find_map(|range| range.pod_index(address))?;
                 let lease: Lease = serde_json::from_slice(&fs::read(file.path()).ok()?).ok()?;
                 (lease.version == 1 && !by_pod.contains_key(&lease.pod)).then_some((address, lease))
             };
@@ -106,33 +106,35 @@ impl Addresses {
                 None => {
                     tracing::warn!(file = %file.path().display(), "removing a file that is not a lease of this network");
                     if let Err(error) = fs::remove_file(file.path()) {
-                        tracing::warn!(file = %file.path().display(), %error, "cannot remove it");
+                        tracing::warn!(file = %file.path().display(), %error, "failed to remove the file");
                     }
                 }
             }
         }
-        // After the highest address in use: an address should rest before it is used again.
-        let next = leases.keys().rev().find_map(|a| cidr.number(*a)).map_or(0, |n| n + 1);
+        // Continue after the highest address in use, so that released addresses are not reused immediately.
+        let next = leases.keys().rev().find_map(|a| cidr.pod_index(*a)).map_or(0, |n| n + 1);
         Ok(Self { directory: directory.to_owned(), cidr, leases, by_pod, next })
     }
 
-    /// The network of new addresses.
-    pub(crate) const fn cidr(&self) -> Cidr {
+    /// Returns the CIDR from which new addresses are allocated.
+    pub(crate) const fn cidr(&self) -> Ipv4Net {
         self.cidr
     }
 
-    /// Gives addresses of another network from now on. Pods keep those that they have.
-    pub(crate) fn move_to(&mut self, cidr: Cidr) {
+    /// Allocates new addresses from another CIDR. Existing pods keep theirs.
+    pub(crate) fn move_to(&mut self, cidr: Ipv4Net) {
         self.cidr = cidr;
-        self.next = self.leases.keys().rev().find_map(|a| cidr.number(*a)).map_or(0, |n| n + 1);
+        self.next = self.leases.keys().rev().find_map(|a| cidr.pod_index(*a)).map_or(0, |n| n + 1);
     }
 
-    /// Pods that have addresses of another network than new ones would get.
+    /// Returns the pods whose addresses are outside the current CIDR.
     pub(crate) fn moved(&self) -> impl Iterator<Item = (Ipv4Addr, &str)> {
-        self.iter().filter(|(a, _)| self.cidr.number(*a).is_none()).map(|(a, lease)| (a, lease.pod.as_str()))
+        self.iter()
+            .filter(|(a, _)| self.cidr.pod_index(*a).is_none())
+            .map(|(a, lease)| (a, lease.pod.as_str()))
     }
 
-    /// What is known of a pod.
+    /// Returns a pod's lease.
     pub(crate) fn lease(&self, pod: &str) -> Option<&Lease> {
         self.leases.get(self.by_pod.get(pod)?)
     }
@@ -145,16 +147,16 @@ impl Addresses {
         self.leases.iter().map(|(a, l)| (*a, l))
     }
 
-    /// The pod's address, a new one where it has none; `None` where all are taken.
+    /// Returns the pod's address, and allocates one if needed. Returns `None` if all addresses are in use.
     pub(crate) fn take(&mut self, pod: &str) -> io::Result<Option<Ipv4Addr>> {
         if let Some(address) = self.of(pod) {
             return Ok(Some(address));
         }
         let free = (0..self.cidr.capacity())
             .map(|n| self.next.wrapping_add(n) % self.cidr.capacity())
-            .find(|n| !self.leases.contains_key(&self.cidr.pod(*n)));
+            .find(|n| !self.leases.contains_key(&self.cidr.pod_address(*n)));
         let Some(n) = free else { return Ok(None) };
-        let address = self.cidr.pod(n);
+        let address = self.cidr.pod_address(n);
         let lease = Lease { version: 1, pod: pod.to_owned(), host_ports: Vec::new() };
         self.write(address, &lease)?;
         self.next = n + 1;
@@ -163,7 +165,7 @@ impl Addresses {
         Ok(Some(address))
     }
 
-    /// Remembers a pod's host ports. `false` where it has no address.
+    /// Stores a pod's host ports. Returns `false` if the pod has no address.
     pub(crate) fn set_host_ports(&mut self, pod: &str, ports: Vec<HostPort>) -> io::Result<bool> {
         let Some(address) = self.of(pod) else { return Ok(false) };
         let lease = Lease { version: 1, pod: pod.to_owned(), host_ports: ports };
@@ -172,7 +174,7 @@ impl Addresses {
         Ok(true)
     }
 
-    /// Forgets a pod; its lease, where it had one.
+    /// Releases a pod's address and returns its lease, if it had one.
     pub(crate) fn release(&mut self, pod: &str) -> io::Result<Option<Lease>> {
         let Some(address) = self.of(pod) else { return Ok(None) };
         match fs::remove_file(self.directory.join(address.to_string())) {
@@ -196,9 +198,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_survive_and_come_back() {
+    fn addresses_survive_a_restart_and_are_reused() {
         let directory = tempfile::tempdir().unwrap();
-        let cidr: Cidr = "10.9.8.0/29".parse().unwrap();
+        let cidr: Ipv4Net = "10.9.8.0/29".parse().unwrap();
         let mut a = Addresses::load(directory.path(), cidr, &[]).unwrap();
         let first = a.take("ns/a").unwrap().unwrap();
         assert_eq!(first, Ipv4Addr::new(10, 9, 8, 2));
@@ -206,7 +208,7 @@ mod tests {
         let second = a.take("ns/b").unwrap().unwrap();
         a.release("ns/a").unwrap();
         a.release("ns/a").unwrap();
-        assert_ne!(a.take("ns/c").unwrap(), Some(first), "a released address rests");
+        assert_ne!(a.take("ns/c").unwrap(), Some(first), "a released address is not reused immediately");
         // Another process, after a crash in the middle of a write.
         fs::write(directory.path().join("10.9.8.6.new"), "{").unwrap();
         fs::write(directory.path().join("10.9.8.5"), "").unwrap();
@@ -226,19 +228,23 @@ mod tests {
         assert!(a.take("g").unwrap().is_some());
     }
     #[test]
-    fn pods_keep_their_addresses_when_the_network_moves() {
+    fn pods_keep_their_addresses_when_the_cidr_changes() {
         let directory = tempfile::tempdir().unwrap();
-        let (old, new): (Cidr, Cidr) = ("10.9.9.0/29".parse().unwrap(), "10.9.8.0/29".parse().unwrap());
+        let (old, new): (Ipv4Net, Ipv4Net) = ("10.9.9.0/29".parse().unwrap(), "10.9.8.0/29".parse().unwrap());
         let mut a = Addresses::load(directory.path(), old, &[]).unwrap();
         let first = a.take("a").unwrap().unwrap();
-        remembered::remember(directory.path(), old).unwrap();
+        checkpoint::save(directory.path(), old).unwrap();
         a.move_to(new);
         assert_eq!(a.take("a").unwrap(), Some(first));
-        assert_eq!(a.take("b").unwrap(), Some(new.pod(0)));
+        assert_eq!(a.take("b").unwrap(), Some(new.pod_address(0)));
         assert_eq!(a.moved().collect::<Vec<_>>(), [(first, "a")]);
         let a = Addresses::load(directory.path(), new, &[old]).unwrap();
-        assert_eq!((a.of("a"), a.of("b"), a.next), (Some(first), Some(new.pod(0)), 1));
-        assert_eq!(remembered::pod_cidr(directory.path()), Some(old), "which is no lease, and stays");
+        assert_eq!((a.of("a"), a.of("b"), a.next), (Some(first), Some(new.pod_address(0)), 1));
+        assert_eq!(
+            checkpoint::pod_cidr(directory.path()),
+            Some(old),
+            "the checkpoint is not a lease and is kept"
+        );
         let a = Addresses::load(directory.path(), new, &[]).unwrap();
         assert_eq!(a.of("a"), None);
     }
@@ -249,12 +255,12 @@ mod tests {
         let lease =
             r#"{"version":1,"pod":"a","hostPorts":[{"protocol":"TCP","hostPort":80,"containerPort":8080}]}"#;
         fs::write(directory.path().join("10.9.8.3"), lease).unwrap();
-        fs::write(directory.path().join(remembered::FILE), r#"{"version":1,"podCIDR":"10.9.8.0/29"}"#)
+        fs::write(directory.path().join(checkpoint::FILE), r#"{"version":1,"podCIDR":"10.9.8.0/29"}"#)
             .unwrap();
-        let cidr = remembered::pod_cidr(directory.path()).unwrap();
+        let cidr = checkpoint::pod_cidr(directory.path()).unwrap();
         let addresses = Addresses::load(directory.path(), cidr, &[]).unwrap();
         assert_eq!(addresses.lease("a").unwrap().host_ports[0].container_port, 8080);
-        fs::write(directory.path().join(remembered::FILE), "").unwrap();
-        assert_eq!(remembered::pod_cidr(directory.path()), None);
+        fs::write(directory.path().join(checkpoint::FILE), "").unwrap();
+        assert_eq!(checkpoint::pod_cidr(directory.path()), None);
     }
 }

@@ -1,7 +1,7 @@
-//! Addresses that one of several machines answers for, by ARP and NDP.
+//! Announces floating IP addresses with ARP and NDP, from exactly one of several hosts.
 //!
-//! The machines elect the holder on the link itself, see [`election`]: it works while no master does, and a machine that is
-//! cut off from the link loses its addresses to one that is not.
+//! The hosts elect the holder on the link itself; see [`election`]. This works without a control plane, and a host that
+//! is cut off from the link loses its addresses to one that is not.
 
 mod election;
 mod interface;
@@ -9,7 +9,7 @@ mod packet;
 
 use election::{Election, Step};
 use interface::Interface;
-use packet::Heard;
+use packet::Packet;
 use rtnetlink::packet_route::address::{AddressAttribute, CacheInfo};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -18,38 +18,39 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 const TICK: Duration = Duration::from_millis(50);
-/// How often interfaces are looked up again.
-const LOOK: Duration = Duration::from_secs(5);
-/// Seconds for which the kernel keeps an address that nobody renews.
+/// How often the interfaces are listed again.
+const INTERFACE_REFRESH: Duration = Duration::from_secs(5);
+/// The lifetime in seconds of an interface address that is not renewed.
 const LIFETIME: u32 = 2;
 
-/// Who takes the packets for an address.
+/// What handles the packets for an announced address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Receiver {
-    /// Rules that send them on. The host's own ports stay closed at that address.
+    /// Firewall rules forward them. The host's own ports are not reachable at the address.
     Rules,
-    /// Sockets of the host.
+    /// The host's sockets receive them.
     Host,
 }
 
-/// What users may want to know about an address.
+/// An event to report to users.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
-    /// This machine answers for it now.
+pub enum AddressEvent {
+    /// This host now announces the address.
     Held,
-    /// The machine with this hardware address answers for it, and is none of ours.
+    /// A host outside the cluster, with this MAC address, already uses the address.
     InUse(String),
 }
 
-/// Stands for election for the addresses of `wanted` until `cancel`: on the interface whose network has the address, else on
-/// that of `node`.
+/// Takes part in the election for each address in `wanted` until `cancel`. It uses the interface whose network contains
+/// the address, or else the interface of `node`.
 ///
-/// The election has a thread of its own from the first address on: a holder whose program is busy would pass for dead.
+/// Once there is an address, the election runs on a dedicated thread, because a holder whose runtime is busy would be
+/// considered dead.
 pub async fn run<T: Send + Sync + 'static>(
     node: IpAddr,
     receiver: Receiver,
     mut wanted: watch::Receiver<BTreeMap<IpAddr, T>>,
-    tell: impl Fn(IpAddr, &T, News) + Send + 'static,
+    report: impl Fn(IpAddr, &T, AddressEvent) + Send + 'static,
     cancel: CancellationToken,
 ) {
     let needed = cancel.run_until_cancelled(async { wanted.wait_for(|all| !all.is_empty()).await.is_ok() });
@@ -60,163 +61,170 @@ pub async fn run<T: Send + Sync + 'static>(
     let _end = cancel.clone().drop_guard();
     let ended = tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map(|runtime| runtime.block_on(stand(node, receiver, wanted, tell, cancel)))
+        runtime.map(|runtime| runtime.block_on(run_elections(node, receiver, wanted, report, cancel)))
     });
     if let Err(error) = ended.await.unwrap_or_else(|error| Err(error.into())) {
-        tracing::error!(%error, "this machine answers for no address");
+        tracing::error!(%error, "failed to start announcing addresses");
     }
 }
 
-async fn stand<T>(
+async fn run_elections<T>(
     node: IpAddr,
     receiver: Receiver,
     mut wanted: watch::Receiver<BTreeMap<IpAddr, T>>,
-    tell: impl Fn(IpAddr, &T, News),
+    report: impl Fn(IpAddr, &T, AddressEvent),
     cancel: CancellationToken,
 ) {
-    let mut state = State { receiver, links: Vec::new(), complaint: String::new() };
-    let (mut ticks, mut looks) = (tokio::time::interval(TICK), tokio::time::interval(LOOK));
+    let mut state = State { receiver, links: Vec::new(), warning: String::new() };
+    let (mut ticks, mut refreshes) = (tokio::time::interval(TICK), tokio::time::interval(INTERFACE_REFRESH));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    refreshes.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let is_idle = wanted.borrow().is_empty();
-        let news = tokio::select! {
+        let events = tokio::select! {
             () = cancel.cancelled() => break,
             changed = wanted.changed() => if changed.is_ok() { None } else { break },
-            _ = looks.tick(), if !is_idle => None,
+            _ = refreshes.tick(), if !is_idle => None,
             _ = ticks.tick(), if !is_idle => Some(state.tick().await),
-            (at, heard) = state.listen() => Some(state.hear(at, &heard).await),
+            (at, received) = state.listen() => Some(state.receive(at, &received).await),
         };
-        let Some(news) = news else {
+        let Some(events) = events else {
             let addresses = wanted.borrow().keys().copied().collect();
-            state.arrange(node, addresses).await;
+            state.reconcile(node, addresses).await;
             continue;
         };
-        for (address, news) in news {
-            wanted.borrow().get(&address).inspect(|owner| tell(address, owner, news));
+        for (address, event) in events {
+            wanted.borrow().get(&address).inspect(|owner| report(address, owner, event));
         }
     }
-    state.arrange(node, Vec::new()).await;
+    state.reconcile(node, Vec::new()).await;
 }
 
 struct State {
     receiver: Receiver,
     links: Vec<(Interface, BTreeMap<IpAddr, Election>)>,
-    /// What was last warned of.
-    complaint: String,
+    /// The last warning, so that it is not repeated.
+    warning: String,
 }
 
 impl State {
-    async fn arrange(&mut self, node: IpAddr, addresses: Vec<IpAddr>) {
-        let places = interface::places(node, &addresses);
+    async fn reconcile(&mut self, node: IpAddr, addresses: Vec<IpAddr>) {
+        let placements = interface::placements(node, &addresses);
         for (interface, elections) in &mut self.links {
             let gone: Vec<_> = elections
-                .extract_if(.., |address, _| places.get(address) != Some(&interface.place))
+                .extract_if(.., |address, _| placements.get(address) != Some(&interface.placement))
                 .collect();
             for (address, election) in gone {
                 interface.subscribe(address, false);
                 if election.holds() {
-                    act(self.receiver, interface, address, Step::Yield).await;
+                    perform(self.receiver, interface, address, Step::Release).await;
                     if address.is_ipv4() {
-                        interface.ask(address);
+                        interface.probe(address);
                     }
                 }
             }
         }
         self.links.retain(|(_, elections)| !elections.is_empty());
-        let mut complaint = if places.len() < addresses.len() {
-            format!("no Ethernet has their network or {node}")
+        let mut warning = if placements.len() < addresses.len() {
+            format!("no Ethernet interface is in their network or has the address {node}")
         } else {
             String::new()
         };
-        for (address, place) in places {
-            if !self.links.iter().any(|(interface, _)| interface.place == place) {
-                match Interface::open(place.clone()) {
+        for (address, placement) in placements {
+            if !self.links.iter().any(|(interface, _)| interface.placement == placement) {
+                match Interface::open(placement.clone()) {
                     Ok(interface) => self.links.push((interface, BTreeMap::new())),
-                    Err(error) => complaint = error.to_string(),
+                    Err(error) => warning = error.to_string(),
                 }
             }
             if let Some((interface, elections)) =
-                self.links.iter_mut().find(|(interface, _)| interface.place == place)
+                self.links.iter_mut().find(|(interface, _)| interface.placement == placement)
             {
                 elections.entry(address).or_insert_with(|| {
                     interface.subscribe(address, true);
-                    Election::new(address, place.hardware, Instant::now())
+                    Election::new(address, placement.mac, Instant::now())
                 });
             }
         }
-        if complaint != self.complaint && !complaint.is_empty() {
-            tracing::warn!(complaint, "this machine cannot answer for some addresses");
+        if warning != self.warning && !warning.is_empty() {
+            tracing::warn!(warning, "this host cannot announce some addresses");
         }
-        self.complaint = complaint;
+        self.warning = warning;
     }
 
     /// Cancel-safe.
-    async fn listen(&self) -> (usize, Heard) {
+    async fn listen(&self) -> (usize, Packet) {
         if self.links.is_empty() {
             return std::future::pending().await;
         }
-        let (heard, at, _) =
-            futures::future::select_all(self.links.iter().map(|(interface, _)| Box::pin(interface.hear())))
-                .await;
-        (at, heard)
+        let (received, at, _) = futures::future::select_all(
+            self.links.iter().map(|(interface, _)| Box::pin(interface.receive())),
+        )
+        .await;
+        (at, received)
     }
 
-    async fn tick(&mut self) -> Vec<(IpAddr, News)> {
-        let mut news = Vec::new();
-        // Silence is what has not come, and not what this machine has not read yet.
+    async fn tick(&mut self) -> Vec<(IpAddr, AddressEvent)> {
+        let mut events = Vec::new();
+        // Read pending packets first, so that a backlog is not mistaken for a silent holder.
         for at in 0..self.links.len() {
-            for heard in self.links.get(at).map(|(interface, _)| interface.unread()).unwrap_or_default() {
-                news.extend(self.hear(at, &heard).await);
+            for received in
+                self.links.get(at).map(|(interface, _)| interface.pending_packets()).unwrap_or_default()
+            {
+                events.extend(self.receive(at, &received).await);
             }
         }
         for (interface, elections) in &mut self.links {
             for (address, election) in elections {
                 if let Some(step) = election.tick(Instant::now()) {
-                    news.extend(act(self.receiver, interface, *address, step).await);
+                    events.extend(perform(self.receiver, interface, *address, step).await);
                 }
             }
         }
-        news
+        events
     }
 
-    async fn hear(&mut self, at: usize, heard: &Heard) -> Vec<(IpAddr, News)> {
+    async fn receive(&mut self, at: usize, received: &Packet) -> Vec<(IpAddr, AddressEvent)> {
         let Some((interface, elections)) = self.links.get_mut(at) else { return Vec::new() };
-        let Some(election) = elections.get_mut(&heard.address) else { return Vec::new() };
-        let Some(step) = election.hear(heard, Instant::now()) else { return Vec::new() };
-        Vec::from_iter(act(self.receiver, interface, heard.address, step).await)
+        let Some(election) = elections.get_mut(&received.address) else { return Vec::new() };
+        let Some(step) = election.receive(received, Instant::now()) else { return Vec::new() };
+        Vec::from_iter(perform(self.receiver, interface, received.address, step).await)
     }
 }
 
-async fn act(
+async fn perform(
     receiver: Receiver,
     interface: &Interface,
     address: IpAddr,
     step: Step,
-) -> Option<(IpAddr, News)> {
+) -> Option<(IpAddr, AddressEvent)> {
     if receiver == Receiver::Host
-        && matches!(step, Step::Take | Step::Beat | Step::Yield)
-        && let Err(error) = own(interface.place.index, address, step != Step::Yield).await
+        && matches!(step, Step::Claim | Step::Announce | Step::Release)
+        && let Err(error) = own(interface.placement.index, address, step != Step::Release).await
     {
-        tracing::warn!(%address, %error, "the addresses of an interface cannot be changed");
+        tracing::warn!(%address, %error, "failed to update the addresses of an interface");
         return None;
     }
     match step {
-        Step::Probe => interface.ask(address),
-        Step::Take | Step::Beat => interface.claim(address, None),
-        Step::Answer(asker) => interface.claim(address, Some(asker)),
-        Step::Yield => {}
-        Step::Complain(by) => {
-            return Some((address, News::InUse(by.map(|byte| format!("{byte:02x}")).join(":"))));
+        Step::Probe => interface.probe(address),
+        Step::Claim | Step::Announce => interface.claim(address, None),
+        Step::Reply(requester) => interface.claim(address, Some(requester)),
+        Step::Release => {}
+        Step::ReportConflict(sender_mac) => {
+            return Some((
+                address,
+                AddressEvent::InUse(sender_mac.map(|byte| format!("{byte:02x}")).join(":")),
+            ));
         }
     }
-    (step == Step::Take).then_some((address, News::Held))
+    (step == Step::Claim).then_some((address, AddressEvent::Held))
 }
 
-/// Gives an interface the address for a moment, so that it goes with this process; or takes it away.
+/// Adds the address to an interface or removes it. Its lifetime is short, so it disappears if this process dies.
 async fn own(index: u32, address: IpAddr, has: bool) -> std::io::Result<()> {
     let (connection, handle, _) = rtnetlink::new_connection()?;
-    // As the second address of its network it is never the source of a connection, which could not follow it elsewhere.
+    // As a secondary address of its network, it is never chosen as the source of a connection, which would break on
+    // failover.
     let prefix = interface::prefix(address).unwrap_or(if address.is_ipv4() { 32 } else { 128 });
     let mut request = handle.address().add(index, address, prefix).replace();
     let mut lifetime = CacheInfo::default();

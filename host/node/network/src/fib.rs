@@ -1,10 +1,10 @@
-//! Netlink: routes, neighbours and forwarding entries as [`Entry`]s.
+//! Reads and writes routes, neighbor entries and FDB entries as [`Entry`]s over netlink.
 //!
-//! Our routes carry a protocol number of their own. Those of others are never changed.
+//! Our routes have their own protocol number. Other routes are never changed.
 
 use crate::links::{EEXIST, ENODEV, ENOENT, LinkError, code, netlink};
 use crate::routing::Entry;
-use crate::{Cidr, Embedding};
+use crate::{Embedding, Ipv4Net};
 use futures::TryStreamExt;
 use rtnetlink::packet_core::{NetlinkMessage, NetlinkPayload};
 use rtnetlink::packet_route::neighbour::{
@@ -18,41 +18,41 @@ use rtnetlink::{Handle, RouteMessageBuilder};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Whose routes are ours: a number that nobody is known to use.
+/// The protocol number that identifies our routes. No other software is known to use it.
 const PROTOCOL: RouteProtocol = RouteProtocol::Other(79);
 
 const ESRCH: i32 = -3;
 
-/// What an entry holds that is not as we make them.
+/// The placeholder value of an entry that differs from the ones that we create.
 const FOREIGN: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
-/// The hardware address of a node's VXLAN device. It follows from the node's address, so that nobody
-/// has to publish it.
-pub(crate) fn hardware(node: Ipv4Addr) -> [u8; 6] {
+/// Returns the MAC address of a node's VXLAN device. It is derived from the node's IP address, so it need not be
+/// published.
+pub(crate) fn mac_address(node: Ipv4Addr) -> [u8; 6] {
     let [a, b, c, d] = node.octets();
     [0x0a, 0x6f, a, b, c, d]
 }
 
-fn node_of(hardware: &[u8]) -> Option<Ipv4Addr> {
-    match hardware {
+fn node_of(mac_address: &[u8]) -> Option<Ipv4Addr> {
+    match mac_address {
         [0x0a, 0x6f, a, b, c, d] => Some(Ipv4Addr::new(*a, *b, *c, *d)),
         _ => None,
     }
 }
 
-/// Something that happened in the kernel.
+/// A notification from the kernel.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Event {
-    /// An entry holds this now, or is gone.
+    /// An entry has this value now, or was deleted.
     Entry(Entry, Option<Ipv4Addr>),
-    /// An interface (named by its index) came up. Before, it took its routes along without a word.
+    /// The interface with this index came up. When it went down, its routes were deleted without notifications.
     Up(u32),
-    /// There was more than we could be told.
+    /// The socket buffer overflowed, so notifications were lost.
     Lost,
 }
 
-/// A route of the main table: its destination, next hop and interface; `None` for one to nowhere or
-/// everywhere.
+/// Returns the destination, next hop and interface of a route in the main table, or `None` if the destination cannot be
+/// a pod CIDR.
 fn route(message: &RouteMessage) -> Option<(Entry, Option<Ipv4Addr>, Option<u32>)> {
     if message.header.table != RouteHeader::RT_TABLE_MAIN {
         return None;
@@ -62,11 +62,12 @@ fn route(message: &RouteMessage) -> Option<(Entry, Option<Ipv4Addr>, Option<u32>
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Destination(RouteAddress::Inet(ip)) => {
-                destination = Cidr::of(*ip, bits).map(Entry::Route)
+                destination = crate::usable_cidr(*ip, bits).map(Entry::Route)
             }
             RouteAttribute::Destination(RouteAddress::Inet6(ip)) => {
                 let (prefix, ip) = Embedding::split(*ip);
-                destination = Cidr::of(ip, bits.checked_sub(96)?).map(|to| Entry::Route6(prefix, to));
+                destination =
+                    crate::usable_cidr(ip, bits.checked_sub(96)?).map(|to| Entry::Route6(prefix, to));
             }
             RouteAttribute::Gateway(RouteAddress::Inet6(ip)) => gateway = Some(Embedding::split(*ip).1),
             RouteAttribute::Gateway(RouteAddress::Inet(ip)) => gateway = Some(*ip),
@@ -77,7 +78,7 @@ fn route(message: &RouteMessage) -> Option<(Entry, Option<Ipv4Addr>, Option<u32>
     Some((destination?, gateway, interface))
 }
 
-/// A neighbour or forwarding entry of the VXLAN device, and what it holds.
+/// Parses a neighbor or FDB entry of the VXLAN device, and its value.
 fn neighbour(message: &NeighbourMessage, device: Option<u32>) -> Option<(Entry, Ipv4Addr)> {
     if Some(message.header.ifindex) != device {
         return None;
@@ -111,7 +112,7 @@ fn neighbour(message: &NeighbourMessage, device: Option<u32>) -> Option<(Entry, 
     }
 }
 
-/// Reads a notification; `None` where it is nobody's business. `device` is the VXLAN device.
+/// Parses a notification. Returns `None` if it is irrelevant. `device` is the VXLAN device.
 pub(crate) fn event(message: &NetlinkMessage<RouteNetlinkMessage>, device: Option<u32>) -> Option<Event> {
     let NetlinkPayload::InnerMessage(message) = &message.payload else {
         return matches!(message.payload, NetlinkPayload::Overrun(_)).then_some(Event::Lost);
@@ -142,8 +143,7 @@ pub(crate) fn event(message: &NetlinkMessage<RouteNetlinkMessage>, device: Optio
     }
 }
 
-/// All of our entries that are there, and what they hold. Routes must lead through `device`; without
-/// one, through no matter what.
+/// Lists our existing entries with their values. If `device` is set, routes must go through it.
 pub(crate) async fn read(
     handle: &Handle,
     device: Option<u32>,
@@ -162,14 +162,16 @@ pub(crate) async fn read(
     if let Some(index) = device {
         for family in [AddressFamily::Inet, AddressFamily::Inet6, AddressFamily::Bridge] {
             let mut request = handle.neighbours().get().set_address_family(family);
-            // The first is heard for forwarding entries, the second for neighbours.
+            // The kernel uses the first field for FDB entries and the second for neighbors.
             request.message_mut().header.ifindex = index;
             if family != AddressFamily::Bridge {
                 request.message_mut().attributes.push(NeighbourAttribute::IfIndex(index));
             }
             let mut entries = request.execute();
-            while let Some(message) = entries.try_next().await.map_err(netlink("read the neighbours"))? {
-                // Neighbours that the kernel looked for by itself and did not find.
+            while let Some(message) =
+                entries.try_next().await.map_err(netlink("read the neighbor entries"))?
+            {
+                // Skip neighbors that the kernel tried to resolve by itself without success.
                 found.extend(
                     neighbour(&message, device)
                         .filter(|(entry, holds)| matches!(entry, Entry::Forwarding(_)) || *holds != FOREIGN),
@@ -180,19 +182,19 @@ pub(crate) async fn read(
     Ok(found)
 }
 
-/// Whether what was found is as we make it.
+/// Returns whether an entry has the form that we create.
 pub(crate) fn is_ours(holds: Ipv4Addr) -> bool {
     holds != FOREIGN
 }
 
-/// What became of a request.
+/// The result of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The entry is as it should be.
+    /// The entry is in the desired state.
     Done,
-    /// Somebody else has a route to the same network.
+    /// Another tool has a route to the same network.
     Occupied,
-    /// No interface leads directly to the next hop.
+    /// The next hop is not directly reachable on any interface.
     NoLink,
     /// The VXLAN device is gone or down.
     NoDevice,
@@ -205,33 +207,35 @@ fn outcome(error: rtnetlink::Error, what: impl FnOnce() -> String) -> Result<Out
     const EINVAL: i32 = -22;
     match code(&error) {
         ENETUNREACH | EHOSTUNREACH => Ok(Outcome::NoLink),
-        // An index that no interface has is an invalid argument for some kernels.
+        // Some kernels return `EINVAL` for an unknown interface index.
         ENODEV | ENETDOWN | EINVAL => Ok(Outcome::NoDevice),
         _ => Err(netlink(what())(error)),
     }
 }
 
-fn route_to(to: Cidr) -> RouteMessageBuilder<Ipv4Addr> {
-    RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to.base(), to.prefix()).protocol(PROTOCOL)
-}
-
-fn route6_to(prefix: Embedding, to: Cidr) -> RouteMessageBuilder<Ipv6Addr> {
-    RouteMessageBuilder::<Ipv6Addr>::new()
-        .destination_prefix(prefix.of(to.base()), 96 + to.prefix())
+fn route_to(to: Ipv4Net) -> RouteMessageBuilder<Ipv4Addr> {
+    RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(to.network(), to.prefix_len())
         .protocol(PROTOCOL)
 }
 
-/// Whether the route to a network that is there is ours.
-async fn is_our_route(handle: &Handle, to: Cidr) -> Result<bool, LinkError> {
-    let mut question = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to.base(), 32).build();
-    question.header.flags = RouteFlags::FibMatch;
-    let mut answers = handle.route().get(question).execute();
+fn route6_to(prefix: Embedding, to: Ipv4Net) -> RouteMessageBuilder<Ipv6Addr> {
+    RouteMessageBuilder::<Ipv6Addr>::new()
+        .destination_prefix(prefix.of(to.network()), 96 + to.prefix_len())
+        .protocol(PROTOCOL)
+}
+
+/// Returns whether the existing route to a network is ours.
+async fn is_our_route(handle: &Handle, to: Ipv4Net) -> Result<bool, LinkError> {
+    let mut query = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(to.network(), 32).build();
+    query.header.flags = RouteFlags::FibMatch;
+    let mut answers = handle.route().get(query).execute();
     let answer = answers.try_next().await.map_err(netlink(format!("read the route to {to}")))?;
     Ok(answer.is_some_and(|route| route.header.protocol == PROTOCOL))
 }
 
-/// Makes an entry hold `target`, whatever it held. `device` is the VXLAN device, `None` for routes
-/// between nodes on one link.
+/// Creates or replaces an entry with the value `target`. `device` is the VXLAN device, or `None` for routes between
+/// nodes on one link.
 pub(crate) async fn set(
     handle: &Handle,
     device: Option<u32>,
@@ -256,17 +260,17 @@ pub(crate) async fn set(
         }
         (Entry::Neighbour(hop), Some(index)) => {
             let request =
-                handle.neighbours().add(index, IpAddr::V4(hop)).link_layer_address(&hardware(target));
+                handle.neighbours().add(index, IpAddr::V4(hop)).link_layer_address(&mac_address(target));
             request.replace().execute().await
         }
         (Entry::Forwarding(node), Some(index)) => {
             let request =
-                handle.neighbours().add_bridge(index, &hardware(node)).destination(IpAddr::V4(target));
+                handle.neighbours().add_bridge(index, &mac_address(node)).destination(IpAddr::V4(target));
             request.flags(NeighbourFlags::Own).replace().execute().await
         }
         (Entry::Neighbour6(hop), Some(index)) => {
             let request = handle.neighbours().add(index, Embedding::LINK_LOCAL.of(hop).into());
-            request.link_layer_address(&hardware(target)).replace().execute().await
+            request.link_layer_address(&mac_address(target)).replace().execute().await
         }
         (Entry::Route6(prefix, to), Some(index)) => {
             let route =
@@ -281,7 +285,7 @@ pub(crate) async fn set(
     }
 }
 
-/// Removes an entry of ours; it may be gone already.
+/// Removes one of our entries, if it still exists.
 pub(crate) async fn remove(handle: &Handle, device: Option<u32>, entry: Entry) -> Result<Outcome, LinkError> {
     let done = match (entry, device) {
         (Entry::Route(to), _) => handle.route().del(route_to(to).build()).execute().await,
@@ -297,7 +301,7 @@ pub(crate) async fn remove(handle: &Handle, device: Option<u32>, entry: Entry) -
             message.header.family = AddressFamily::Bridge;
             message.header.ifindex = index;
             message.header.flags = NeighbourFlags::Own;
-            message.attributes.push(NeighbourAttribute::LinkLayerAddress(hardware(node).to_vec()));
+            message.attributes.push(NeighbourAttribute::LinkLayerAddress(mac_address(node).to_vec()));
             handle.neighbours().del(message).execute().await
         }
         (Entry::Route6(prefix, to), _) => handle.route().del(route6_to(prefix, to).build()).execute().await,
@@ -327,10 +331,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hardware_addresses_name_their_node() {
+    fn mac_addresses_encode_the_node_address() {
         let node = Ipv4Addr::new(192, 0, 2, 200);
-        assert_eq!(hardware(node)[0] & 3, 2, "one address, given by the administrator");
-        assert_eq!(node_of(&hardware(node)), Some(node));
+        assert_eq!(mac_address(node)[0] & 3, 2, "one address, given by the administrator");
+        assert_eq!(node_of(&mac_address(node)), Some(node));
         assert_eq!(node_of(&[0x0a, 0x58, 192, 0, 2, 200]), None);
         assert_eq!(node_of(&[]), None);
     }

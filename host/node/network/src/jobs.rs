@@ -1,9 +1,9 @@
-//! The thread of a network: takes one job after the other, and looks after what there is in between.
+//! The network thread, which handles one job at a time and repairs the network between jobs.
 
 use crate::peer::Peer;
 use crate::routing::Mode;
 use crate::worker::Worker;
-use crate::{Attachment, Cidr, Config, HostPort, NetworkError, fib, io, links, remembered, rules, vxlan};
+use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, fib, io, links, rules, vxlan};
 use futures::StreamExt;
 use futures::channel::mpsc::UnboundedReceiver;
 use orlop_apimachinery::ErrorChain;
@@ -27,7 +27,7 @@ pub(crate) enum Job {
     HostPorts { pod: String, ports: Vec<HostPort>, reply: Reply<()> },
     Retain { pods: HashSet<String>, reply: Reply<Vec<String>> },
     Attached { reply: Reply<Vec<(String, IpAddr)>> },
-    PodCidr { cidr: Cidr, reply: Reply<()> },
+    PodCidr { cidr: Ipv4Net, reply: Reply<()> },
     Peers { changes: Vec<(String, Option<Peer>)>, complete: bool, reply: Reply<()> },
 }
 
@@ -44,17 +44,17 @@ fn connect() -> Result<(impl Future<Output = ()>, Handle), NetworkError> {
     Ok((connection, handle))
 }
 
-/// Messages of the kernel, and who sent them.
+/// Netlink messages with their senders.
 type Messages = UnboundedReceiver<(NetlinkMessage<RouteNetlinkMessage>, SocketAddr)>;
 
-/// What the kernel tells of its routes and neighbours.
+/// The kernel's notifications about routes and neighbors.
 struct Notifications {
     connection: Pin<Box<dyn Future<Output = ()>>>,
     messages: Option<Messages>,
 }
 
 impl Notifications {
-    /// Nobody listens where there are no ways to other nodes.
+    /// Subscribes to notifications, unless the mode has no routes to other nodes.
     fn listen(mode: Mode) -> Result<Self, NetworkError> {
         if mode == Mode::None {
             return Ok(Self { connection: Box::pin(std::future::pending()), messages: None });
@@ -66,7 +66,7 @@ impl Notifications {
     }
 }
 
-/// Removes everything that a network with this configuration made.
+/// Removes everything that a network with this configuration created.
 pub(crate) fn clean_up(config: &Config) -> Result<(), NetworkError> {
     in_runtime(&config.state, async {
         let (connection, handle) = connect()?;
@@ -80,7 +80,7 @@ pub(crate) fn clean_up(config: &Config) -> Result<(), NetworkError> {
                 _ => {}
             }
             match rules {
-                // Without the program there are no rules that it could have made.
+                // Without iptables, no rules can have been created.
                 Err(NetfilterError::Missing { .. }) => Ok(()),
                 other => Ok(other?),
             }
@@ -92,11 +92,11 @@ pub(crate) fn clean_up(config: &Config) -> Result<(), NetworkError> {
     })
 }
 
-/// The thread.
+/// The main loop of the thread.
 pub(crate) fn serve(
     config: &Config,
     work: mpsc::Receiver<Job>,
-    known: &watch::Sender<Option<Cidr>>,
+    known: &watch::Sender<Option<Ipv4Net>>,
     ready: oneshot::Sender<Result<(), NetworkError>>,
 ) {
     let served = in_runtime(&config.state, async {
@@ -109,20 +109,24 @@ pub(crate) fn serve(
         }
     });
     if let Err(error) = served {
-        tracing::error!(error = %ErrorChain(&error), "the pod network has ended");
+        tracing::error!(error = %ErrorChain(&error), "the pod network thread has stopped");
     }
 }
 
-/// The worker, once the node has a podCIDR.
-async fn open(config: &Config, handle: &Handle, cidr: Option<Cidr>) -> Result<Option<Worker>, NetworkError> {
+/// Creates the worker, if the node has a podCIDR.
+async fn open(
+    config: &Config,
+    handle: &Handle,
+    cidr: Option<Ipv4Net>,
+) -> Result<Option<Worker>, NetworkError> {
     match cidr {
         Some(cidr) => Ok(Some(Worker::open(config.clone(), cidr, handle.clone()).await?)),
         None => Ok(None),
     }
 }
 
-/// Answers a job while there is no podCIDR, and so no pod.
-fn put_off(job: Job) {
+/// Responds to a job while there is no podCIDR, and therefore no pod.
+fn reject_without_cidr(job: Job) {
     match job {
         Job::Attach { reply, .. } => drop(reply.send(Err(NetworkError::NoPodCidr))),
         Job::HostPorts { pod, reply, .. } => drop(reply.send(Err(NetworkError::NotAttached { pod }))),
@@ -140,11 +144,11 @@ async fn run(
     handle: &Handle,
     mut work: mpsc::Receiver<Job>,
     mut messages: Option<Messages>,
-    known: &watch::Sender<Option<Cidr>>,
+    known: &watch::Sender<Option<Ipv4Net>>,
     ready: oneshot::Sender<Result<(), NetworkError>>,
 ) {
-    let remembered = || remembered::pod_cidr(&config.state);
-    let mut worker = match open(config, handle, config.pod_cidr.or_else(remembered)).await {
+    let checkpoint = || checkpoint::pod_cidr(&config.state);
+    let mut worker = match open(config, handle, config.pod_cidr.or_else(checkpoint)).await {
         Ok(worker) => worker,
         Err(error) => return drop(ready.send(Err(error))),
     };
@@ -152,7 +156,7 @@ async fn run(
     let _ = ready.send(Ok(()));
     loop {
         let busy = worker.as_ref().is_some_and(Worker::has_work);
-        let look_at = worker.as_ref().map(Worker::look_at);
+        let next_check = worker.as_ref().map(Worker::next_check);
         let told = async {
             match &mut messages {
                 Some(messages) => messages.next().await,
@@ -160,13 +164,13 @@ async fn run(
             }
         };
         let rest = async {
-            match look_at {
+            match next_check {
                 Some(at) => tokio::time::sleep_until(at).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            // Pods that wait for their network come first, ways to other nodes last.
+            // Pods that wait for their network have the highest priority, and routes to other nodes the lowest.
             biased;
             job = work.recv() => match (job, &mut worker) {
                 (None, _) => return,
@@ -179,7 +183,7 @@ async fn run(
                     let _ = reply.send(done);
                 }
                 (Some(job), Some(worker)) => worker.run(job).await,
-                (Some(job), None) => put_off(job),
+                (Some(job), None) => reject_without_cidr(job),
             },
             Some((message, _)) = told => {
                 if let Some(worker) = &mut worker {
@@ -188,7 +192,7 @@ async fn run(
             }
             () = rest => {
                 if let Some(worker) = &mut worker {
-                    worker.look_after().await;
+                    worker.repair().await;
                 }
             }
             () = std::future::ready(()), if busy => {

@@ -1,26 +1,26 @@
-//! The built-in pod network: a bridge, a veth pair per pod, addresses from the node's podCIDR,
-//! masquerade for what leaves the cluster, host ports, and ways to the pods of other nodes.
+//! The built-in pod network: a bridge, a veth pair per pod, addresses from the node's podCIDR, masquerading for traffic
+//! that leaves the cluster, host ports, and routes to the pods of other nodes.
 //!
-//! Attaching a pod costs a few netlink requests and no child process. All of it happens on one
-//! thread of its own, because entering a pod's network namespace changes the thread.
+//! Attaching a pod takes a few netlink requests and no child process. All work runs on a dedicated thread, because
+//! entering a pod's network namespace affects the whole thread.
 //!
-//! [`Network`] acts on one node. [`RouteController`] tells it of the others, as the Node objects have
-//! them: each pod reaches each pod under its own address, by VXLAN or by plain routes ([`Mode`]).
+//! [`Network`] manages one node. [`RouteController`] informs it about the other Nodes. Pods reach each other without
+//! NAT, through VXLAN or direct routes ([`Mode`]).
 //!
-//! The thread also looks after all that it made: where somebody else has removed rules, routes or
-//! devices they are back within seconds, and a write that failed is tried again with a pause.
+//! The thread also repairs what it created. Rules, routes and devices that another tool removes are restored within
+//! seconds, and failed writes are retried with backoff.
 //!
-//! With [`Config::ipv6`] pods have addresses of both families. Network policies are enforced by a crate of their own, `orlop-network-policy`.
+//! With [`Config::ipv6`], pods are dual-stack. NetworkPolicies are enforced by `orlop-network-policy`.
 #![forbid(unsafe_code)]
 
 mod addresses;
 pub mod announce;
+mod checkpoint;
 mod cidr;
 mod fib;
 mod jobs;
 mod links;
 mod peer;
-mod remembered;
 mod route_controller;
 mod router;
 mod routing;
@@ -30,12 +30,13 @@ mod vxlan;
 mod worker;
 
 pub use addresses::{HostPort, Protocol};
-pub use cidr::{Cidr, CidrError};
+pub use cidr::{CidrError, PodAddresses, parse_cidr, usable_cidr};
+pub use ipnet::Ipv4Net;
 pub use links::LinkError;
-pub use orlop_netfilter::{Embedding, NetfilterError, Spelling};
+pub use orlop_netfilter::{AddressMapping, Embedding, NetfilterError};
 pub use peer::{Peer, PeerError};
 pub use route_controller::RouteController;
-pub use routing::Mode;
+pub use routing::{Mode, UnknownMode};
 pub use vxlan::Vxlan;
 
 use jobs::Job;
@@ -45,53 +46,52 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// How long a pod of a node that has just joined waits for the node's podCIDR, before it is told that
-/// there is none: whoever tries again does so with pauses.
-const JOINING: Duration = Duration::from_secs(2);
+/// How long a pod on a newly joined node waits for the node's podCIDR before it gets an error. The caller's retries
+/// have a backoff, so a short wait here starts the pod sooner.
+const POD_CIDR_WAIT: Duration = Duration::from_secs(2);
 
-/// What the network is made of.
+/// The configuration of the pod network.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name of the bridge; at most 15 characters.
     pub bridge: String,
-    /// This node's podCIDR. `None` takes the one that the node had last. Where it never had one, pods
-    /// wait until [`RouteController`] finds it in the Node object.
-    pub pod_cidr: Option<Cidr>,
-    /// Networks that pods reach without masquerade: the cluster CIDR. Other nodes are reached only
-    /// where their podCIDRs are in it.
-    pub direct: Vec<Cidr>,
-    /// Where pods have IPv6 addresses, too: their prefix. [`Mode::HostGw`] does not route them.
+    /// This node's podCIDR. `None` uses the previous one. If the node never had one, pods wait until
+    /// [`RouteController`] finds it in the Node object.
+    pub pod_cidr: Option<Ipv4Net>,
+    /// The networks that pods reach without masquerading: the cluster CIDR. Other nodes are reachable only if their
+    /// podCIDRs are inside it.
+    pub direct: Vec<Ipv4Net>,
+    /// The IPv6 prefix of pods in a dual-stack cluster. [`Mode::HostGw`] does not route IPv6.
     pub ipv6: Option<Embedding>,
-    /// As `service_cidr`, of IPv6.
+    /// The IPv6 counterpart of `service_cidr`.
     pub service_cidr_ipv6: Option<ipnet::Ipv6Net>,
-    /// Where Services have their cluster IPs. A host without a default route gets a route there, so
-    /// that packets for a Service come as far as its rules.
-    pub service_cidr: Option<Cidr>,
-    /// Where this node answers its pods' DNS questions: an address of Services that the network gives to the bridge, and the
-    /// port to which its port 53 leads where no rule of Services says otherwise. Only this host and its pods reach it.
+    /// The Service CIDR. A host without a default route gets a route to it, so that packets for a Service reach the
+    /// proxy's rules.
+    pub service_cidr: Option<Ipv4Net>,
+    /// The address of this node's DNS server: a cluster IP that is added to the bridge, and the port to which port 53
+    /// is redirected unless a Service rule matches first. Only this host and its pods can reach it.
     pub dns: Option<SocketAddrV4>,
-    /// Pods are connected by somebody else, and ask the DNS through interfaces that are not known here.
+    /// Another network plugin connects the pods, so DNS queries arrive on interfaces that are unknown here.
     pub foreign_pods: bool,
-    /// How packets get to pods of other nodes. The same on all nodes.
+    /// How packets reach the pods of other nodes. It must be the same on all nodes.
     pub mode: Mode,
-    /// The address by which other nodes know this one. Any mode but [`Mode::None`] needs it, and it
-    /// must be of IPv4.
+    /// The address at which other nodes reach this one. Every mode except [`Mode::None`] requires an IPv4 address.
     pub node_address: Option<IpAddr>,
-    /// The VXLAN of [`Mode::Vxlan`].
+    /// The settings of [`Mode::Vxlan`].
     pub vxlan: Vxlan,
-    /// MTU of the pods' interfaces, in bytes; 0 takes what the interface with the node's address (or
-    /// of the default route) carries, less what VXLAN adds. Pods that run keep theirs.
+    /// The MTU of pod interfaces in bytes. 0 uses the MTU of the interface with the node's address (or of the default
+    /// route), minus the VXLAN overhead. Running pods keep their MTU.
     pub mtu: u32,
-    /// Folder of the address leases. Nothing else may be in it.
+    /// The directory of the address leases. It must not contain other files.
     pub state: PathBuf,
-    /// How often to look whether devices and iptables rules are still there.
+    /// How often to check that the devices and iptables rules still exist.
     pub check: Duration,
 }
 
 impl Config {
-    /// A network of one node: the bridge `orlop0`, looked after every five seconds.
+    /// Returns the configuration of a single node: the bridge `orlop0`, checked every five seconds.
     #[must_use]
-    pub fn new(pod_cidr: impl Into<Option<Cidr>>, state: impl Into<PathBuf>) -> Self {
+    pub fn new(pod_cidr: impl Into<Option<Ipv4Net>>, state: impl Into<PathBuf>) -> Self {
         Self {
             bridge: "orlop0".to_owned(),
             pod_cidr: pod_cidr.into(),
@@ -111,17 +111,17 @@ impl Config {
     }
 }
 
-/// Why the network refused.
+/// Why a network operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    /// The node has no podCIDR yet. Retryable: the controller node-ipam gives it one.
-    #[error("the node has no podCIDR yet; the cluster's masters give it one")]
+    /// The node has no podCIDR yet. Retryable, because the node-ipam controller assigns one.
+    #[error("the node has no podCIDR yet; waiting for the control plane to assign one")]
     NoPodCidr,
-    /// Every address of the podCIDR is in use. Retryable when a pod has gone.
+    /// Every address of the podCIDR is in use. Retryable once a pod is deleted.
     #[error("no IP addresses available in the pod network {cidr}")]
     Exhausted {
         /// The podCIDR.
-        cidr: Cidr,
+        cidr: Ipv4Net,
     },
     /// The pod has no address.
     #[error("the pod {pod} is not attached to the network")]
@@ -129,39 +129,39 @@ pub enum NetworkError {
         /// The pod.
         pod: String,
     },
-    /// Other nodes cannot send to this one. The operator must choose.
+    /// The node has no IPv4 address for other nodes to reach. The operator must set one or change the mode.
     #[error(
-        "the network between nodes ({mode}) needs an IPv4 address of this node, and {} is none; \
-         give one by --node-ip, or choose --network none",
-        address.map_or_else(|| "nothing".to_owned(), |a| a.to_string())
+        "network mode {mode} requires an IPv4 node address, but the node's address is {}; set one with \
+         --node-ip, or use --network none",
+        address.map_or_else(|| "not set".to_owned(), |a| a.to_string())
     )]
     NodeAddress {
         /// The mode that needs it.
         mode: Mode,
-        /// What there is.
+        /// The node's address, if it has one.
         address: Option<IpAddr>,
     },
-    /// The kernel.
+    /// A netlink request or system call failed.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// iptables.
+    /// An iptables command failed.
     #[error(transparent)]
     Rules(#[from] NetfilterError),
-    /// A file.
+    /// A file operation failed.
     #[error("{}", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// The network's thread has ended.
+    /// The network thread has stopped.
     #[error("the pod network has been closed")]
     Closed,
 }
 
-/// What a pod got.
+/// The network configuration that a pod received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attachment {
     /// The pod's addresses; the first is its `podIP`.
@@ -172,12 +172,12 @@ pub struct Attachment {
     pub interface: &'static str,
 }
 
-/// The pod network; a handle to its thread, cheap to clone. The thread ends with the last handle;
-/// the network stays.
+/// A handle to the pod network's thread. Cheap to clone. The thread stops when the last handle is dropped, but the
+/// network stays in place.
 #[derive(Clone, Debug)]
 pub struct Network {
     jobs: mpsc::Sender<Job>,
-    pod_cidr: watch::Receiver<Option<Cidr>>,
+    pod_cidr: watch::Receiver<Option<Ipv4Net>>,
     mode: Mode,
 }
 
@@ -186,12 +186,12 @@ fn io(path: &Path) -> impl FnOnce(std::io::Error) -> NetworkError {
 }
 
 impl Network {
-    /// Sets up the network in the calling thread's network namespace, or takes over the one that
-    /// is there: attached pods keep their addresses, addresses without an interface are free again,
-    /// and ways to other nodes stay until all nodes are known.
+    /// Sets up the network in the calling thread's network namespace, or adopts the existing one. Attached pods keep
+    /// their addresses, addresses without an interface are released, and routes to other nodes stay until all nodes are
+    /// known.
     ///
     /// # Errors
-    /// [`NetworkError`]; kernel settings that are refused only warn, as does a kernel without VXLAN.
+    /// [`NetworkError`]. A rejected sysctl or a kernel without VXLAN only causes a warning.
     pub async fn open(config: Config) -> Result<Self, NetworkError> {
         let (jobs, work) = mpsc::channel(256);
         let (known, pod_cidr) = watch::channel(None);
@@ -205,30 +205,30 @@ impl Network {
         Ok(Self { jobs, pod_cidr, mode })
     }
 
-    /// Gives the pod an interface and an address in the network namespace at `netns`. A pod that is
-    /// attached keeps what it has; one whose sandbox was made anew keeps its address. Not
-    /// cancel-safe: a cancelled one may have happened; `detach` undoes it.
+    /// Gives the pod an interface and an address in the network namespace at `netns`. An attached pod is unchanged, and
+    /// a pod whose sandbox was recreated keeps its address. Not cancel-safe: a cancelled call may have taken effect,
+    /// which `detach` undoes.
     ///
     /// # Errors
-    /// [`NetworkError`]; nothing is left behind but the pod's claim to its address.
+    /// [`NetworkError`]. Only the pod's address lease remains.
     pub async fn attach(&self, pod: &str, netns: &Path) -> Result<Attachment, NetworkError> {
         let mut known = self.pod_cidr.clone();
-        // Where it does not come, the thread says so.
-        let _ = tokio::time::timeout(JOINING, known.wait_for(Option::is_some)).await;
+        // After a timeout, the thread returns the error.
+        let _ = tokio::time::timeout(POD_CIDR_WAIT, known.wait_for(Option::is_some)).await;
         let (pod, netns) = (pod.to_owned(), netns.to_owned());
         self.ask(|reply| Job::Attach { pod, netns, reply }).await
     }
 
-    /// Takes everything from the pod. Of a pod that is not attached: nothing.
+    /// Removes the pod's interface, address and host ports. Does nothing if the pod is not attached.
     ///
     /// # Errors
-    /// [`NetworkError`]; retryable.
+    /// [`NetworkError`], which is retryable.
     pub async fn detach(&self, pod: &str) -> Result<(), NetworkError> {
         let pod = pod.to_owned();
         self.ask(|reply| Job::Detach { pod, reply }).await
     }
 
-    /// Lets ports of the host lead to an attached pod; replaces those that it had.
+    /// Replaces the host ports that are forwarded to an attached pod.
     ///
     /// # Errors
     /// [`NetworkError`]
@@ -237,15 +237,15 @@ impl Network {
         self.ask(|reply| Job::HostPorts { pod, ports, reply }).await
     }
 
-    /// Detaches all pods but those that `pods` names, as after a restart; returns which.
+    /// Detaches all pods that are not in `pods`, for example after a restart, and returns them.
     ///
     /// # Errors
-    /// [`NetworkError`]; retryable.
+    /// [`NetworkError`], which is retryable.
     pub async fn retain(&self, pods: HashSet<String>) -> Result<Vec<String>, NetworkError> {
         self.ask(|reply| Job::Retain { pods, reply }).await
     }
 
-    /// The attached pods and their addresses.
+    /// Returns the attached pods and their addresses.
     ///
     /// # Errors
     /// [`NetworkError::Closed`]
@@ -253,36 +253,35 @@ impl Network {
         self.ask(|reply| Job::Attached { reply }).await
     }
 
-    /// How packets get to pods of other nodes.
+    /// Returns how packets reach the pods of other nodes.
     #[must_use]
     pub const fn mode(&self) -> Mode {
         self.mode
     }
 
-    /// This node's podCIDR; `None` for as long as it has none, when no pod can be attached.
+    /// Returns this node's podCIDR. While it is `None`, no pod can be attached.
     #[must_use]
-    pub fn pod_cidr(&self) -> Option<Cidr> {
+    pub fn pod_cidr(&self) -> Option<Ipv4Net> {
         *self.pod_cidr.borrow()
     }
 
-    /// The bridge's address, which the host has in the pod network.
+    /// Returns the bridge's address, which is the host's address in the pod network.
     #[must_use]
     pub fn gateway(&self) -> Option<IpAddr> {
         self.pod_cidr().map(|cidr| IpAddr::V4(cidr.gateway()))
     }
 
-    /// Gives new pods addresses of another podCIDR from now on. Pods that run keep theirs until they
-    /// end, but other nodes send to where the Node objects say. With the same one nothing happens.
+    /// Switches new pods to another podCIDR. Running pods keep their addresses, but other nodes route only according to
+    /// the Node objects. Setting the same CIDR does nothing.
     ///
     /// # Errors
-    /// [`NetworkError`]; retryable.
-    pub async fn set_pod_cidr(&self, cidr: Cidr) -> Result<(), NetworkError> {
+    /// [`NetworkError`], which is retryable.
+    pub async fn set_pod_cidr(&self, cidr: Ipv4Net) -> Result<(), NetworkError> {
         self.ask(|reply| Job::PodCidr { cidr, reply }).await
     }
 
-    /// Takes in nodes that are new or changed, and by `None` those that have gone. With `complete`
-    /// the cluster has no others; before that, no way to any node is removed. Written soon, not at
-    /// once: what cannot be written is told in the log and tried again.
+    /// Reports new or changed nodes, and deleted nodes as `None`. `complete` means that all nodes have been reported;
+    /// until then, no route is removed. Routes are written asynchronously, and failures are logged and retried.
     ///
     /// # Errors
     /// [`NetworkError::NoPodCidr`], [`NetworkError::Closed`]
@@ -294,11 +293,11 @@ impl Network {
         self.ask(|reply| Job::Peers { changes, complete, reply }).await
     }
 
-    /// Removes all that a network with this `config` made: interfaces, routes, rules, leases. Kernel
-    /// settings stay, since others may rely on them. Twice changes nothing.
+    /// Removes all interfaces, routes, rules and leases that a network with this `config` created. Sysctls stay,
+    /// because other software may rely on them. Idempotent.
     ///
     /// # Errors
-    /// [`NetworkError`]; retryable.
+    /// [`NetworkError`], which is retryable.
     pub async fn cleanup_all(config: Config) -> Result<(), NetworkError> {
         let (done, answer) = oneshot::channel();
         let state = config.state.clone();

@@ -1,10 +1,11 @@
-//! Netlink: the bridge, a veth pair per pod, addresses and routes.
+//! Manages the bridge, its ports, addresses and routes over netlink.
 
 pub(crate) mod ipv6;
 pub(crate) mod pod;
 
-use crate::cidr::Cidr;
+use crate::cidr::PodAddresses;
 use futures::TryStreamExt;
+use ipnet::Ipv4Net;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressScope};
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use rtnetlink::packet_route::route::RouteAttribute;
@@ -17,43 +18,43 @@ pub(crate) const EEXIST: i32 = -17;
 pub(crate) const ENODEV: i32 = -19;
 pub(crate) const ENOENT: i32 = -2;
 
-/// Why the kernel refused.
+/// Why a change to an interface failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
     /// A netlink request failed.
     #[error("cannot {what}")]
     Netlink {
-        /// What was tried.
+        /// The attempted operation.
         what: String,
-        /// What the kernel said.
+        /// The cause.
         #[source]
         source: rtnetlink::Error,
     },
     /// A system call failed.
     #[error("cannot {what}")]
     System {
-        /// What was tried.
+        /// The attempted operation.
         what: String,
-        /// What the kernel said.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// An interface that was there a moment ago, or should be.
+    /// An expected interface is missing.
     #[error("the interface {name} does not exist")]
     Missing {
-        /// Its name.
+        /// The interface's name.
         name: String,
     },
-    /// An interface with the bridge's name is something else.
+    /// Another kind of interface has the bridge's name.
     #[error("{name} exists and is not a bridge; give the pod network another bridge name")]
     NotABridge {
-        /// Its name.
+        /// The interface's name.
         name: String,
     },
-    /// An interface with the name of the VXLAN device is something else.
+    /// Another kind of interface has the VXLAN device's name.
     #[error("{name} exists and is not a VXLAN device; remove or rename it")]
     NotVxlan {
-        /// Its name.
+        /// The interface's name.
         name: String,
     },
 }
@@ -66,7 +67,7 @@ fn system(what: impl Into<String>) -> impl FnOnce(io::Error) -> LinkError {
     move |source| LinkError::System { what: what.into(), source }
 }
 
-/// What the kernel answered: 0 or the negative number of an error.
+/// Returns the kernel's negative errno, or 0 for other errors.
 pub(crate) fn code(error: &rtnetlink::Error) -> i32 {
     match error {
         rtnetlink::Error::NetlinkError(message) => message.raw_code(),
@@ -74,15 +75,14 @@ pub(crate) fn code(error: &rtnetlink::Error) -> i32 {
     }
 }
 
-/// Name of the host's end of a pod's pair: the same for the same pod, always.
+/// Returns the name of the host end of a pod's veth pair. It is always the same for the same pod.
 pub(crate) fn host_interface(pod: &str) -> String {
     let hash = hex::encode(Sha256::digest(pod.as_bytes()));
     format!("veth{}", hash.get(..11).unwrap_or(&hash))
 }
 
-/// A hardware address that follows from the IP address, so that neighbours' tables stay right when
-/// an address is used again.
-fn hardware(address: Ipv4Addr) -> Vec<u8> {
+/// Derives a MAC address from an IP address, so that ARP caches stay valid when an address is reused.
+fn mac_address(address: Ipv4Addr) -> Vec<u8> {
     let [a, b, c, d] = address.octets();
     vec![0x0a, 0x58, a, b, c, d]
 }
@@ -92,7 +92,7 @@ pub(crate) async fn find(handle: &Handle, name: &str) -> Result<Option<LinkMessa
     match links.try_next().await {
         Ok(link) => Ok(link),
         Err(e) if matches!(code(&e), ENODEV | ENOENT) => Ok(None),
-        Err(source) => Err(netlink(format!("look for the interface {name}"))(source)),
+        Err(source) => Err(netlink(format!("look up the interface {name}"))(source)),
     }
 }
 
@@ -101,7 +101,7 @@ async fn index_of(handle: &Handle, name: &str) -> Result<u32, LinkError> {
     Ok(link.header.index)
 }
 
-/// Whether an interface is of a kind.
+/// Returns whether an interface is of this kind.
 pub(crate) fn is_kind(link: &LinkMessage, kind: &InfoKind) -> bool {
     let has = |infos: &[LinkInfo]| infos.iter().any(|i| matches!(i, LinkInfo::Kind(k) if k == kind));
     link.attributes.iter().any(|a| matches!(a, LinkAttribute::LinkInfo(infos) if has(infos)))
@@ -115,7 +115,7 @@ pub(crate) fn mtu_of(link: &LinkMessage) -> Option<u32> {
     link.attributes.iter().find_map(|a| if let LinkAttribute::Mtu(mtu) = a { Some(*mtu) } else { None })
 }
 
-/// The IPv4 addresses of an interface with their prefixes.
+/// Returns the IPv4 addresses of an interface with their prefix lengths.
 pub(crate) async fn addresses(handle: &Handle, index: u32) -> Result<Vec<(Ipv4Addr, u8)>, LinkError> {
     let mut found = Vec::new();
     let mut all = handle.address().get().set_link_index_filter(index).execute();
@@ -128,20 +128,19 @@ pub(crate) async fn addresses(handle: &Handle, index: u32) -> Result<Vec<(Ipv4Ad
     Ok(found)
 }
 
-/// Gives an interface an address; it may have it already.
+/// Adds an address to an interface, unless it is already there.
 pub(crate) async fn add_address(
     handle: &Handle,
     index: u32,
     (address, prefix): (Ipv4Addr, u8),
 ) -> Result<(), LinkError> {
     match handle.address().add(index, IpAddr::V4(address), prefix).execute().await {
-        Err(e) if code(&e) != EEXIST => Err(netlink(format!("give an interface the address {address}"))(e)),
+        Err(e) if code(&e) != EEXIST => Err(netlink(format!("add the address {address} to an interface"))(e)),
         _ => Ok(()),
     }
 }
 
-/// Gives the bridge an address that other nodes have, too. It is for packets that come to it: the host sends none from
-/// there of its own accord.
+/// Adds an address that other nodes have too. It only receives packets: the host never selects it as a source address.
 pub(crate) async fn add_own_address(
     handle: &Handle,
     bridge: &Bridge,
@@ -150,12 +149,12 @@ pub(crate) async fn add_own_address(
     let mut request = handle.address().add(bridge.index, IpAddr::V4(address), 32);
     request.message_mut().header.scope = AddressScope::Host;
     match request.execute().await {
-        Err(e) if code(&e) != EEXIST => Err(netlink(format!("give the bridge the address {address}"))(e)),
+        Err(e) if code(&e) != EEXIST => Err(netlink(format!("add the address {address} to the bridge"))(e)),
         _ => Ok(()),
     }
 }
 
-/// Takes an address from an interface; it may be gone already.
+/// Removes an address from an interface, if it is there.
 pub(crate) async fn remove_address(
     handle: &Handle,
     index: u32,
@@ -172,25 +171,25 @@ pub(crate) async fn remove_address(
     match found {
         Some(message) => {
             let removed = handle.address().del(message).execute().await;
-            removed.map_err(netlink(format!("take the address {address} from an interface")))
+            removed.map_err(netlink(format!("remove the address {address} from an interface")))
         }
         None => Ok(()),
     }
 }
 
-/// Routes Services to the bridge where a host has no route to them, not even a default one, so that
-/// packets for them come as far as its rules. Goes with the bridge.
+/// Routes the Service CIDR to the bridge if the host has no route to it, not even a default one, so that packets reach
+/// the proxy's rules. The route is removed with the bridge.
 pub(crate) async fn route_services(
     handle: &Handle,
-    services: Cidr,
+    services: Ipv4Net,
     bridge: &Bridge,
 ) -> Result<(), LinkError> {
-    let question = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(services.gateway(), 32).build();
-    if handle.route().get(question).execute().try_next().await.is_ok_and(|route| route.is_some()) {
+    let query = RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(services.gateway(), 32).build();
+    if handle.route().get(query).execute().try_next().await.is_ok_and(|route| route.is_some()) {
         return Ok(());
     }
     let route = RouteMessageBuilder::<Ipv4Addr>::new()
-        .destination_prefix(services.base(), services.prefix())
+        .destination_prefix(services.network(), services.prefix_len())
         .output_interface(bridge.index)
         .build();
     match handle.route().add(route).execute().await {
@@ -199,8 +198,8 @@ pub(crate) async fn route_services(
     }
 }
 
-/// MTU of the interface that has `address`, or else of the one of the default route, so that pods
-/// send what the way out can carry.
+/// Returns the MTU of the interface that has `address`, or else of the default route's interface, so that pod packets
+/// fit the uplink.
 pub(crate) async fn underlay_mtu(handle: &Handle, address: Option<Ipv4Addr>) -> Option<u32> {
     let mut out = None;
     if let Some(address) = address {
@@ -224,30 +223,29 @@ pub(crate) async fn underlay_mtu(handle: &Handle, address: Option<Ipv4Addr>) -> 
     mtu_of(&links.try_next().await.ok()??)
 }
 
-/// The bridge, as pods are attached to it.
+/// The bridge that pods are attached to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bridge {
     pub(crate) index: u32,
     mtu: u32,
-    /// The prefix of pods, where they have IPv6.
+    /// The IPv6 prefix of pods in a dual-stack cluster.
     pub(crate) ipv6: Option<crate::Embedding>,
 }
 
-/// Makes the bridge, or takes the one that is there, with the gateways of `ranges`. Twice changes
-/// nothing.
+/// Creates or adopts the bridge, with the gateway addresses of `ranges`. Idempotent.
 pub(crate) async fn set_up_bridge(
     handle: &Handle,
     name: &str,
-    ranges: &[Cidr],
+    ranges: &[Ipv4Net],
     mtu: u32,
 ) -> Result<Bridge, LinkError> {
     if find(handle, name).await?.is_none() {
         let mut message = LinkBridge::new(name);
         if let Some(range) = ranges.first() {
-            message = message.address(hardware(range.gateway()));
+            message = message.address(mac_address(range.gateway()));
         }
         match handle.link().add(message.build()).execute().await {
-            Err(e) if code(&e) != EEXIST => return Err(netlink(format!("make the bridge {name}"))(e)),
+            Err(e) if code(&e) != EEXIST => return Err(netlink(format!("create the bridge {name}"))(e)),
             _ => {}
         }
     }
@@ -259,49 +257,49 @@ pub(crate) async fn set_up_bridge(
     let message = LinkUnspec::new_with_index(index).mtu(mtu).up().build();
     handle.link().set(message).execute().await.map_err(netlink(format!("bring up the bridge {name}")))?;
     for range in ranges {
-        add_address(handle, index, (range.gateway(), range.prefix())).await?;
+        add_address(handle, index, (range.gateway(), range.prefix_len())).await?;
     }
     Ok(Bridge { index, mtu, ipv6: None })
 }
 
-/// Whether the bridge is as [`set_up_bridge`] left it.
-pub(crate) async fn stands(
+/// Returns whether the bridge is still as [`set_up_bridge`] left it.
+pub(crate) async fn is_bridge_intact(
     handle: &Handle,
     name: &str,
     bridge: &Bridge,
-    ranges: &[Cidr],
+    ranges: &[Ipv4Net],
 ) -> Result<bool, LinkError> {
     let Some(link) = find(handle, name).await? else { return Ok(false) };
     if link.header.index != bridge.index || !is_up(&link) {
         return Ok(false);
     }
     let has = addresses(handle, bridge.index).await?;
-    Ok(ranges.iter().all(|range| has.contains(&(range.gateway(), range.prefix()))))
+    Ok(ranges.iter().all(|range| has.contains(&(range.gateway(), range.prefix_len()))))
 }
 
-/// The networks in which an interface of this name has the gateway's address.
-pub(crate) async fn ranges(handle: &Handle, name: &str) -> Result<Vec<Cidr>, LinkError> {
+/// Returns the networks whose gateway address is on the named interface.
+pub(crate) async fn ranges(handle: &Handle, name: &str) -> Result<Vec<Ipv4Net>, LinkError> {
     let Some(link) = find(handle, name).await? else { return Ok(Vec::new()) };
     let all = addresses(handle, link.header.index).await?.into_iter();
-    let range = |(ip, prefix)| Cidr::of(ip, prefix).filter(|range| range.gateway() == ip);
+    let range = |(ip, prefix)| crate::usable_cidr(ip, prefix).filter(|range| range.gateway() == ip);
     Ok(all.filter_map(range).collect())
 }
 
-/// Lets a pod reach itself through a Service; `name` is the host's end of its pair.
+/// Enables hairpin mode, so that a pod can reach itself through a Service. `name` is the host end of its veth pair.
 async fn set_hairpin(handle: &Handle, name: &str) -> Result<(), LinkError> {
     let hairpin = LinkBridgePort::new(index_of(handle, name).await?).hairpin(true).build();
     handle.link().set_port(hairpin).execute().await.map_err(netlink(format!("set hairpin mode on {name}")))
 }
 
-/// Puts the host's end of a pod's pair back on a bridge that was made anew.
-pub(crate) async fn put_on_bridge(handle: &Handle, bridge: &Bridge, name: &str) -> Result<(), LinkError> {
+/// Reattaches the host end of a veth pair to a recreated bridge.
+pub(crate) async fn attach_to_bridge(handle: &Handle, bridge: &Bridge, name: &str) -> Result<(), LinkError> {
     let index = index_of(handle, name).await?;
     let message = LinkUnspec::new_with_index(index).controller(bridge.index).up().build();
-    handle.link().set(message).execute().await.map_err(netlink(format!("put {name} on the bridge")))?;
+    handle.link().set(message).execute().await.map_err(netlink(format!("attach {name} to the bridge")))?;
     set_hairpin(handle, name).await
 }
 
-/// Names of the interfaces on the bridge.
+/// Returns the names of the interfaces on the bridge.
 pub(crate) async fn ports(handle: &Handle, bridge: &Bridge) -> Result<Vec<String>, LinkError> {
     let mut links = handle.link().get().execute();
     let mut names = Vec::new();
@@ -316,7 +314,7 @@ pub(crate) async fn ports(handle: &Handle, bridge: &Bridge) -> Result<Vec<String
     Ok(names)
 }
 
-/// Removes an interface; it may be gone already.
+/// Removes an interface, if it exists.
 pub(crate) async fn remove(handle: &Handle, name: &str) -> Result<(), LinkError> {
     let Some(link) = find(handle, name).await? else { return Ok(()) };
     match handle.link().del(link.header.index).execute().await {
@@ -327,7 +325,7 @@ pub(crate) async fn remove(handle: &Handle, name: &str) -> Result<(), LinkError>
     }
 }
 
-/// Removes the bridge and the interfaces on it; it may be gone already.
+/// Removes the bridge and its ports, if it exists.
 pub(crate) async fn remove_bridge(handle: &Handle, name: &str) -> Result<(), LinkError> {
     let Some(link) = find(handle, name).await? else { return Ok(()) };
     let bridge = Bridge { index: link.header.index, mtu: 0, ipv6: None };

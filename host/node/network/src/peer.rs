@@ -1,73 +1,72 @@
-//! Another node, as far as the way to its pods goes.
+//! The fields of another Node that are needed to route to its pods.
 
-use crate::cidr::{Cidr, CidrError};
+use crate::cidr::{CidrError, parse_cidr};
+use ipnet::Ipv4Net;
 use orlop_apimachinery::Object;
 use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// A node and its pods' networks.
+/// A node and its pod CIDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its address in the network that all nodes share.
+    /// The node's address in the network that all nodes share.
     pub address: Ipv4Addr,
-    /// Its podCIDRs.
-    pub pod_cidrs: Vec<Cidr>,
+    /// The node's podCIDRs.
+    pub pod_cidrs: Vec<Ipv4Net>,
 }
 
-/// Why no way leads to a node's pods. Who administers the node must act.
+/// Why there is no route to a node's pods. The node's administrator must act.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
-    /// The Node object cannot be read.
-    #[error("the Node {node} cannot be read: {message}")]
+    /// The Node object cannot be parsed.
+    #[error("cannot parse the Node {node}: {message}")]
     Unreadable {
-        /// Its name.
+        /// The node's name.
         node: String,
-        /// What is wrong.
+        /// The parser's message.
         message: String,
     },
-    /// All of its addresses are of IPv6.
-    #[error(
-        "the node {node} has no IPv4 address, which the network between nodes needs; give it one by --node-ip"
-    )]
+    /// The node has only IPv6 addresses.
+    #[error("the node {node} has no IPv4 address, which the pod network requires; set one with --node-ip")]
     NoIpv4 {
-        /// Its name.
+        /// The node's name.
         node: String,
     },
-    /// Its podCIDR is no network for pods.
-    #[error("the podCIDR of the node {node} cannot be used")]
+    /// The node's podCIDR is not usable for pods.
+    #[error("the podCIDR of the node {node} is invalid")]
     PodCidr {
-        /// Its name.
+        /// The node's name.
         node: String,
-        /// What is wrong.
+        /// The cause.
         #[source]
         source: CidrError,
     },
-    /// Its podCIDR is not in the cluster's network: a route there could lead anything astray.
+    /// The node's podCIDR is outside the cluster CIDR. A route to it could divert unrelated traffic.
     #[error("the podCIDR {cidr} of the node {node} is not in the cluster CIDR")]
     OutsideCluster {
-        /// Its name.
+        /// The node's name.
         node: String,
-        /// Its podCIDR.
-        cidr: Cidr,
+        /// The node's podCIDR.
+        cidr: Ipv4Net,
     },
-    /// Its podCIDR has addresses of this node's pods.
-    #[error("the podCIDR {cidr} of the node {node} overlaps with the one of this node, {own}")]
+    /// The node's podCIDR overlaps with this node's.
+    #[error("the podCIDR {cidr} of the node {node} overlaps with this node's podCIDR {own}")]
     Overlap {
-        /// Its name.
+        /// The node's name.
         node: String,
-        /// Its podCIDR.
-        cidr: Cidr,
-        /// Ours.
-        own: Cidr,
+        /// The node's podCIDR.
+        cidr: Ipv4Net,
+        /// This node's podCIDR.
+        own: Ipv4Net,
     },
-    /// It has this node's address, as a Node does that the same machine once had.
+    /// The node has this node's address, for example because it is an old Node object of the same host.
     #[error(
-        "the node {node} has the address {address}, which is this node's; if it is gone, delete its Node"
+        "the node {node} has the same address as this node, {address}; delete its Node object if it no longer exists"
     )]
     OwnAddress {
-        /// Its name.
+        /// The node's name.
         node: String,
         /// The address.
         address: Ipv4Addr,
@@ -109,29 +108,29 @@ fn read(node: &Object) -> Result<RawNode, PeerError> {
     node.parse().map_err(unreadable)
 }
 
-fn networks(node: &Object, spec: RawSpec) -> Result<Vec<Cidr>, PeerError> {
+fn networks(node: &Object, spec: RawSpec) -> Result<Vec<Ipv4Net>, PeerError> {
     let mut texts = spec.pod_cidrs;
     if texts.is_empty() && !spec.pod_cidr.is_empty() {
         texts.push(spec.pod_cidr);
     }
-    let parsed: Vec<Result<Cidr, CidrError>> = texts.iter().map(|text| text.parse()).collect();
+    let parsed: Vec<Result<Ipv4Net, CidrError>> = texts.iter().map(|text| parse_cidr(text)).collect();
     let has_one = parsed.iter().any(Result::is_ok);
-    // Of a node with networks of both families we take the one that we know how to reach.
+    // For a dual-stack node, use only the IPv4 CIDRs.
     let ours = parsed.into_iter().filter(|p| !(has_one && matches!(p, Err(CidrError::Ipv6 { .. }))));
     ours.collect::<Result<_, _>>()
         .map_err(|source| PeerError::PodCidr { node: node.name().to_owned(), source })
 }
 
-/// The podCIDR of a Node; `None` for as long as nobody has given it one.
+/// Returns the podCIDR of a Node, or `None` if none is assigned yet.
 ///
 /// # Errors
 /// [`PeerError`]
-pub(crate) fn pod_cidr(node: &Object) -> Result<Option<Cidr>, PeerError> {
+pub(crate) fn pod_cidr(node: &Object) -> Result<Option<Ipv4Net>, PeerError> {
     Ok(networks(node, read(node)?.spec)?.first().copied())
 }
 
 impl Peer {
-    /// Reads a Node; `None` for as long as it has no podCIDR or has not told its address.
+    /// Parses a Node. Returns `None` until it has a podCIDR and has reported its address.
     ///
     /// # Errors
     /// [`PeerError`]
@@ -170,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_become_peers_when_they_have_all_that_it_takes() {
+    fn a_node_becomes_a_peer_once_it_has_a_cidr_and_an_address() {
         let ready = [("Hostname", "n"), ("InternalIP", "fd00::7"), ("InternalIP", "192.0.2.7")];
         let spec = json!({"podCIDR": "10.244.7.0/24", "podCIDRs": ["10.244.7.0/24", "fd01::/64"]});
         let peer = read(spec.clone(), &ready).unwrap().unwrap();

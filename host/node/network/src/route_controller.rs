@@ -1,10 +1,10 @@
-//! Watches the cluster's nodes and tells the network of them.
+//! Watches the cluster's Nodes and reports them to the network.
 //!
-//! Without any master the network goes on with what it knows, after a restart, too: only a whole list
-//! of nodes removes the way to one.
+//! Without a control plane, the network keeps its existing routes, even after a restart. Only a complete list of Nodes
+//! causes a route to be removed.
 
 use crate::peer::{self, Peer};
-use crate::{Cidr, Mode, Network, NetworkError};
+use crate::{Ipv4Net, Mode, Network, NetworkError};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
@@ -17,23 +17,22 @@ use tokio_util::task::TaskTracker;
 
 const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
-/// How long a change waits for others that come with it.
+/// How long to wait for more changes before applying them.
 const DEBOUNCE: Duration = Duration::from_millis(20);
 
-/// Pause after a change that the network refused.
+/// The delay before retrying a failed change.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// What the watch has seen and the network has not.
+/// Changes that the watch has seen but the network has not applied.
 #[derive(Default)]
 struct Changes {
-    /// Names of other nodes.
+    /// The names of the other nodes that changed.
     peers: BTreeSet<String>,
     /// This node's podCIDR.
-    own: Option<Cidr>,
+    own: Option<Ipv4Net>,
 }
 
-/// Lets the [`Network`] of this node follow the Node objects: gives it this node's podCIDR as soon as
-/// there is one, and ways to all others.
+/// Keeps this node's [`Network`] in sync with the Node objects: its own podCIDR, and routes to all other nodes.
 pub struct RouteController {
     client: Arc<dyn ApiClient>,
     network: Network,
@@ -42,24 +41,24 @@ pub struct RouteController {
     changed: Arc<Notify>,
 }
 
-/// Reads a node; says so where no way can lead to it.
+/// Parses a Node, and logs a warning if its pods cannot be routed to.
 fn read(node: &Object) -> Option<Peer> {
     Peer::from_node(node).unwrap_or_else(|error| {
-        tracing::warn!(error = %ErrorChain(&error), "no way leads to the pods of a node");
+        tracing::warn!(error = %ErrorChain(&error), "cannot route to the pods of a node");
         None
     })
 }
 
 impl RouteController {
-    /// A controller for the node `node`. It does nothing before [`RouteController::run`].
+    /// Creates a controller for `node`. It does nothing before [`RouteController::run`].
     #[must_use]
     pub fn new(client: Arc<dyn ApiClient>, network: Network, node: &str) -> Self {
         Self { client, network, node: node.into(), changes: Arc::default(), changed: Arc::default() }
     }
 
-    /// Tells the network of every change until `cancel`, then returns; all ways stay.
+    /// Reports every change to the network until `cancel`. The routes stay in place afterwards.
     pub async fn run(self, cancel: CancellationToken) {
-        // The informer lives and dies with this call.
+        // The informer stops when this call ends.
         let cancel = cancel.child_token();
         let _stop = cancel.clone().drop_guard();
         let (changes, changed, own) = (self.changes.clone(), self.changed.clone(), self.node.clone());
@@ -68,8 +67,8 @@ impl RouteController {
             which.field_selector = format!("metadata.name={}", self.node);
         }
         let informer = Informer::new(self.client.clone(), NODES, which)
-            // Every node watches all others: their heartbeats would grow with the square of the cluster.
-            .minding("spec.podCIDR,spec.podCIDRs,status.addresses")
+            // Every node watches all others, so heartbeat traffic would grow quadratically with the cluster.
+            .with_fields_of_interest("spec.podCIDR,spec.podCIDRs,status.addresses")
             .with_handler(Box::new(move |delta| note(delta, &own, &changes, &changed)));
         let (nodes, run) = informer.start(cancel.clone());
         let tracker = TaskTracker::new();
@@ -84,22 +83,22 @@ impl RouteController {
     }
 
     async fn work(&self, nodes: &Cache) {
-        // Half of the nodes must not look like all of them.
+        // A partial list must not be treated as complete.
         if !nodes.synced().await {
             return;
         }
         let mut complete = true;
         loop {
-            match self.tell(nodes, complete).await {
+            match self.apply_changes(nodes, complete).await {
                 Ok(()) => complete = false,
-                // Pods of this node come first; the Node will tell.
+                // This node needs its own podCIDR first. An update of its Node will trigger another attempt.
                 Err(NetworkError::NoPodCidr) => complete = true,
                 Err(NetworkError::Closed) => return,
                 Err(error) => {
                     complete = true;
                     tracing::warn!(
                         error = %ErrorChain(&error),
-                        "the network refused a change, trying again"
+                        "failed to update the pod network; retrying"
                     );
                     tokio::time::sleep(RETRY).await;
                     continue;
@@ -110,8 +109,8 @@ impl RouteController {
         }
     }
 
-    /// Hands over what has changed; with `complete` all that there is.
-    async fn tell(&self, nodes: &Cache, mut complete: bool) -> Result<(), NetworkError> {
+    /// Passes the changed nodes to the network, or all nodes if `complete` is set.
+    async fn apply_changes(&self, nodes: &Cache, mut complete: bool) -> Result<(), NetworkError> {
         let Changes { peers, own } = std::mem::take(&mut *self.changes.lock());
         if let Some(cidr) = own
             && self.network.pod_cidr() != Some(cidr)
@@ -120,7 +119,7 @@ impl RouteController {
                 self.changes.lock().own.get_or_insert(cidr);
                 return Err(error);
             }
-            // Who was in the way of this node's pods may no longer be, and the reverse.
+            // With a new podCIDR, the set of nodes that overlap with this one may have changed.
             complete = true;
         }
         let peers: Vec<(String, Option<Peer>)> = if complete {
@@ -137,7 +136,7 @@ impl RouteController {
     }
 }
 
-/// Takes down what a change of a Node means for the network, most often nothing.
+/// Records a Node change if it affects the network. Most changes do not.
 fn note(delta: &Delta, own: &str, changes: &Mutex<Changes>, changed: &Notify) {
     let Some(node) = delta.latest() else { return };
     if node.name() == own {

@@ -1,16 +1,15 @@
-//! Keeps routes, neighbours and forwarding entries as [`Table`] wants them.
+//! Keeps the kernel's routes, neighbor entries and FDB entries in sync with the [`Table`].
 //!
-//! An entry about which there is doubt (a node changed, the kernel told of a change that we did not
-//! make) is written, and no other; all are read where the kernel may have lost some without a word:
-//! at the start, when the device or a link was down, after a storm of changes. Until all nodes are
-//! known nothing is removed.
+//! Only dirty entries are written: those of a changed node, and those that another tool changed. All entries are read
+//! back if the kernel may have dropped some without a notification: at startup, after the device or a link was down,
+//! and after notifications were lost. Nothing is removed until all nodes are known.
 
-use crate::cidr::Cidr;
 use crate::fib::{self, Event, Outcome};
 use crate::links::LinkError;
 use crate::peer::Peer;
 use crate::routing::{Entry, Local, Mode, Table, entries};
 use crate::vxlan::{self, Device, Vxlan};
+use ipnet::Ipv4Net;
 use orlop_apimachinery::ErrorChain;
 use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkMessage;
@@ -20,10 +19,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Entries that are written before others get their turn.
+/// How many entries are written before yielding to other work.
 const STEP: usize = 64;
 
-/// How often what the kernel refuses is tried again. What removes the cause mostly tells us, too.
+/// How often rejected entries are retried. Fixing the cause usually triggers a notification too.
 const RETRY: Duration = Duration::from_secs(30);
 
 pub(crate) struct Router {
@@ -32,26 +31,26 @@ pub(crate) struct Router {
     vxlan: Vxlan,
     mtu: u32,
     table: Table,
-    /// Whether the table has all nodes of the cluster.
+    /// Whether the table contains all nodes of the cluster.
     complete: bool,
-    /// The VXLAN device, once it is there.
+    /// The index of the VXLAN device, once it exists.
     device: Option<u32>,
-    /// Whether somebody may have removed the device.
-    device_in_doubt: bool,
+    /// Whether the device may have been removed.
+    device_dirty: bool,
     /// Whether any entry may be wrong.
-    all_in_doubt: bool,
-    /// Whether they could not be read when that was so.
-    unread: bool,
-    doubtful: BTreeSet<Entry>,
+    all_dirty: bool,
+    /// Whether the last attempt to read all entries failed.
+    read_failed: bool,
+    dirty: BTreeSet<Entry>,
     refused: BTreeMap<Entry, Outcome>,
     retry_at: Instant,
-    /// Why there is no device, as last told.
-    complaint: String,
+    /// The last logged reason why the device is missing.
+    last_warning: String,
 }
 
 impl Router {
-    /// Takes over what is there. Without the device, pods reach the others of their node only: it is
-    /// tried again.
+    /// Adopts the existing entries. If the device cannot be created, pods reach only their own node until a retry
+    /// succeeds.
     pub(crate) async fn open(
         handle: Handle,
         local: Local,
@@ -66,19 +65,19 @@ impl Router {
             table: Table::default(),
             complete: false,
             device: None,
-            device_in_doubt: false,
-            all_in_doubt: false,
-            unread: false,
-            doubtful: BTreeSet::new(),
+            device_dirty: false,
+            all_dirty: false,
+            read_failed: false,
+            dirty: BTreeSet::new(),
             refused: BTreeMap::new(),
             retry_at: Instant::now() + RETRY,
-            complaint: String::new(),
+            last_warning: String::new(),
         };
         if router.local.mode != Mode::Vxlan {
             vxlan::remove(&router.handle, &router.vxlan).await?;
         }
         router.ensure_device().await;
-        if router.is_able() {
+        if router.can_write() {
             let mut found = fib::read(&router.handle, router.device).await?;
             found.retain(|_, holds| fib::is_ours(*holds));
             router.table = Table::with_found(found);
@@ -86,23 +85,23 @@ impl Router {
         Ok(router)
     }
 
-    /// Whether entries can be written at all.
-    fn is_able(&self) -> bool {
+    /// Returns whether entries can be written.
+    fn can_write(&self) -> bool {
         self.local.mode == Mode::HostGw || self.device.is_some()
     }
 
-    /// Whether [`Router::step`] has something to do now.
+    /// Returns whether [`Router::step`] has work to do.
     pub(crate) fn has_work(&self) -> bool {
-        self.device_in_doubt || (self.is_able() && (self.all_in_doubt || !self.doubtful.is_empty()))
+        self.device_dirty || (self.can_write() && (self.all_dirty || !self.dirty.is_empty()))
     }
 
-    /// Takes in nodes that changed, or have gone (`None`). With `complete` there are no others.
+    /// Applies changed nodes and deleted ones (`None`). `complete` means that there are no other nodes.
     pub(crate) fn update(&mut self, changes: Vec<(String, Option<Peer>)>, complete: bool) {
         if complete {
             let names: BTreeSet<&str> = changes.iter().map(|(name, _)| name.as_str()).collect();
             let gone: Vec<_> = self.table.peers().filter(|name| !names.contains(&***name)).cloned().collect();
             for name in gone {
-                self.doubtful.extend(self.table.set(&name, &[]));
+                self.dirty.extend(self.table.set(&name, &[]));
             }
         }
         for (name, peer) in changes {
@@ -112,125 +111,124 @@ impl Router {
                     tracing::warn!(
                         node = name,
                         error = %ErrorChain(&error),
-                        "no way leads to the pods of a node"
+                        "cannot route to the pods of a node"
                     );
                     Vec::new()
                 }
             };
-            self.doubtful.extend(self.table.set(&name, &wanted));
+            self.dirty.extend(self.table.set(&name, &wanted));
             for (entry, _) in wanted.iter().filter(|(entry, _)| matches!(entry, Entry::Route(_))) {
                 if let [(first, _), .., (last, _)] = self.table.claims(*entry) {
-                    tracing::warn!(node = %first, other = %last, "two nodes have the same podCIDR; the second is not reached");
+                    tracing::warn!(node = %first, other = %last, "two nodes have the same podCIDR; the second is unreachable");
                 }
             }
         }
         if complete && !self.complete {
             self.complete = true;
-            self.doubtful.extend(self.table.forget_found());
-            // Whatever else is there and ours.
-            self.all_in_doubt = true;
+            self.dirty.extend(self.table.forget_found());
+            // Remove any other entries of ours.
+            self.all_dirty = true;
         }
     }
 
-    /// This node's pods are elsewhere now. Which other nodes can be reached beside them is seen when
-    /// all are told again.
-    pub(crate) async fn move_to(&mut self, pod_cidr: Cidr) {
+    /// Changes this node's podCIDR. Overlaps with other nodes are checked again when all nodes are next reported.
+    pub(crate) async fn move_to(&mut self, pod_cidr: Ipv4Net) {
         self.local.pod_cidr = pod_cidr;
         self.ensure_device().await;
     }
 
-    /// Hears of a change in the kernel, its own ones included.
+    /// Handles a kernel notification, including those that our own changes cause.
     pub(crate) fn note(&mut self, message: &NetlinkMessage<RouteNetlinkMessage>) {
         match fib::event(message, self.device) {
             Some(Event::Entry(entry, now)) => {
                 let wanted = self.table.get(entry);
-                // What others add where we want nothing is theirs.
+                // Ignore entries of other tools for destinations that we do not manage.
                 let concerns_us = wanted.is_some() || now.is_some_and(fib::is_ours);
-                self.doubtful.extend((concerns_us && wanted != now).then_some(entry));
+                self.dirty.extend((concerns_us && wanted != now).then_some(entry));
             }
             Some(Event::Up(interface)) => {
-                self.all_in_doubt |= self.local.mode == Mode::HostGw || self.device == Some(interface);
+                self.all_dirty |= self.local.mode == Mode::HostGw || self.device == Some(interface);
             }
-            Some(Event::Lost) => self.all_in_doubt = true,
+            Some(Event::Lost) => self.all_dirty = true,
             None => {}
         }
     }
 
-    /// Sees whether the device is there, and tries again what was refused.
-    pub(crate) async fn look_after(&mut self) {
+    /// Checks that the device exists and retries rejected entries.
+    pub(crate) async fn repair(&mut self) {
         self.ensure_device().await;
-        self.all_in_doubt |= std::mem::take(&mut self.unread);
+        self.all_dirty |= std::mem::take(&mut self.read_failed);
         if Instant::now() >= self.retry_at {
             self.retry_at = Instant::now() + RETRY;
-            self.doubtful.extend(self.refused.keys());
+            self.dirty.extend(self.refused.keys());
         }
     }
 
     async fn ensure_device(&mut self) {
-        self.device_in_doubt = false;
+        self.device_dirty = false;
         if self.local.mode != Mode::Vxlan {
             return;
         }
         let device = Device {
             settings: &self.vxlan,
             node: self.local.address,
-            address: self.local.pod_cidr.base(),
+            address: self.local.pod_cidr.network(),
             mtu: self.mtu,
         };
         match device.ensure(&self.handle).await {
             Ok((index, stood)) => {
-                self.all_in_doubt |= !stood || self.device != Some(index);
+                self.all_dirty |= !stood || self.device != Some(index);
                 self.device = Some(index);
-                self.complaint.clear();
+                self.last_warning.clear();
             }
             Err(error) => {
                 self.device = None;
-                let complaint = format!("{error:?}");
-                if complaint != self.complaint {
+                let last_warning = format!("{error:?}");
+                if last_warning != self.last_warning {
                     tracing::error!(
                         error = %ErrorChain(&error),
-                        "pods of other nodes cannot be reached; trying again. Where VXLAN cannot be had, run all nodes with --network host-gw"
+                        "cannot reach the pods of other nodes; retrying. If VXLAN is not available, run all nodes with --network host-gw"
                     );
-                    self.complaint = complaint;
+                    self.last_warning = last_warning;
                 }
             }
         }
     }
 
-    /// Writes some of the entries about which there is doubt.
+    /// Writes a batch of dirty entries.
     pub(crate) async fn step(&mut self) {
-        if self.device_in_doubt {
+        if self.device_dirty {
             self.ensure_device().await;
             return;
         }
-        if std::mem::take(&mut self.all_in_doubt) {
+        if std::mem::take(&mut self.all_dirty) {
             match fib::read(&self.handle, self.device).await {
                 Ok(found) => self.compare(&found),
                 Err(error) => {
-                    tracing::warn!(error = %ErrorChain(&error), "cannot see the routes to other nodes, trying again");
-                    self.unread = true;
+                    tracing::warn!(error = %ErrorChain(&error), "failed to read the routes to other nodes; retrying");
+                    self.read_failed = true;
                 }
             }
             return;
         }
         for _ in 0..STEP {
-            let Some(entry) = self.doubtful.pop_first() else { return };
+            let Some(entry) = self.dirty.pop_first() else { return };
             self.write(entry).await;
         }
     }
 
     fn compare(&mut self, found: &BTreeMap<Entry, Ipv4Addr>) {
         let wrong = self.table.iter().filter(|(entry, target)| found.get(entry) != Some(target));
-        self.doubtful.extend(wrong.map(|(entry, _)| entry));
+        self.dirty.extend(wrong.map(|(entry, _)| entry));
         if self.complete {
-            self.doubtful.extend(found.keys().filter(|entry| self.table.get(**entry).is_none()));
+            self.dirty.extend(found.keys().filter(|entry| self.table.get(**entry).is_none()));
         }
     }
 
     async fn write(&mut self, entry: Entry) {
         let done = match self.table.get(entry) {
             Some(target) => fib::set(&self.handle, self.device, entry, target).await,
-            // All are read again when all nodes are known.
+            // All entries are read again once all nodes are known.
             None if !self.complete => return,
             None => fib::remove(&self.handle, self.device, entry).await,
         };
@@ -243,29 +241,29 @@ impl Router {
             Err(error) => {
                 tracing::warn!(
                     error = %ErrorChain(&error),
-                    "a way to the pods of another node could not be changed, trying again"
+                    "failed to update a route to the pods of another node; retrying"
                 );
                 self.refused.insert(entry, Outcome::Done);
                 return;
             }
         };
-        self.device_in_doubt |= outcome == Outcome::NoDevice;
+        self.device_dirty |= outcome == Outcome::NoDevice;
         if self.refused.insert(entry, outcome) != Some(outcome) {
-            self.complain(entry, outcome);
+            self.warn_rejected(entry, outcome);
         }
     }
 
-    fn complain(&self, entry: Entry, outcome: Outcome) {
+    fn warn_rejected(&self, entry: Entry, outcome: Outcome) {
         let (Entry::Route(pods), Some((node, _))) = (entry, self.table.claims(entry).first()) else { return };
         match outcome {
             Outcome::Occupied => tracing::warn!(
                 %node, %pods,
-                "another route leads to the pods of a node and is left alone; remove it if they cannot be reached"
+                "a conflicting route to the pods of a node exists and was not changed; remove it if the pods are unreachable"
             ),
             Outcome::NoLink => tracing::warn!(
                 %node, address = ?self.table.get(entry), %pods,
-                "a node is not on one link with this one, so its pods cannot be reached: run all nodes with \
-                 --network vxlan, or let your routers lead its podCIDR to it"
+                "a node is not on the same link as this one, so its pods are unreachable; run all nodes \
+                 with --network vxlan, or add a route for its podCIDR to your routers"
             ),
             Outcome::NoDevice | Outcome::Done => {}
         }

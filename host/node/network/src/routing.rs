@@ -1,36 +1,41 @@
-//! What the kernel must know to reach the pods of other nodes.
+//! Computes the kernel entries that are needed to reach the pods of other nodes.
 //!
-//! Pure: the same nodes, the same entries, in whatever order they came. [`crate::router`] brings
-//! them into the kernel. A change of one node costs the entries of that node.
+//! This module does no I/O, and its result does not depend on the order of the nodes. [`crate::router`] writes the
+//! entries. A change to one node touches only that node's entries.
 
 use crate::peer::{Peer, PeerError};
-use crate::{Cidr, Embedding};
+use crate::{Embedding, Ipv4Net};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// How packets go from node to node.
+/// How pod traffic travels between nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// In UDP packets between the nodes' addresses, through whatever is between them.
+    /// Encapsulated in UDP between the node addresses, over any network.
     #[default]
     Vxlan,
-    /// As they are, by routes that lead from node to node: all nodes are on one link.
+    /// Unencapsulated, with direct routes. All nodes must be on the same link.
     HostGw,
-    /// The administrator sees to it.
+    /// The administrator provides the routes.
     None,
 }
 
-impl FromStr for Mode {
-    type Err = String;
+/// The text is not the name of a [`Mode`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected one of vxlan, host-gw and none")]
+pub struct UnknownMode;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Mode {
+    type Err = UnknownMode;
+
+    fn from_str(text: &str) -> Result<Self, UnknownMode> {
         match text {
             "vxlan" => Ok(Self::Vxlan),
             "host-gw" => Ok(Self::HostGw),
             "none" => Ok(Self::None),
-            _ => Err("it is one of vxlan, host-gw and none".to_owned()),
+            _ => Err(UnknownMode),
         }
     }
 }
@@ -45,35 +50,35 @@ impl std::fmt::Display for Mode {
     }
 }
 
-/// This node, as the ways to others depend on it.
+/// The properties of this node that routes to other nodes depend on.
 #[derive(Clone, Debug)]
 pub(crate) struct Local {
     pub(crate) mode: Mode,
     pub(crate) address: Ipv4Addr,
-    pub(crate) pod_cidr: Cidr,
-    /// Where podCIDRs may be.
-    pub(crate) cluster: Vec<Cidr>,
+    pub(crate) pod_cidr: Ipv4Net,
+    /// The cluster CIDRs, which must contain all podCIDRs.
+    pub(crate) cluster: Vec<Ipv4Net>,
     pub(crate) ipv6: Option<Embedding>,
 }
 
-/// One entry of a table of the kernel. Entries that others need come first.
+/// An entry in a kernel table. Entries that others depend on sort first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Entry {
-    /// Where frames for the VXLAN device of a node go: to that node's address.
+    /// An FDB entry, which sends frames for a node's VXLAN device to that node's address.
     Forwarding(Ipv4Addr),
-    /// Whose VXLAN device a next hop is: a node's, named by its address.
+    /// A neighbor entry, which maps a next hop to the VXLAN device of a node, identified by the node's address.
     Neighbour(Ipv4Addr),
-    /// The next hop to a network of pods.
-    Route(Cidr),
-    /// The same two of IPv6, where next hops are link-local.
+    /// A route to a pod CIDR.
+    Route(Ipv4Net),
+    /// The IPv6 counterparts of the neighbor entry and the route. Their next hops are link-local.
     Neighbour6(Ipv4Addr),
-    Route6(Embedding, Cidr),
+    Route6(Embedding, Ipv4Net),
 }
 
-/// What leads to the pods of a peer: each entry, and the address that it holds.
+/// Returns the entries that lead to a peer's pods, each with its value.
 ///
 /// # Errors
-/// [`PeerError`]; then nothing leads there.
+/// [`PeerError`]. The peer then gets no entries.
 pub(crate) fn entries(local: &Local, peer: &Peer) -> Result<Vec<(Entry, Ipv4Addr)>, PeerError> {
     let node = || peer.name.clone();
     if peer.address == local.address {
@@ -84,20 +89,20 @@ pub(crate) fn entries(local: &Local, peer: &Peer) -> Result<Vec<(Entry, Ipv4Addr
         all.push((Entry::Forwarding(peer.address), peer.address));
     }
     for cidr in &peer.pod_cidrs {
-        if !local.cluster.iter().any(|cluster| cluster.contains(*cidr)) {
+        if !local.cluster.iter().any(|cluster| cluster.contains(cidr)) {
             return Err(PeerError::OutsideCluster { node: node(), cidr: *cidr });
         }
-        if cidr.overlaps(local.pod_cidr) {
+        if crate::cidr::overlap(*cidr, local.pod_cidr) {
             return Err(PeerError::Overlap { node: node(), cidr: *cidr, own: local.pod_cidr });
         }
         match local.mode {
             // The VXLAN device of each node has the first address of its podCIDR.
             Mode::Vxlan => {
-                all.push((Entry::Neighbour(cidr.base()), peer.address));
-                all.push((Entry::Route(*cidr), cidr.base()));
+                all.push((Entry::Neighbour(cidr.network()), peer.address));
+                all.push((Entry::Route(*cidr), cidr.network()));
                 if let Some(prefix) = local.ipv6 {
-                    all.push((Entry::Neighbour6(cidr.base()), peer.address));
-                    all.push((Entry::Route6(prefix, *cidr), cidr.base()));
+                    all.push((Entry::Neighbour6(cidr.network()), peer.address));
+                    all.push((Entry::Route6(prefix, *cidr), cidr.network()));
                 }
             }
             Mode::HostGw => all.push((Entry::Route(*cidr), peer.address)),
@@ -107,23 +112,23 @@ pub(crate) fn entries(local: &Local, peer: &Peer) -> Result<Vec<(Entry, Ipv4Addr
     Ok(all)
 }
 
-/// What leads to the pods of all peers.
+/// The desired entries for all peers.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     by_peer: BTreeMap<Arc<str>, Vec<Entry>>,
-    /// Who wants what in an entry, by name. The first one gets it.
+    /// The peers that claim each entry, sorted by name, with their values. The first one wins.
     wanted: BTreeMap<Entry, Vec<(Arc<str>, Ipv4Addr)>>,
-    /// What was there before any peer was known; counts where no peer wants anything.
+    /// The entries that existed before any peer was known. They apply unless a peer claims them.
     found: BTreeMap<Entry, Ipv4Addr>,
 }
 
 impl Table {
-    /// Starts with what the kernel has, until [`Table::forget_found`].
+    /// Starts with the kernel's existing entries, which are kept until [`Table::forget_found`].
     pub(crate) fn with_found(found: BTreeMap<Entry, Ipv4Addr>) -> Self {
         Self { found, ..Self::default() }
     }
 
-    /// Replaces the entries of a peer, none for one that has gone; which may hold something else now.
+    /// Replaces the entries of a peer, with none for a deleted peer. Returns the entries whose value may have changed.
     pub(crate) fn set(&mut self, peer: &str, entries: &[(Entry, Ipv4Addr)]) -> Vec<Entry> {
         let name = self.by_peer.get_key_value(peer).map_or_else(|| peer.into(), |(name, _)| name.clone());
         let mut touched = self.by_peer.remove(peer).unwrap_or_default();
@@ -148,30 +153,29 @@ impl Table {
         touched
     }
 
-    /// What an entry must hold; `None` where there must be none.
+    /// Returns the desired value of an entry, or `None` if it must not exist.
     pub(crate) fn get(&self, entry: Entry) -> Option<Ipv4Addr> {
         let wanted = self.wanted.get(&entry).and_then(|claims| claims.first()).map(|(_, target)| *target);
         wanted.or_else(|| self.found.get(&entry).copied())
     }
 
-    /// The peers that want something in an entry. More than one get in each other's way where they
-    /// want different things.
+    /// Returns the peers that claim an entry. They conflict if their values differ.
     pub(crate) fn claims(&self, entry: Entry) -> &[(Arc<str>, Ipv4Addr)] {
         self.wanted.get(&entry).map_or(&[], Vec::as_slice)
     }
 
-    /// All entries and what they must hold.
+    /// Iterates over all entries and their desired values.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Entry, Ipv4Addr)> {
         let found = self.found.keys().filter(|entry| !self.wanted.contains_key(entry));
         self.wanted.keys().chain(found).filter_map(|entry| Some((*entry, self.get(*entry)?)))
     }
 
-    /// The peers.
+    /// Iterates over the names of the peers.
     pub(crate) fn peers(&self) -> impl Iterator<Item = &Arc<str>> {
         self.by_peer.keys()
     }
 
-    /// Now all peers are known: what no one of them wants must go; which entries that is.
+    /// Call this once all peers are known. Returns the pre-existing entries that no peer claims, which must be removed.
     pub(crate) fn forget_found(&mut self) -> Vec<Entry> {
         let found = std::mem::take(&mut self.found);
         found.into_keys().filter(|entry| !self.wanted.contains_key(entry)).collect()

@@ -1,9 +1,11 @@
-//! The pod network's iptables rules: text by a pure function, kept in place by
-//! [`orlop_netfilter::OwnedRules`].
+//! The pod network's iptables rules. A pure function renders them, and [`orlop_netfilter::OwnedRules`] keeps them in
+//! place.
 
 use crate::addresses::{Lease, Protocol};
-use crate::cidr::Cidr;
-use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place, Spelling, UdpTargets};
+use ipnet::Ipv4Net;
+use orlop_netfilter::{
+    AddressMapping, Family, Jump, NetfilterError, OwnedRules, Owner, Position, UdpTargets,
+};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -14,7 +16,7 @@ const FORWARD: &str = "ORLOP-FORWARD";
 const INPUT: &str = "ORLOP-INPUT";
 
 const fn jump(table: &'static str, chain: &'static str, target: &'static str) -> Jump {
-    Jump::new(table, chain, target, Place::Last)
+    Jump::new(table, chain, target, Position::Last)
 }
 
 const COMMENT: &str = "orlop pod network";
@@ -29,50 +31,51 @@ static OWNER: Owner = Owner {
         jump("nat", "PREROUTING", HOST_PORTS).matching(TO_HOST),
         jump("nat", "OUTPUT", HOST_PORTS).matching(TO_HOST),
         jump("filter", "FORWARD", FORWARD).comment(COMMENT),
-        Jump::new("filter", "INPUT", INPUT, Place::First).comment(COMMENT),
+        Jump::new("filter", "INPUT", INPUT, Position::First).comment(COMMENT),
     ],
-    filled: &[("nat", MASQUERADE), ("filter", FORWARD)],
+    non_empty: &[("nat", MASQUERADE), ("filter", FORWARD)],
 };
 
 const TABLES: [&str; 2] = ["nat", "filter"];
 
-/// The rules of this network, of which none is known to be there.
+/// Returns a handle to this network's rules that assumes nothing about existing rules.
 pub(crate) const fn owned(family: Family) -> OwnedRules {
     OwnedRules::new(&OWNER, family)
 }
 
-/// What the rules depend on beside the pods.
+/// The inputs of the rules other than the pods.
 pub(crate) struct Networks<'a> {
     pub(crate) bridge: &'a str,
-    /// The VXLAN device, where there is one.
+    /// The VXLAN device, if any.
     pub(crate) tunnel: Option<&'a str>,
-    /// Networks of this node's pods.
-    pub(crate) own: &'a [Cidr],
-    /// Networks that pods reach under their own address.
-    pub(crate) direct: &'a [Cidr],
-    /// Where the node answers DNS questions, of itself and of its pods.
+    /// The CIDRs of this node's pods.
+    pub(crate) own: &'a [Ipv4Net],
+    /// The networks that pods reach without masquerading.
+    pub(crate) direct: &'a [Ipv4Net],
+    /// The address at which the node serves DNS to itself and its pods.
     pub(crate) dns: Option<SocketAddrV4>,
-    /// The interfaces through which pods ask.
+    /// The interfaces on which DNS queries of pods arrive.
     pub(crate) dns_from: &'a str,
 }
 
 /// Renders our chains.
 pub(crate) fn render<'a>(
     networks: &Networks<'_>,
-    spelling: Spelling,
+    mapping: AddressMapping,
     leases: impl Iterator<Item = (Ipv4Addr, &'a Lease)>,
 ) -> String {
     let Networks { bridge, tunnel, own, direct, dns, dns_from } = networks;
-    let is_v4 = spelling.family() == Family::V4;
-    let (dns, spell) = (dns.filter(|_| is_v4), |range: &Cidr| spelling.network(range.base(), range.prefix()));
+    let is_v4 = mapping.family() == Family::V4;
+    let (dns, spell) =
+        (dns.filter(|_| is_v4), |range: &Ipv4Net| mapping.network(range.network(), range.prefix_len()));
     let mut masquerade = String::new();
     let mut ports = String::new();
     for (address, lease) in leases {
         if lease.host_ports.is_empty() {
             continue;
         }
-        // A pod that reaches itself through the host's port must see an answer from there.
-        let pod = spelling.network(address, 32);
+        // A pod that reaches itself through a host port must get the response from the host's address.
+        let pod = mapping.network(address, 32);
         let _ = writeln!(masquerade, "-A {MASQUERADE} -s {pod} -d {pod} -j MASQUERADE");
         for port in lease.host_ports.iter().filter(|port| is_v4 || port.address().is_none()) {
             let protocol = port.protocol.lower();
@@ -81,7 +84,7 @@ pub(crate) fn render<'a>(
                 ports,
                 "-A {HOST_PORTS}{to} -p {protocol} -m {protocol} --dport {} -j DNAT --to-destination {}",
                 port.host_port,
-                SocketAddr::new(spelling.address(address), port.container_port)
+                SocketAddr::new(mapping.address(address), port.container_port)
             );
         }
     }
@@ -90,7 +93,7 @@ pub(crate) fn render<'a>(
     if is_v4 {
         let _ = writeln!(out, "-A {MASQUERADE} -s 127.0.0.0/8 -o {bridge} -j MASQUERADE");
     } else {
-        // Nothing from there can be sent on, and a refusal lets clients try 127.0.0.1.
+        // Packets from `::1` cannot be forwarded. Refusing the connection lets clients fall back to 127.0.0.1.
         let _ = writeln!(out, "-A {HOST_PORTS} -d ::1 -j RETURN");
     }
     let multicast = if is_v4 { "224.0.0.0/4" } else { "ff00::/8" };
@@ -102,13 +105,13 @@ pub(crate) fn render<'a>(
         let _ = writeln!(out, "-A {MASQUERADE} -s {pods} ! -o {bridge} -j MASQUERADE --random-fully");
     }
     if let Some(tunnel) = tunnel {
-        // What comes from elsewhere, such as another address of the host, would be answered past the
-        // tunnel, and many a host drops that.
+        // Replies to other sources, such as another address of the host, would bypass the tunnel, and many hosts drop
+        // such packets.
         let _ = writeln!(out, "-A {MASQUERADE} -o {tunnel} -j MASQUERADE --random-fully");
     }
     out.push_str(&ports);
     if let Some(dns) = dns {
-        // Services come first, so that another DNS has its packets.
+        // Service rules match first, so another DNS server behind the Service takes precedence.
         for protocol in ["udp", "tcp"] {
             let _ = writeln!(
                 out,
@@ -119,7 +122,7 @@ pub(crate) fn render<'a>(
     }
     let _ = writeln!(out, "COMMIT\n*filter\n:{FORWARD} - [0:0]\n:{INPUT} - [0:0]");
     if let Some(ip) = dns.map(|dns| *dns.ip()) {
-        // Whatever else the host lets in.
+        // This applies regardless of what else the host accepts.
         let _ = writeln!(
             out,
             "-A {INPUT} -d {ip}/32 -i {dns_from} -j ACCEPT\n-A {INPUT} -d {ip}/32 ! -i lo -j DROP"
@@ -132,8 +135,8 @@ pub(crate) fn render<'a>(
     out
 }
 
-/// Puts a pod's UDP host ports into `targets`, led to `server`, or to nobody.
-pub(crate) fn note_udp(targets: &mut UdpTargets, lease: &Lease, server: Option<Ipv4Addr>) {
+/// Adds a pod's UDP host ports to `targets`, with `server` as their endpoint or with none.
+pub(crate) fn add_udp_targets(targets: &mut UdpTargets, lease: &Lease, server: Option<Ipv4Addr>) {
     for port in lease.host_ports.iter().filter(|p| p.protocol == Protocol::Udp) {
         let servers: &mut BTreeSet<SocketAddr> = match port.address() {
             Some(ip) => targets.addresses.entry(SocketAddr::new(IpAddr::V4(ip), port.host_port)).or_default(),
@@ -146,7 +149,7 @@ pub(crate) fn note_udp(targets: &mut UdpTargets, lease: &Lease, server: Option<I
 /// Removes all chains and rules of this module.
 pub(crate) async fn remove() -> Result<(), NetfilterError> {
     let ours = |_: &str, chain: &str| [MASQUERADE, HOST_PORTS, FORWARD, INPUT].contains(&chain);
-    // A kernel may have no IPv6.
+    // The kernel may not support IPv6.
     let _ = owned(Family::V6).clean_up(&TABLES, ours).await;
     owned(Family::V4).clean_up(&TABLES, ours).await
 }

@@ -1,16 +1,16 @@
-//! Kernel settings that the pod network needs. Each is read first, and written only where it
-//! differs, so that a host on which an administrator has set them works without the right to.
+//! The sysctls that the pod network needs. Each is written only if its value differs, so a host whose administrator has
+//! already set them needs no write permission.
 
 use std::path::Path;
 
 const ROOT: &str = "/proc/sys/net";
 
-/// Switches forwarding on; whether it is.
+/// Enables IPv4 forwarding. Returns whether it is enabled.
 pub(crate) fn forward() -> bool {
-    set("ipv4/ip_forward", "1", "pods reach nothing outside their node")
+    set("ipv4/ip_forward", "1", "pods cannot reach anything outside their node")
 }
 
-/// Sets `name` (a path below `net`) to `value`; says what is missing without it where that fails.
+/// Sets the sysctl `name`, a path below `net`, to `value`. On failure, it logs the consequence `without`.
 pub(crate) fn set(name: &str, value: &str, without: &str) -> bool {
     let path = Path::new(ROOT).join(name);
     let now = std::fs::read_to_string(&path);
@@ -19,13 +19,13 @@ pub(crate) fn set(name: &str, value: &str, without: &str) -> bool {
     }
     let written = std::fs::write(&path, value);
     if let Err(error) = &written {
-        tracing::warn!(sysctl = %path.display(), value, %error, without, "a kernel setting could not be made");
+        tracing::warn!(sysctl = %path.display(), value, %error, without, "failed to set a sysctl");
     }
     written.is_ok()
 }
 
-/// Makes bridged packets pass iptables, which Services need: the answer of a pod on the same bridge
-/// must come back through the translation that the request went through.
+/// Passes bridged packets through iptables. Services need this, because the response of a pod on the same bridge must
+/// go through the same NAT as the request.
 pub(crate) async fn bridge_netfilter() {
     let file = Path::new(ROOT).join("bridge/bridge-nf-call-iptables");
     if !file.exists() {
@@ -45,27 +45,27 @@ pub(crate) async fn bridge_netfilter() {
     set("bridge/bridge-nf-call-iptables", "1", "Services do not work between pods of this node");
 }
 
-/// Lets an interface take packets whose answers would leave by another one, where the host is strict
-/// about that.
+/// Switches an interface from strict to loose reverse path filtering, so that it accepts packets whose replies leave
+/// through another interface.
 pub(crate) fn loosen_reverse_path(interface: &str) {
     let strict = |name: &str| {
         let file = Path::new(ROOT).join(format!("ipv4/conf/{name}/rp_filter"));
         std::fs::read_to_string(file).is_ok_and(|now| now.trim() == "1")
     };
-    // The kernel goes by the higher of the two.
+    // The kernel uses the higher of the two values.
     if strict("all") || strict(interface) {
         let name = format!("ipv4/conf/{interface}/rp_filter");
         set(&name, "2", "connections between hosts and pods of other nodes may hang");
     }
 }
 
-/// Forwards IPv6, and lets its bridged packets pass ip6tables.
+/// Enables IPv6 forwarding and passes bridged packets through ip6tables.
 pub(crate) fn forward_ipv6() {
     let says = |name: &str, value| {
         std::fs::read_to_string(Path::new(ROOT).join(name)).is_ok_and(|now| now.trim() == value)
     };
     if says("ipv6/conf/all/forwarding", "0") {
-        // A host that forwards would stop listening to its router, and lose its default route.
+        // With forwarding enabled, the host would ignore router advertisements and lose its default route.
         let interfaces = std::fs::read_dir(Path::new(ROOT).join("ipv6/conf"))
             .into_iter()
             .flatten()
@@ -77,7 +77,7 @@ pub(crate) fn forward_ipv6() {
         names
             .filter(|name| says(name, "1"))
             .for_each(|name| _ = set(&name, "2", "the host loses its IPv6 routes"));
-        set("ipv6/conf/all/forwarding", "1", "pods reach nothing outside their node by IPv6");
+        set("ipv6/conf/all/forwarding", "1", "pods cannot reach anything outside their node over IPv6");
     }
     set(
         "bridge/bridge-nf-call-ip6tables",
@@ -86,13 +86,14 @@ pub(crate) fn forward_ipv6() {
     );
 }
 
-/// In the namespace of a pod, before it gets its interface: it is to have no address that policies do not know.
+/// Runs in a pod's namespace before its interface is created, so that the pod gets no IPv6 address that policies do not
+/// know.
 pub(crate) fn confine_ipv6(has_ipv6: bool) {
     if Path::new(ROOT).join("ipv6").exists() {
-        let without = "pods of this node reach each other past their policies";
+        let without = "pods of this node can bypass their network policies";
         set("ipv6/conf/default/accept_ra", "0", without);
         match has_ipv6 {
-            true => set("ipv6/conf/default/accept_dad", "0", "IPv6 works a second later"),
+            true => set("ipv6/conf/default/accept_dad", "0", "IPv6 becomes usable one second later"),
             false => set("ipv6/conf/default/addr_gen_mode", "1", without),
         };
     }

@@ -1,19 +1,19 @@
-//! The VXLAN device: one per node, without learning, flooding or multicast. What it knows of others
-//! is written by [`crate::router`].
+//! The node's VXLAN device, without learning, flooding or multicast. [`crate::router`] writes its entries for other
+//! nodes.
 //!
-//! It is bound to no interface, so that the host's routes decide how other nodes are reached.
+//! It is not bound to an interface, so the host's routes decide how other nodes are reached.
 
-use crate::fib::hardware;
+use crate::fib::mac_address;
 use crate::links::{self, EEXIST, LinkError, netlink};
 use crate::sysctl;
 use rtnetlink::packet_route::link::{InfoData, InfoKind, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
 use rtnetlink::{Handle, LinkUnspec, LinkVxlan};
 use std::net::Ipv4Addr;
 
-/// What VXLAN adds to a packet: Ethernet, VXLAN, UDP and IPv4 headers.
+/// The bytes that VXLAN adds to a packet: the Ethernet, VXLAN, UDP and IPv4 headers.
 pub(crate) const OVERHEAD: u32 = 14 + 8 + 8 + 20;
 
-/// What all nodes have in common.
+/// The VXLAN settings, which must be the same on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vxlan {
     /// Name of the device; at most 15 characters.
@@ -25,8 +25,8 @@ pub struct Vxlan {
 }
 
 impl Default for Vxlan {
-    /// `orlop-vxlan`, VNI 6443, port 8473: nobody else's defaults, so that a host may run another
-    /// network beside (flannel and k3s: VNI 1, port 8472; Calico: 4096, 4789).
+    /// `orlop-vxlan`, VNI 6443, port 8473. These differ from the defaults of other networks, so that both can run on
+    /// one host (flannel and k3s: VNI 1, port 8472; Calico: 4096, 4789).
     fn default() -> Self {
         Self { device: "orlop-vxlan".to_owned(), vni: 6443, port: 8473 }
     }
@@ -38,13 +38,13 @@ pub(crate) struct Device<'a> {
     pub(crate) settings: &'a Vxlan,
     /// The node's address.
     pub(crate) node: Ipv4Addr,
-    /// The address of the device: that from which the host speaks to pods of other nodes.
+    /// The device's address, which the host uses as the source for traffic to the pods of other nodes.
     pub(crate) address: Ipv4Addr,
     pub(crate) mtu: u32,
 }
 
 impl Device<'_> {
-    /// Whether an interface is this device, whatever its MTU and address.
+    /// Returns whether an interface is this device, ignoring its MTU and IP address.
     fn is(&self, link: &LinkMessage) -> bool {
         let infos = link.attributes.iter().find_map(|a| match a {
             LinkAttribute::LinkInfo(infos) => Some(infos),
@@ -61,11 +61,11 @@ impl Device<'_> {
             InfoVxlan::Learning(false),
         ];
         data.is_some_and(|data| expected.iter().all(|e| data.contains(e)))
-            && link.attributes.contains(&LinkAttribute::Address(hardware(self.node).to_vec()))
+            && link.attributes.contains(&LinkAttribute::Address(mac_address(self.node).to_vec()))
     }
 
-    /// Makes the device, or takes the one that is there. Twice changes nothing. Its index, and
-    /// whether it was up all the time: otherwise its routes are gone.
+    /// Creates or adopts the device. Idempotent. Returns its index and whether it has been up the whole time; if not,
+    /// its routes are gone.
     pub(crate) async fn ensure(&self, handle: &Handle) -> Result<(u32, bool), LinkError> {
         let Vxlan { device: name, vni, port } = self.settings;
         let mut link = links::find(handle, name).await?;
@@ -85,11 +85,11 @@ impl Device<'_> {
                     .port(*port)
                     .local(self.node)
                     .learning(false)
-                    .address(hardware(self.node).to_vec())
+                    .address(mac_address(self.node).to_vec())
                     .build();
                 let what = format!(
-                    "make the VXLAN device {name} (VNI {vni}, UDP port {port}); the kernel module vxlan must be there, \
-                     and no other device may have them"
+                    "create the VXLAN device {name} (VNI {vni}, UDP port {port}); the vxlan kernel module \
+                     must be available, and no other device may use this VNI and port"
                 );
                 match handle.link().add(message).execute().await {
                     Err(e) if links::code(&e) != EEXIST => return Err(netlink(what)(e)),
@@ -102,14 +102,14 @@ impl Device<'_> {
         let stood = links::is_up(&link);
         if !stood || links::mtu_of(&link) != Some(self.mtu) {
             let message = LinkUnspec::new_with_index(index).mtu(self.mtu).up().build();
-            let what = format!("bring up the VXLAN device {name}; is the UDP port {port} taken?");
+            let what = format!("bring up the VXLAN device {name}; check that UDP port {port} is free");
             handle.link().set(message).execute().await.map_err(netlink(what))?;
-            // A host that sends from its own address through the tunnel is answered past it.
+            // Replies to a host that sends from its node address through the tunnel bypass the tunnel.
             sysctl::loosen_reverse_path(name);
         }
         let address = (self.address, 32);
         let has = links::addresses(handle, index).await?;
-        // With its last address an interface loses its routes.
+        // Add before removing, because an interface loses its routes with its last address.
         if !has.contains(&address) {
             links::add_address(handle, index, address).await?;
         }
@@ -120,7 +120,7 @@ impl Device<'_> {
     }
 }
 
-/// Removes the device; it may be gone already.
+/// Removes the device, if it exists.
 pub(crate) async fn remove(handle: &Handle, settings: &Vxlan) -> Result<(), LinkError> {
     match links::find(handle, &settings.device).await? {
         Some(link) if links::is_kind(&link, &InfoKind::Vxlan) => {

@@ -1,16 +1,17 @@
-//! The network of one node at work: its pods, its rules, and the ways to other nodes.
+//! The state of the network thread: the node's pods, its rules, and the routes to other nodes.
 
-mod ranges;
+mod pod_cidrs;
 
 use crate::addresses::{Addresses, Lease};
+use crate::cidr::PodAddresses;
 use crate::jobs::Job;
 use crate::links::{self, Bridge, LinkError, pod as interface};
 use crate::router::Router;
 use crate::routing::{Local, Mode};
 use crate::rules::{self, Networks};
-use crate::{Attachment, Cidr, Config, HostPort, NetworkError, fib, io, remembered, sysctl, vxlan};
+use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, fib, io, sysctl, vxlan};
 use orlop_apimachinery::ErrorChain;
-use orlop_netfilter::{Family, NetfilterError, OwnedRules, Spelling, UdpTargets, forget_stale};
+use orlop_netfilter::{AddressMapping, Family, NetfilterError, OwnedRules, UdpTargets, delete_stale_flows};
 use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkMessage;
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -21,39 +22,39 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Longest pause between two tries to write the rules.
-const MAX_PAUSE: Duration = Duration::from_secs(30);
+/// The maximum backoff between attempts to write the rules.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// What an Ethernet carries.
+/// The standard Ethernet MTU.
 const ETHERNET_MTU: u32 = 1500;
 
 pub(crate) struct Worker {
     config: Config,
     handle: Handle,
-    /// The namespace in which the thread lives.
+    /// The thread's own network namespace.
     home: File,
-    /// This node's podCIDR, and those that it had before and that pods still have addresses of.
-    ranges: Vec<Cidr>,
+    /// This node's podCIDR, and previous ones in which pods still have addresses.
+    ranges: Vec<Ipv4Net>,
     mtu: u32,
     bridge: Bridge,
     addresses: Addresses,
-    /// Ways to other nodes; `None` where somebody else sees to them.
+    /// The routes to other nodes. `None` if the administrator provides them.
     router: Option<Router>,
-    owned: Vec<(Spelling, OwnedRules)>,
-    /// Whether the rules of all leases, and those that lead to them, were written.
+    owned: Vec<(AddressMapping, OwnedRules)>,
+    /// Whether the rules of all leases, and the jumps to them, have been written.
     written: bool,
-    /// Tries to write them that failed, one after the other.
+    /// The number of consecutive failures to write the rules.
     failures: u32,
-    /// When to look after the rules next.
-    look_at: Instant,
-    /// Whether the kernel lets us switch on forwarding.
+    /// When to check the rules next.
+    next_check: Instant,
+    /// Whether IP forwarding could be enabled.
     forwards: bool,
-    /// Leases whose host ports lead nowhere any more, and may still have UDP flows.
+    /// Leases whose host ports were removed but may still have UDP flows.
     released: Vec<Lease>,
 }
 
-/// This node as others see it; `None` where it does without them.
-fn local(config: &Config, pod_cidr: Cidr) -> Result<Option<Local>, NetworkError> {
+/// Describes this node for routing. Returns `None` if the mode has no routes to other nodes.
+fn local(config: &Config, pod_cidr: Ipv4Net) -> Result<Option<Local>, NetworkError> {
     let address = match (config.mode, config.node_address) {
         (Mode::None, _) => return Ok(None),
         (_, Some(IpAddr::V4(address))) => address,
@@ -69,7 +70,7 @@ fn local(config: &Config, pod_cidr: Cidr) -> Result<Option<Local>, NetworkError>
 }
 
 impl Worker {
-    pub(crate) async fn open(config: Config, cidr: Cidr, handle: Handle) -> Result<Self, NetworkError> {
+    pub(crate) async fn open(config: Config, cidr: Ipv4Net, handle: Handle) -> Result<Self, NetworkError> {
         let home_path = Path::new("/proc/thread-self/ns/net");
         let home = File::open(home_path).map_err(io(home_path))?;
         let local = local(&config, cidr)?;
@@ -102,7 +103,7 @@ impl Worker {
             }
         }
         for stray in present.difference(&known) {
-            // Without a lease its address would be given to another pod.
+            // Without a lease, its address would be allocated to another pod.
             tracing::warn!(interface = %stray, "removing an interface of the pod network that belongs to no pod");
             links::remove(&handle, stray).await?;
         }
@@ -114,9 +115,10 @@ impl Worker {
                 None
             }
         };
-        remembered::remember(&config.state, cidr).map_err(io(&config.state))?;
-        let owned =
-            Spelling::all(config.ipv6).map(|spelling| (spelling, rules::owned(spelling.family()))).collect();
+        checkpoint::save(&config.state, cidr).map_err(io(&config.state))?;
+        let owned = AddressMapping::all(config.ipv6)
+            .map(|mapping| (mapping, rules::owned(mapping.family())))
+            .collect();
         let mut worker = Self {
             config,
             handle,
@@ -129,77 +131,79 @@ impl Worker {
             owned,
             written: false,
             failures: 0,
-            look_at: Instant::now(),
+            next_check: Instant::now(),
             forwards,
             released: Vec::new(),
         };
         worker.retire_ranges().await?;
         worker.warn_of_moved_pods();
         match worker.write_rules().await {
-            // Somebody else holds the packet filter, as at the start of a host: it is tried again.
+            // Another process holds the xtables lock, which is common during boot. The write is retried.
             Err(error @ NetfilterError::Busy { .. }) => {
-                tracing::warn!(error = %ErrorChain(&error), "the pod network's rules could not be written, trying again");
+                tracing::warn!(error = %ErrorChain(&error), "failed to write the pod network's rules; retrying");
             }
             other => other?,
         }
         Ok(worker)
     }
 
-    pub(crate) fn pod_cidr(&self) -> Cidr {
+    pub(crate) fn pod_cidr(&self) -> Ipv4Net {
         self.addresses.cidr()
     }
 
-    /// When [`Worker::look_after`] wants to be called next.
-    pub(crate) const fn look_at(&self) -> Instant {
-        self.look_at
+    /// Returns when [`Worker::repair`] should be called next.
+    pub(crate) const fn next_check(&self) -> Instant {
+        self.next_check
     }
 
-    /// Whether [`Worker::step`] has something to do.
+    /// Returns whether [`Worker::step`] has work to do.
     pub(crate) fn has_work(&self) -> bool {
         self.router.as_ref().is_some_and(Router::has_work)
     }
 
-    /// Writes some of the ways to other nodes.
+    /// Writes a batch of routes to other nodes.
     pub(crate) async fn step(&mut self) {
         if let Some(router) = &mut self.router {
             router.step().await;
         }
     }
 
-    /// Hears of a change in the kernel.
+    /// Handles a kernel notification.
     pub(crate) fn note(&mut self, message: &NetlinkMessage<RouteNetlinkMessage>) {
         if let Some(router) = &mut self.router {
             router.note(message);
         }
     }
 
-    /// Sees whether all is in place that somebody else may have removed, and puts it back.
-    pub(crate) async fn look_after(&mut self) {
-        self.look_at = Instant::now() + self.config.check;
+    /// Restores everything that another tool has removed.
+    pub(crate) async fn repair(&mut self) {
+        self.next_check = Instant::now() + self.config.check;
         if self.forwards {
             self.forwards = sysctl::forward();
         }
-        if let Err(error) = self.look_after_bridge().await {
-            tracing::warn!(error = %ErrorChain(&error), "the bridge of the pod network could not be repaired, trying again");
+        if let Err(error) = self.repair_bridge().await {
+            tracing::warn!(error = %ErrorChain(&error), "failed to repair the pod network's bridge; retrying");
         }
         if let Some(router) = &mut self.router {
-            router.look_after().await;
+            router.repair().await;
         }
-        self.look_after_rules().await;
+        self.repair_rules().await;
     }
 
-    async fn look_after_bridge(&mut self) -> Result<(), LinkError> {
-        if links::stands(&self.handle, &self.config.bridge, &self.bridge, &self.ranges).await? {
-            return reach_services(&self.config, &self.handle, &self.bridge).await;
+    async fn repair_bridge(&mut self) -> Result<(), LinkError> {
+        if links::is_bridge_intact(&self.handle, &self.config.bridge, &self.bridge, &self.ranges).await? {
+            return ensure_service_route(&self.config, &self.handle, &self.bridge).await;
         }
         tracing::warn!(
             bridge = self.config.bridge,
-            "somebody else changed the bridge of the pod network, repairing it"
+            "the pod network's bridge was changed by another process; repairing it"
         );
         self.bridge = set_up_bridge(&self.config, &self.handle, &self.ranges, self.mtu).await?;
         for (_, lease) in self.addresses.iter() {
-            match links::put_on_bridge(&self.handle, &self.bridge, &links::host_interface(&lease.pod)).await {
-                // The pod is about to end.
+            match links::attach_to_bridge(&self.handle, &self.bridge, &links::host_interface(&lease.pod))
+                .await
+            {
+                // The pod is being removed.
                 Err(LinkError::Missing { .. }) => {}
                 other => other?,
             }
@@ -207,34 +211,32 @@ impl Worker {
         Ok(())
     }
 
-    async fn look_after_rules(&mut self) {
+    async fn repair_rules(&mut self) {
         if self.written {
             let each = futures::future::try_join_all(self.owned.iter_mut().map(|(_, owned)| owned.intact()));
             match each.await.map(|intact| !intact.contains(&false)) {
                 Ok(true) => return,
                 Ok(false) => {
-                    tracing::warn!(
-                        "somebody else removed rules of the pod network, writing all of them again"
-                    );
+                    tracing::warn!("the pod network's rules were removed by another process; rewriting them");
                     self.written = false;
                 }
                 Err(error) => {
-                    tracing::warn!(error = %ErrorChain(&error), "cannot see whether the pod network's rules are there");
+                    tracing::warn!(error = %ErrorChain(&error), "failed to check the pod network's rules");
                     return;
                 }
             }
         }
         if let Err(error) = self.write_rules().await {
-            tracing::warn!(error = %ErrorChain(&error), "the pod network's rules could not be written, trying again");
+            tracing::warn!(error = %ErrorChain(&error), "failed to write the pod network's rules; retrying");
         }
     }
 
-    /// Writes the rules, then forgets the UDP flows that went by others. Whatever fails is tried
-    /// again by [`Worker::look_after`].
+    /// Writes the rules, then deletes UDP flows that the previous rules created. [`Worker::repair`] retries
+    /// failures.
     async fn write_rules(&mut self) -> Result<(), NetfilterError> {
         let all = !std::mem::replace(&mut self.written, false);
-        let pause = Duration::from_secs(1).saturating_mul(1 << self.failures.min(5)).min(MAX_PAUSE);
-        self.look_at = Instant::now() + pause;
+        let pause = Duration::from_secs(1).saturating_mul(1 << self.failures.min(5)).min(MAX_BACKOFF);
+        self.next_check = Instant::now() + pause;
         self.failures = self.failures.saturating_add(1);
         let networks = Networks {
             bridge: &self.config.bridge,
@@ -244,8 +246,8 @@ impl Worker {
             dns: self.config.dns,
             dns_from: if self.config.foreign_pods { "+" } else { &self.config.bridge },
         };
-        for (spelling, owned) in &mut self.owned {
-            let rules = rules::render(&networks, *spelling, self.addresses.iter());
+        for (mapping, owned) in &mut self.owned {
+            let rules = rules::render(&networks, *mapping, self.addresses.iter());
             if all {
                 owned.restore(&rules).await?;
             } else {
@@ -254,21 +256,21 @@ impl Worker {
         }
         self.written = true;
         self.failures = 0;
-        self.look_at = Instant::now() + self.config.check;
+        self.next_check = Instant::now() + self.config.check;
         let mut targets = UdpTargets::default();
         for lease in std::mem::take(&mut self.released) {
-            rules::note_udp(&mut targets, &lease, None);
+            rules::add_udp_targets(&mut targets, &lease, None);
         }
         for (address, lease) in self.addresses.iter() {
-            rules::note_udp(&mut targets, lease, Some(address));
+            rules::add_udp_targets(&mut targets, lease, Some(address));
         }
-        if let Err(error) = forget_stale(Family::V4, targets).await {
-            tracing::warn!(error = %ErrorChain(&error), "UDP clients of host ports may see no answer for a while");
+        if let Err(error) = delete_stale_flows(Family::V4, targets).await {
+            tracing::warn!(error = %ErrorChain(&error), "failed to delete stale conntrack entries; UDP clients of host ports may get no response for a while");
         }
         Ok(())
     }
 
-    /// Does a job, and answers it.
+    /// Runs a job and sends its reply.
     pub(crate) async fn run(&mut self, job: Job) {
         match job {
             Job::Attach { pod, netns, reply } => {
@@ -305,11 +307,11 @@ impl Worker {
         let mut known = self.addresses.of(pod);
         if let Some(address) = known {
             if interface::is_attached(handle, home, bridge, pod, netns, address).await? {
-                let range = self.ranges.iter().copied().find(|range| range.has(address));
+                let range = self.ranges.iter().copied().find(|range| range.contains(&address));
                 return Ok(attachment(bridge, address, range.unwrap_or(cidr)));
             }
-            // What is made anew gets an address to which other nodes send.
-            if !cidr.has(address) {
+            // A recreated interface gets an address from the current podCIDR, which other nodes route to.
+            if !cidr.contains(&address) {
                 self.addresses.release(pod).map_err(io(&self.config.state))?;
                 known = None;
             }
@@ -361,15 +363,15 @@ impl Worker {
     }
 }
 
-fn attachment(bridge: &Bridge, address: Ipv4Addr, range: Cidr) -> Attachment {
+fn attachment(bridge: &Bridge, address: Ipv4Addr, range: Ipv4Net) -> Attachment {
     Attachment {
-        addresses: Spelling::all(bridge.ipv6).map(|spelling| spelling.address(address)).collect(),
+        addresses: AddressMapping::all(bridge.ipv6).map(|mapping| mapping.address(address)).collect(),
         gateway: IpAddr::V4(range.gateway()),
         interface: interface::POD_INTERFACE,
     }
 }
 
-async fn reach_services(config: &Config, handle: &Handle, bridge: &Bridge) -> Result<(), LinkError> {
+async fn ensure_service_route(config: &Config, handle: &Handle, bridge: &Bridge) -> Result<(), LinkError> {
     if let Some(dns) = config.dns {
         links::add_own_address(handle, bridge, *dns.ip()).await?;
     }
@@ -382,7 +384,7 @@ async fn reach_services(config: &Config, handle: &Handle, bridge: &Bridge) -> Re
 async fn set_up_bridge(
     config: &Config,
     handle: &Handle,
-    ranges: &[Cidr],
+    ranges: &[Ipv4Net],
     mtu: u32,
 ) -> Result<Bridge, LinkError> {
     let mut bridge = links::set_up_bridge(handle, &config.bridge, ranges, mtu).await?;
@@ -391,12 +393,12 @@ async fn set_up_bridge(
         sysctl::set(
             &format!("ipv6/conf/{}/accept_dad", config.bridge),
             "0",
-            "the first pod is reached by IPv6 a second later",
+            "the first pod becomes reachable over IPv6 one second later",
         );
         sysctl::set(
             &format!("ipv6/conf/{}/accept_ra", config.bridge),
             "0",
-            "a pod can pose as the host's router",
+            "a pod can impersonate the host's router",
         );
         for range in ranges {
             links::ipv6::add_address(handle, bridge.index, prefix, range.gateway(), *range).await?;
@@ -405,7 +407,7 @@ async fn set_up_bridge(
     if let Some(services) = config.service_cidr_ipv6 {
         links::ipv6::add_route(handle, bridge.index, services, None).await?;
     }
-    reach_services(config, handle, &bridge).await?;
+    ensure_service_route(config, handle, &bridge).await?;
     // For host ports on 127.0.0.1.
     let name = format!("ipv4/conf/{}/route_localnet", config.bridge);
     sysctl::set(&name, "1", "host ports are not reachable through 127.0.0.1");

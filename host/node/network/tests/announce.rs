@@ -1,4 +1,4 @@
-//! An address that machines on a real link elect a holder for.
+//! Tests the election of an address holder on a real link.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -12,16 +12,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 const ADDRESS: &str = "192.0.2.100";
 
-/// A program with one thread for all its tasks, which stands for the address.
-struct Program {
-    /// For how many milliseconds at a time another task keeps the thread.
+/// A simulated process with a single-threaded runtime that takes part in the election.
+struct Process {
+    /// For how many milliseconds at a time another task blocks the thread.
     busy: Arc<AtomicU64>,
-    /// How often it took the address.
+    /// How often it claimed the address.
     took: Arc<AtomicUsize>,
     _end: DropGuard,
 }
 
-impl Program {
+impl Process {
     fn start(host: &Netns, busy: u64) -> Self {
         let (busy, took, cancel) = (Arc::new(AtomicU64::new(busy)), Arc::default(), CancellationToken::new());
         let this = Self { busy: busy.clone(), took: Arc::clone(&took), _end: cancel.clone().drop_guard() };
@@ -47,7 +47,7 @@ impl Program {
     }
 }
 
-/// Two machines that serve, a client, and their switch.
+/// Two serving hosts, a client, and their switch.
 fn link() -> [Netns; 4] {
     let [one, two, client] = [(); 3].map(|()| Netns::new());
     let switch = Netns::switch(&[(&one, "192.0.2.1/24"), (&two, "192.0.2.2/24"), (&client, "192.0.2.9/24")]);
@@ -57,14 +57,14 @@ fn link() -> [Netns; 4] {
 }
 
 #[test]
-fn a_program_that_starts_busy_leaves_the_address_to_its_holder() {
+fn a_host_that_starts_busy_leaves_the_address_to_its_holder() {
     let [one, two, client, _switch] = link();
-    let holder = Program::start(&one, 1);
+    let holder = Process::start(&one, 1);
     wait_until("one holds it", || holder.took() == 1);
     let mut connection = client.dial(at(ADDRESS, 8080)).unwrap();
-    // Each begins at another moment between two words of the holder.
+    // Each iteration starts at a different time between two announcements of the holder.
     for _ in 0..4 {
-        let newcomer = Program::start(&two, 260);
+        let newcomer = Process::start(&two, 260);
         std::thread::sleep(Duration::from_millis(1875));
         assert_eq!(newcomer.took(), 0);
     }
@@ -72,11 +72,11 @@ fn a_program_that_starts_busy_leaves_the_address_to_its_holder() {
 }
 
 #[test]
-fn a_busy_holder_keeps_the_address_and_gives_it_up_at_its_end() {
+fn a_busy_holder_keeps_the_address_and_releases_it_on_shutdown() {
     let [one, two, client, _switch] = link();
-    let holder = Program::start(&one, 1);
+    let holder = Process::start(&one, 1);
     wait_until("one holds it", || holder.took() == 1);
-    let other = Program::start(&two, 1);
+    let other = Process::start(&two, 1);
     let mut connection = client.dial(at(ADDRESS, 8080)).unwrap();
     holder.busy.store(4000, Ordering::Relaxed);
     std::thread::sleep(Duration::from_millis(3900));

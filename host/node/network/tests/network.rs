@@ -1,8 +1,8 @@
-//! The pod network on the real kernel: bridge, addresses, masquerade, host ports.
+//! Tests the pod network on a real kernel: bridge, addresses, masquerading and host ports.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
-use orlop_network::{Attachment, Cidr, Config, HostPort, Network, NetworkError, Protocol};
+use orlop_network::{Attachment, Config, HostPort, Ipv4Net, Network, NetworkError, Protocol};
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
 use std::collections::HashSet;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -39,13 +39,13 @@ impl Operate for Host {
     }
 }
 
-/// A port of the host that leads to the port 8080 of a pod.
+/// A host port that is forwarded to port 8080 of a pod.
 const fn port(protocol: Protocol, host_port: u16) -> HostPort {
     HostPort { protocol, host_ip: None, host_port, container_port: 8080 }
 }
 
 fn config(state: &Path, cidr: &str) -> Config {
-    Config::new(cidr.parse::<Cidr>().unwrap(), state.join("network"))
+    Config::new(cidr.parse::<Ipv4Net>().unwrap(), state.join("network"))
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn pods_reach_each_other_and_the_outside() {
     let found = host.netns.dial(at(&a_ip, 8080)).unwrap();
     assert_eq!((found.server.as_str(), found.seen.as_str()), ("a", "10.77.0.1"));
     assert_eq!(a.dial(at("10.77.0.1", 7070)).unwrap().server, "host");
-    // The outside knows no way to pods: what leaves wears the host's address.
+    // The outside has no route to pods, so outgoing traffic is masqueraded with the host's address.
     let found = a.dial(at("192.0.2.9", 9090)).unwrap();
     assert_eq!((found.server.as_str(), found.seen.as_str()), ("outside", "192.0.2.1"));
 
@@ -96,7 +96,7 @@ fn pods_reach_each_other_and_the_outside() {
     host.detach(&network, "ns/a");
     assert!(outside.dial(at("192.0.2.1", 80)).is_err(), "the port went with the pod");
     drop(network);
-    // Everything goes, and a second time there is nothing left to do.
+    // Cleanup removes everything and is idempotent.
     for _ in 0..2 {
         let config = config.clone();
         host.block(async move { Network::cleanup_all(config).await }).unwrap();
@@ -114,7 +114,7 @@ fn only_the_host_and_its_pods_reach_its_dns() {
     let host = Host::new();
     let outside = Netns::new();
     host.netns.connect("uplink", "192.0.2.1/24", &outside, "192.0.2.9/24");
-    // A host that lets nobody in.
+    // The host's firewall drops all incoming traffic.
     host.netns.command("iptables -A INPUT -i lo -j ACCEPT");
     host.netns.command("iptables -P INPUT DROP");
     let dns = Some("10.96.0.10:10053".parse().unwrap());
@@ -135,7 +135,7 @@ fn only_the_host_and_its_pods_reach_its_dns() {
 }
 
 #[test]
-fn a_host_that_was_killed_knows_its_pods_again() {
+fn pods_are_recovered_after_a_crash() {
     let temp = tempfile::tempdir().unwrap();
     let host = Host::new();
     let config = config(temp.path(), "10.78.0.0/29");
@@ -150,7 +150,7 @@ fn a_host_that_was_killed_knows_its_pods_again() {
     assert_eq!(error.to_string(), "no IP addresses available in the pod network 10.78.0.0/29");
     pods[0].serve("zero", 80);
     let mut open = pods[1].dial(at("10.78.0.2", 80)).unwrap();
-    // The process goes without a word; p3's sandbox dies meanwhile, and p4's is made anew.
+    // The process crashes. Meanwhile, the sandbox of p3 dies and that of p4 is recreated.
     drop(network);
     let mut pods = pods;
     pods.remove(3);
@@ -171,14 +171,14 @@ fn a_host_that_was_killed_knows_its_pods_again() {
         );
     }
     assert!(open.echo("and here").unwrap());
-    let anew = Netns::new();
+    let recreated = Netns::new();
     assert_eq!(
-        host.attach(&network, "p4", &anew).unwrap(),
+        host.attach(&network, "p4", &recreated).unwrap(),
         addresses[4],
         "a new sandbox keeps the pod's address"
     );
-    anew.serve("anew", 80);
-    assert_eq!(pods[0].dial(at(&addresses[4].addresses[0].to_string(), 80)).unwrap().server, "anew");
+    recreated.serve("recreated", 80);
+    assert_eq!(pods[0].dial(at(&addresses[4].addresses[0].to_string(), 80)).unwrap().server, "recreated");
     // The dead pod's address is free.
     assert_eq!(host.attach(&network, "p5", &sixth).unwrap().addresses, addresses[3].addresses);
     let net = network.clone();
@@ -187,7 +187,7 @@ fn a_host_that_was_killed_knows_its_pods_again() {
     assert_eq!(gone, ["p2", "p5", "p4"]);
     assert_eq!(host.netns.ip("-brief link show type veth").lines().count(), 2);
     host.detach(&network, "never attached");
-    // A sandbox that is not there leaves nothing behind.
+    // Attaching a missing sandbox leaves nothing behind.
     let net = network.clone();
     let failed = host.block(async move { net.attach("ghost", Path::new("/proc/1/ns/nothing")).await });
     assert!(matches!(failed, Err(NetworkError::Link(_))));
@@ -221,24 +221,24 @@ fn attaching_is_quick() {
     assert!(error.to_string().contains("exists and is not a bridge"), "{error}");
 }
 
-/// Runs a test of this file in another process, which finds other programs first.
+/// Runs a test of this file in a child process, with `programs` first on its `PATH`.
 fn run_with(programs: &Path, test: &str) {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
     let status = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", test, "--nocapture", "--test-threads=1"])
         .env("PATH", path)
         .env(PROGRAMS, programs)
-        // The legacy backend locks a file of the whole machine otherwise.
+        // Otherwise the legacy backend uses a host-wide lock file.
         .env("XTABLES_LOCKFILE", programs.join("lock"))
         .status()
         .unwrap();
     assert!(status.success(), "{test}: {status}");
 }
 
-/// Where the programs of [`run_with`] are.
+/// The environment variable with the directory of [`run_with`].
 const PROGRAMS: &str = "ORLOP_NETWORK_TEST_PROGRAMS";
 
-/// A host with a pod, where nothing is forwarded that no rule lets through.
+/// A host with one pod, whose default forwarding policy is to drop.
 struct Strict {
     host: Host,
     outside: Netns,
@@ -269,7 +269,7 @@ impl Strict {
         let saved = self.host.netns.command("iptables-save");
         let ours = |line: &&str| line.contains("ORLOP") && !line.contains("CANARY") && !line.starts_with(':');
         let mut rules: Vec<String> = saved.lines().filter(ours).map(str::to_owned).collect();
-        // Within a chain the order counts, that of the chains does not.
+        // The order matters within a chain, but not between chains.
         rules.sort_by_key(|rule| rule.split(' ').nth(1).map(str::to_owned));
         rules
     }
@@ -287,7 +287,7 @@ impl Strict {
 }
 
 #[test]
-fn rules_that_others_remove_come_back() {
+fn removed_rules_are_restored() {
     let world = Strict::new();
     let rules = world.rules();
     assert_eq!(rules.iter().filter(|r| r.contains("-j ORLOP")).count(), 5, "{rules:?}");
@@ -305,11 +305,11 @@ fn rules_that_others_remove_come_back() {
         wait_until(&format!("the rules are back after {damage}"), || world.rules() == rules);
         world.assert_connected(80);
     }
-    // The start of a firewall that ends with a refusal of everything: ours come before that.
+    // A firewall starts and ends its chains with an unconditional reject. Our jumps go before it.
     world.load(&format!(
         "*filter\n:FORWARD DROP [0:0]\n{foreign}\n-A FORWARD -j REJECT --reject-with icmp-host-prohibited\nCOMMIT\n*nat\nCOMMIT"
     ));
-    wait_until("the rules are back after a firewall has begun", || world.rules() == rules);
+    wait_until("the rules are restored after a firewall has started", || world.rules() == rules);
     world.assert_connected(80);
     let forward = world.host.netns.command("iptables -S FORWARD");
     let forward: Vec<&str> = forward.lines().skip(1).collect();
@@ -320,14 +320,14 @@ fn rules_that_others_remove_come_back() {
     world.host.host_ports(&world.network, "ns/a", &[port(Protocol::Tcp, 81)]).unwrap();
     let rules = world.rules();
     world.load(&saved);
-    wait_until("rules of the past are replaced", || world.rules() == rules);
+    wait_until("outdated rules are replaced", || world.rules() == rules);
     world.assert_connected(81);
     assert!(world.outside.dial(at("192.0.2.1", 80)).is_err());
     assert!(world.host.netns.command("iptables -S FORWARD").contains(foreign), "the rules of others stay");
 }
 
 #[test]
-fn rules_come_back_with_the_legacy_backend() {
+fn rules_are_restored_with_the_legacy_backend() {
     let programs = tempfile::tempdir().unwrap();
     for name in ["iptables", "iptables-save", "iptables-restore"] {
         let legacy = name.replace("iptables", "iptables-legacy");
@@ -339,10 +339,10 @@ fn rules_come_back_with_the_legacy_backend() {
     run_with(programs.path(), "rules_that_others_remove_come_back");
 }
 
-/// Another process holds the packet filter for a while: does nothing unless the test below started
-/// it, with an `iptables-restore` that is busy for as long as there is a file.
+/// Simulates another process that holds the xtables lock. It only runs as a child of the next test, with an
+/// `iptables-restore` that is busy while a marker file exists.
 #[test]
-fn waits_while_the_packet_filter_is_busy() {
+fn waits_while_the_ruleset_is_busy() {
     let Some(programs) = std::env::var_os(PROGRAMS) else { return };
     let busy = Path::new(&programs).join("busy");
     let world = Strict::new();
@@ -350,7 +350,7 @@ fn waits_while_the_packet_filter_is_busy() {
     std::fs::write(&busy, "").unwrap();
     let refused = world.host.host_ports(&world.network, "ns/a", &[port(Protocol::Tcp, 81)]).unwrap_err();
     assert!(refused.to_string().contains("which others use: the lock is held"), "{refused}");
-    assert_eq!(world.rules(), rules, "nothing was made anew, and nothing is lost");
+    assert_eq!(world.rules(), rules, "the rules are unchanged");
     std::fs::remove_file(&busy).unwrap();
     wait_until("the port is there without a further request", || {
         world.rules().iter().any(|rule| rule.contains("--dport 81"))
@@ -360,7 +360,7 @@ fn waits_while_the_packet_filter_is_busy() {
 }
 
 #[test]
-fn a_busy_packet_filter_is_no_absent_rule() {
+fn a_busy_ruleset_is_not_mistaken_for_a_missing_rule() {
     let programs = tempfile::tempdir().unwrap();
     let file = programs.path().join("iptables-restore");
     let script = format!(
@@ -378,7 +378,7 @@ fn udp_clients_of_host_ports_follow_the_pods() {
     let (host, outside) = (Host::new(), Netns::new());
     host.netns.connect("uplink", "192.0.2.1/24", &outside, "192.0.2.9/24");
     let network = host.open(&config(temp.path(), "10.77.0.0/24"));
-    // The same client, the same port, all the time: its flow must be led anew each time.
+    // The client keeps its source port, so its flow must be redirected after each change.
     let ask = || outside.ask_udp(4001, at("192.0.2.1", 5353), 1);
     assert_eq!(ask(), None);
     for name in ["a", "b"] {

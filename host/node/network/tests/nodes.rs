@@ -1,5 +1,5 @@
-//! Pods of several nodes on the real kernel: hosts that a switch or a router joins, each with its
-//! network, a controller that follows the Node objects, and a proxy.
+//! Tests pods on several nodes with a real kernel. The hosts are joined by a switch or a router, and each has its
+//! network, a route controller and a proxy.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -29,7 +29,7 @@ struct Node {
 }
 
 impl Node {
-    /// The host comes first: its links are made while it has no network yet.
+    /// Creates only the host, so that its links can be set up before its network.
     fn new(n: usize, address: &str, mode: Mode, temp: &tempfile::TempDir) -> Self {
         let mut config = Config::new(None, temp.path().join(n.to_string()));
         config.direct = vec!["10.244.0.0/16".parse().unwrap()];
@@ -37,8 +37,7 @@ impl Node {
         config.node_address = Some(address.parse().unwrap());
         config.check = Duration::from_millis(200);
         let (host, pod, cancel) = (Host::new(), Netns::new(), CancellationToken::new());
-        // As careful as a host can be: it forwards nothing that no rule lets through, and takes nothing
-        // from where it would not send the answer.
+        // The strictest host: it drops forwarded packets by default and uses strict reverse path filtering.
         host.netns.command("iptables -P FORWARD DROP");
         host.netns.run(|| std::fs::write("/proc/sys/net/ipv4/conf/all/rp_filter", "1").unwrap());
         Self { name: format!("node-{n}"), host, pod, config, network: None, cancel }
@@ -62,14 +61,14 @@ impl Node {
         attached.map(|attachment| attachment.addresses[0].to_string())
     }
 
-    /// Ends the process, as far as the network can see.
+    /// Simulates the exit of the process.
     fn stop(&mut self) {
         self.cancel.cancel();
         self.network = None;
     }
 
-    /// What leads to other nodes.
-    fn ways(&self) -> String {
+    /// Returns the entries that lead to other nodes.
+    fn routes(&self) -> String {
         let mut all = self.host.netns.ip("route show proto 79");
         if self.config.mode == Mode::Vxlan {
             all += &self.host.netns.ip("neigh show nud permanent dev orlop-vxlan");
@@ -110,19 +109,19 @@ fn delete(api: &MemoryApi, node: &Node, name: &'static str) {
 struct Cluster {
     api: MemoryApi,
     nodes: Vec<Node>,
-    /// A machine on the switch, which is also the router.
+    /// A host on the switch, which is also the router.
     outside: Netns,
     _links: Netns,
     temp: tempfile::TempDir,
 }
 
-/// Each node and each other.
+/// All ordered pairs of nodes.
 const PAIRS: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
 
 const ADDRESSES: [&str; 3] = ["192.0.2.1", "192.0.2.2", "198.51.100.3"];
 
 impl Cluster {
-    /// Hosts, without their networks.
+    /// Creates the hosts without their networks.
     fn new(mode: Mode) -> Self {
         let temp = tempfile::tempdir().unwrap();
         let nodes: Vec<Node> =
@@ -138,12 +137,12 @@ impl Cluster {
         three.ip("route add default via 198.51.100.9");
         outside.serve("outside", 8080);
         let api = MemoryApi::new();
-        // One that has only begun to join.
+        // A node that has only started to join.
         api.put(&NODES, json!({"metadata": {"name": "node-0"}})).unwrap();
         Self { api, nodes, outside, _links: links, temp }
     }
 
-    /// All of it at work.
+    /// Creates and starts the whole cluster.
     fn start(mode: Mode) -> Self {
         let mut cluster = Self::new(mode);
         for (n, address) in ADDRESSES.iter().enumerate() {
@@ -165,7 +164,7 @@ impl Cluster {
         node.pod.serve(&node.name, 8080);
     }
 
-    /// Connects two pods as soon as there is a way; each sees the other's own address.
+    /// Connects two pods as soon as there is a route. Each sees the other's real address.
     fn connect(&self, from: usize, to: usize) -> Connection {
         let mut connection = None;
         wait_until(&format!("a pod of node {} reaches one of node {}", from + 1, to + 1), || {
@@ -185,7 +184,7 @@ fn pod_ip(node: usize) -> String {
     format!("10.244.{}.2", node + 1)
 }
 
-/// Sends as much in one packet as fits, without leave to cut it into pieces; whether it was answered.
+/// Sends one packet of the full MTU that must not be fragmented. Returns whether it was answered.
 fn ask_in_full(pod: &Netns, to: &str) -> bool {
     let mtu: usize = pod.run(|| {
         let link = std::process::Command::new("ip").args(["link", "show", "eth0"]).output().unwrap();
@@ -196,14 +195,14 @@ fn ask_in_full(pod: &Netns, to: &str) -> bool {
     pod.run(move || {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-        // Linux forbids to cut datagrams that fit.
+        // Linux sets the Don't Fragment bit on datagrams that fit.
         socket.send_to(&vec![0; mtu - 28], to).unwrap();
         socket.recv_from(&mut [0; 64]).is_ok()
     })
 }
 
 #[test]
-fn pods_reach_pods_of_all_nodes_under_their_own_address() {
+fn pods_reach_pods_on_all_nodes_without_nat() {
     let mut cluster = Cluster::new(Mode::Vxlan);
     for node in &mut cluster.nodes {
         node.open();
@@ -223,8 +222,8 @@ fn pods_reach_pods_of_all_nodes_under_their_own_address() {
         cluster.nodes[0].host.netns.run(|| std::fs::read_to_string("/proc/thread-self/net/snmp").unwrap());
     let pieces: Vec<&str> = pieces.lines().filter(|l| l.starts_with("Ip:")).collect();
     let column = pieces[0].split(' ').position(|name| name == "FragCreates").unwrap();
-    assert_eq!(pieces[1].split(' ').nth(column), Some("0"), "nothing was cut into pieces on the way");
-    // The host speaks from an address that every node knows the way to.
+    assert_eq!(pieces[1].split(' ').nth(column), Some("0"), "nothing was fragmented");
+    // The host uses a source address that every node can route to.
     let found = cluster.nodes[0].host.netns.dial(at(&pod_ip(2), 8080)).unwrap();
     assert_eq!((found.server.as_str(), found.seen.as_str()), ("node-3", "10.244.1.0"));
     let is_answered = cluster.nodes[0].host.netns.run(|| {
@@ -234,32 +233,32 @@ fn pods_reach_pods_of_all_nodes_under_their_own_address() {
         socket.recv_from(&mut [0; 64]).is_ok()
     });
     assert!(is_answered, "whatever address it chose");
-    // What leaves the cluster wears the node's address.
+    // Traffic that leaves the cluster is masqueraded with the node's address.
     assert_eq!(cluster.nodes[0].pod.dial(at("192.0.2.9", 8080)).unwrap().seen, "192.0.2.1");
     assert_eq!(
         cluster.nodes[0].pod.dial(at("192.0.2.2", 8080)).err().map(|e| e.kind()),
         Some(std::io::ErrorKind::ConnectionRefused)
     );
 
-    // A node leaves, another changes its address, as after a move.
+    // One node leaves, and another changes its address.
     let one = &cluster.nodes[0];
-    assert_eq!(one.ways().lines().count(), 6, "{}", one.ways());
+    assert_eq!(one.routes().lines().count(), 6, "{}", one.routes());
     delete(&cluster.api, one, "node-2");
-    wait_until("no way leads to the node that left", || one.ways().lines().count() == 3);
-    assert!(!one.ways().contains("10.244.2.0") && !one.ways().contains("192.0.2.2"), "{}", one.ways());
+    wait_until("there is no route to the node that left", || one.routes().lines().count() == 3);
+    assert!(!one.routes().contains("10.244.2.0") && !one.routes().contains("192.0.2.2"), "{}", one.routes());
     cluster.connect(0, 2);
 }
 
 #[test]
-fn ways_that_others_remove_come_back() {
+fn removed_routes_are_restored() {
     let mut cluster = Cluster::start(Mode::Vxlan);
     let mut open = cluster.connect(0, 1);
     cluster.connect(0, 2);
-    let ways = cluster.nodes[0].ways();
+    let routes = cluster.nodes[0].routes();
     let damage = |cluster: &Cluster, all: &[&str]| {
         for damage in all {
             cluster.nodes[0].host.netns.command(damage);
-            wait_until(&format!("all is as before `{damage}`"), || cluster.nodes[0].ways() == ways);
+            wait_until(&format!("all is as before `{damage}`"), || cluster.nodes[0].routes() == routes);
             cluster.connect(0, 1);
             cluster.connect(2, 0);
         }
@@ -282,27 +281,27 @@ fn ways_that_others_remove_come_back() {
         ],
     );
     assert!(open.echo("still there").unwrap());
-    // A route of somebody else stays, and ours comes when it has gone.
+    // A conflicting route is left in place, and ours is added once it is removed.
     let netns = &cluster.nodes[0].host.netns;
     netns.ip("route replace 10.244.2.0/24 via 192.0.2.2");
     netns.ip("link set orlop-vxlan down");
-    wait_until("the other way is back", || netns.ip("route").contains("10.244.3.0/24"));
+    wait_until("the other route is restored", || netns.ip("route").contains("10.244.3.0/24"));
     assert!(netns.ip("route").contains("10.244.2.0/24 via 192.0.2.2"));
     netns.ip("route del 10.244.2.0/24");
-    wait_until("ours is back", || cluster.nodes[0].ways() == ways);
+    wait_until("ours is back", || cluster.nodes[0].routes() == routes);
 
-    // The process ends and comes back while there is no master: all goes on, and is looked after.
+    // The process restarts without a control plane. Traffic continues, and the routes are still repaired.
     cluster.nodes[0].stop();
     assert!(open.echo("and without a process").unwrap());
     cluster.nodes[0].open();
     assert!(open.echo("and with the next one").unwrap());
-    assert_eq!(cluster.nodes[0].ways(), ways);
+    assert_eq!(cluster.nodes[0].routes(), routes);
     damage(&cluster, &[flush, "ip link set orlop-vxlan down"]);
-    // A node that left meanwhile is forgotten as soon as there is a master.
+    // A node that left meanwhile is removed as soon as the control plane is back.
     delete(&cluster.api, &cluster.nodes[1], "node-3");
     let api = cluster.api.clone();
     cluster.nodes[0].follow(&api);
-    wait_until("only the way to node 2 is left", || cluster.nodes[0].ways().lines().count() == 3);
+    wait_until("only the way to node 2 is left", || cluster.nodes[0].routes().lines().count() == 3);
     assert!(open.echo("and for the last time").unwrap());
 
     let node = &mut cluster.nodes[0];
@@ -317,28 +316,28 @@ fn ways_that_others_remove_come_back() {
 }
 
 #[test]
-fn plain_routes_between_nodes_on_one_link() {
+fn host_gw_routes_between_nodes_on_one_link() {
     let mut cluster = Cluster::start(Mode::HostGw);
     cluster.connect(0, 1);
     cluster.connect(1, 0);
     assert!(ask_in_full(&cluster.nodes[0].pod, &pod_ip(1)));
     assert_eq!(
-        cluster.nodes[0].ways(),
+        cluster.nodes[0].routes(),
         "10.244.2.0/24 via 192.0.2.2 dev eth0 ",
         "there is none behind a router"
     );
     assert!(!cluster.nodes[0].host.netns.ip("link").contains("vxlan"));
-    // The kernel takes routes along with their link, and says nothing.
+    // The kernel removes the routes of a link that goes down, without a notification.
     for command in ["link set eth0 down", "link set eth0 up", "route add default via 192.0.2.9"] {
         cluster.nodes[0].host.netns.ip(command);
     }
     cluster.connect(0, 1);
-    // Where routers know the way, it works all the same.
+    // It still works if the routers have the routes.
     cluster.outside.ip("route add 10.244.1.0/24 via 192.0.2.1");
     cluster.outside.ip("route add 10.244.3.0/24 via 198.51.100.3");
     cluster.connect(0, 2);
     cluster.connect(2, 0);
-    // All nodes change over to VXLAN, one after the other.
+    // All nodes switch to VXLAN, one after the other.
     for n in 0..2 {
         let api = cluster.api.clone();
         let node = &mut cluster.nodes[n];
@@ -347,7 +346,7 @@ fn plain_routes_between_nodes_on_one_link() {
         node.open();
         node.follow(&api);
         wait_until("the routes have changed over", || {
-            node.ways().contains("10.244.3.0/24 via 10.244.3.0 dev orlop-vxlan onlink")
+            node.routes().contains("10.244.3.0/24 via 10.244.3.0 dev orlop-vxlan onlink")
         });
     }
     cluster.connect(0, 1);
@@ -356,7 +355,10 @@ fn plain_routes_between_nodes_on_one_link() {
     config.state = cluster.temp.path().join("other");
     config.pod_cidr = "10.244.7.0/24".parse().ok();
     let error = cluster.nodes[0].host.block(async move { Network::open(config).await }).unwrap_err();
-    assert!(error.to_string().contains("needs an IPv4 address of this node, and fd00::1 is none"), "{error}");
+    assert!(
+        error.to_string().contains("requires an IPv4 node address, but the node's address is fd00::1"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -375,7 +377,7 @@ fn pods_keep_their_addresses_when_the_node_gets_another_pod_cidr() {
     wait_until("the new pod reaches other nodes", || {
         new.dial(at(&pod_ip(1), 8080)).is_ok_and(|found| found.seen == "10.244.9.2")
     });
-    // The old one is there for its neighbours, after a restart, too.
+    // The old pod stays reachable from its node, also after a restart.
     cluster.nodes[0].stop();
     cluster.nodes[0].open();
     assert_eq!(new.dial(at(&pod_ip(0), 8080)).unwrap().seen, "10.244.9.2");
@@ -389,7 +391,7 @@ fn pods_keep_their_addresses_when_the_node_gets_another_pod_cidr() {
 }
 
 #[test]
-fn services_lead_from_every_node_to_every_node() {
+fn services_work_between_all_nodes() {
     let cluster = Cluster::start(Mode::Vxlan);
     let put = |gvr: &Gvr, object: Value| cluster.api.put(gvr, object).unwrap();
     for n in 0..3 {
@@ -417,11 +419,13 @@ fn services_lead_from_every_node_to_every_node() {
     }
     for node in &cluster.nodes {
         let config = orlop_proxy::Config::new(node.name.clone(), Some("10.244.0.0/16".to_owned()));
-        let (proxy, cancel) = (Proxy::new(cluster.api.client(), config), node.cancel.clone());
+        let mut informers = orlop_client::ServiceInformers::new(cluster.api.client());
+        let (proxy, cancel) = (Proxy::new(cluster.api.client(), config, &mut informers), node.cancel.clone());
+        node.host.spawn(informers.run(cancel.clone()));
         node.host.spawn(async move { proxy.run(cancel).await.unwrap() });
     }
     for node in &cluster.nodes {
-        // The last rule that a proxy makes.
+        // The last rule that a proxy creates.
         let are_there = || node.host.netns.command("iptables-save").contains("-j KUBE-POSTROUTING");
         wait_until("the rules of Services are there", are_there);
     }
@@ -433,7 +437,7 @@ fn services_lead_from_every_node_to_every_node() {
             let service = at(&format!("10.96.0.{}", to + 1), 80);
             let port = 30001 + u16::try_from(to).unwrap();
             let expected = format!("node-{}", to + 1);
-            // A pod keeps its address, but towards itself.
+            // A pod's source address is preserved, unless it connects to itself.
             let found = node.pod.dial(service).unwrap_or_else(|e| panic!("{service} on {}: {e}", node.name));
             assert_eq!(found.server, expected);
             assert_eq!(found.seen, if to == n { format!("10.244.{}.1", n + 1) } else { pod_ip(n) });

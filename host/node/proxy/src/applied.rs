@@ -1,4 +1,4 @@
-//! The rules of one family as the kernel has them, by either backend.
+//! Tracks and applies the kernel's rules for one IP family, with either backend.
 
 use crate::iptables::{self, iptables_text};
 use crate::model::{Family, ServiceKey};
@@ -7,9 +7,9 @@ use crate::render::Fragment;
 use crate::ruleset::Ruleset;
 use ipnet::IpNet;
 use orlop_apimachinery::ErrorChain;
-use orlop_netfilter::{NetfilterError, OwnedRules, UdpTargets, forget_stale};
+use orlop_netfilter::{NetfilterError, OwnedRules, UdpTargets, delete_stale_flows};
 
-/// Which program writes the rules.
+/// The backend that writes the rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// `iptables-restore`
@@ -19,7 +19,7 @@ pub enum Mode {
 }
 
 impl Mode {
-    /// Removes what this backend has written. Where its program or its part of the kernel is missing, that is nothing.
+    /// Removes this backend's rules. Does nothing if its command or kernel support is missing.
     pub(crate) async fn clean_up(self, family: Family) -> Result<(), NetfilterError> {
         let done = match self {
             Self::Iptables => iptables::clean_up(family).await,
@@ -38,17 +38,17 @@ enum Backend {
     Nftables(Nftables),
 }
 
-/// See the module.
+/// The desired and applied rules of one IP family.
 pub(crate) struct Applied {
     pub(crate) family: Family,
     pub(crate) ruleset: Ruleset,
     backend: Backend,
     ranges: Vec<IpNet>,
-    /// Whether the chains and jumps are there, and what is applied is known.
+    /// Whether the chains and jumps exist and the applied rules are known.
     known: bool,
-    /// The backend that an earlier process may have used, until its rules are removed.
+    /// The other backend, which a previous process may have used. It is `None` once its rules are removed.
     other: Option<Mode>,
-    /// Where UDP flows may go to somebody who does not serve them, once the rules are applied.
+    /// The UDP destinations that may have stale flows once the rules are applied.
     udp: UdpTargets,
 }
 
@@ -69,7 +69,7 @@ impl Applied {
         }
     }
 
-    /// Has everything written by the next [`Self::sync`] where somebody else has removed rules.
+    /// Makes the next [`Self::sync`] rewrite everything if another process has removed rules.
     pub(crate) async fn check(&mut self) {
         let intact = match &mut self.backend {
             _ if !self.known => return,
@@ -79,16 +79,16 @@ impl Applied {
         match intact {
             Ok(true) => {}
             Ok(false) => {
-                tracing::warn!("somebody else removed rules of Services, writing all of them again");
+                tracing::warn!("Service rules were removed by another process; rewriting them");
                 self.known = false;
             }
             Err(error) => {
-                tracing::warn!(error = %ErrorChain(&error), "cannot see whether the rules of Services are there")
+                tracing::warn!(error = %ErrorChain(&error), "failed to check the Service rules")
             }
         }
     }
 
-    /// `ranges` are those of Services, of both families. `full` asks for everything to be written, to be on the safe side.
+    /// Applies changed Services. `ranges` are the Service CIDRs of both families. `full` rewrites all rules.
     pub(crate) async fn sync(
         &mut self,
         changes: Vec<(ServiceKey, Fragment)>,
@@ -102,26 +102,26 @@ impl Applied {
         let moved: Vec<_> = changes.iter().filter(moved).collect();
         for (key, _) in &moved {
             if let Some(old) = self.ruleset.get(key) {
-                self.udp.abandon(&old.udp);
+                self.udp.clear_endpoints(&old.udp);
             }
         }
-        // After all that was given up: an address may have gone from one Service to another.
+        // Add new targets after removing old ones, because an address may have moved between Services.
         moved.iter().for_each(|(_, new)| self.udp.extend(&new.udp));
         let difference = self.ruleset.update(changes);
 
         let ranges: Vec<IpNet> = ranges.iter().copied().filter(|range| family.has(range.addr())).collect();
-        // The hosts of a cluster without IPv6 are left alone.
+        // Do not touch IPv6 rules in a cluster without IPv6.
         if family == Family::V6 && self.ruleset.is_empty() && ranges.is_empty() && self.other.is_some() {
             return Ok(());
         }
-        // After a failure the next try writes everything.
+        // After a failure, the next attempt rewrites everything.
         let known = std::mem::take(&mut self.known);
         if full || !known || ranges != self.ranges {
             let mut chains = difference;
             chains.extend(self.ruleset.full(&ranges));
             match &mut self.backend {
                 Backend::Iptables(rules) => iptables::replace(rules, chains).await?,
-                // A new table would forget the clients with affinity.
+                // Replacing the table would lose the session affinity state.
                 Backend::Nftables(table) => table.write(&chains, !known).await?,
             }
             self.ranges = ranges;
@@ -136,12 +136,12 @@ impl Applied {
         if let Some(other) = self.other.take()
             && let Err(error) = other.clean_up(family).await
         {
-            tracing::warn!(error = %ErrorChain(&error), ?other, "rules of the other proxy mode may be left");
+            tracing::warn!(error = %ErrorChain(&error), ?other, "failed to remove the rules of the other proxy mode");
         }
-        match forget_stale(family, self.udp.clone()).await {
+        match delete_stale_flows(family, self.udp.clone()).await {
             Ok(_) => self.udp = UdpTargets::default(),
             Err(error) => {
-                tracing::warn!(error = %ErrorChain(&error), "UDP clients of endpoints that went may see no answer for a while")
+                tracing::warn!(error = %ErrorChain(&error), "failed to delete stale conntrack entries; UDP clients of removed endpoints may get no response for a while")
             }
         }
         Ok(())

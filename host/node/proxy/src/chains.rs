@@ -1,14 +1,14 @@
-//! Names of chains, as kube-proxy makes them: scripts and people look for them.
+//! Chain names, derived as in kube-proxy because scripts and people search for them.
 
 use crate::model::Protocol;
 use sha2::{Digest, Sha256};
 use std::fmt::Display;
 
-/// Prefixes of chains that belong to one Service port or endpoint, or are a part of a shared chain.
+/// The prefixes of chains that belong to one Service port, one endpoint, or one bucket of a shared chain.
 pub(crate) const SERVICE_CHAINS: [&str; 6] =
     ["KUBE-PART-", "KUBE-SVC-", "KUBE-SVL-", "KUBE-SEP-", "KUBE-EXT-", "KUBE-FW-"];
 
-/// The first 16 characters of the base32 of the SHA-256: kernels want short chain names.
+/// Returns the first 16 characters of the base32 SHA-256, because the kernel limits the length of chain names.
 pub(crate) fn short_hash(text: &str) -> String {
     const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
     let digest = Sha256::digest(text.as_bytes());
@@ -24,14 +24,14 @@ pub(crate) struct PortChains {
     pub(crate) cluster: String,
     /// `KUBE-SVL-*`: endpoints of this node.
     pub(crate) local: String,
-    /// `KUBE-EXT-*`: from outside.
+    /// `KUBE-EXT-*`: external traffic.
     pub(crate) external: String,
-    /// `KUBE-FW-*`: who may reach the load balancer's address.
+    /// `KUBE-FW-*`: the source ranges that may reach the load balancer's address.
     pub(crate) firewall: String,
 }
 
 impl PortChains {
-    /// Of the port `name` (`namespace/service:port`).
+    /// Returns the chains of the port `name` (`namespace/service:port`).
     #[must_use]
     pub(crate) fn new(name: &str, protocol: Protocol) -> Self {
         let hash = short_hash(&format!("{name}{}", protocol.lower()));
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_kube_proxy() {
+    fn names_match_kube_proxy() {
         let chains = PortChains::new("ns1/svc1:p80", Protocol::Tcp);
         assert_eq!(chains.cluster, "KUBE-SVC-XPGD46QRK7WJZT7O");
         assert_eq!(

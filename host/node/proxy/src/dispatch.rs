@@ -1,5 +1,5 @@
-//! A chain that all Services share. Once it is long it becomes a tree of 16 times 16 parts, by the end of the address or by
-//! the port: a packet passes few rules, and a change rewrites few.
+//! A dispatch chain that all Services share. When it grows long, it is split into a tree of 16 × 16 buckets by the last
+//! byte of the address or by the port, so a packet traverses few rules and a change rewrites few.
 
 use crate::chains::short_hash;
 use crate::model::{Protocol, ServiceKey};
@@ -7,15 +7,15 @@ use crate::rule::{Chains, Match, Rule, Shared, Target};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-/// Most Services of a chain that is not split.
-const FLAT: usize = 32;
-/// Parts have 16 ports each from here on; the first and the last take what lies outside.
+/// The maximum number of Services in a chain that is not split.
+const MAX_FLAT_SERVICES: usize = 32;
+/// Each bucket covers 16 ports, starting here. The first and last buckets also take the ports outside the range.
 const FIRST_PORT: u16 = 30_000;
 
-/// By ports of this protocol, or by addresses; and the number of the part.
-type Part = (Option<Protocol>, u8);
+/// A bucket: the protocol if it is selected by port, or `None` if by address, and its number.
+type Bucket = (Option<Protocol>, u8);
 
-fn part_of(rule: &Rule) -> Part {
+fn bucket_of(rule: &Rule) -> Bucket {
     match rule.matches.first() {
         Some(Match::To(IpAddr::V4(ip))) => (None, ip.octets()[3]),
         Some(Match::To(IpAddr::V6(ip))) => (None, ip.octets()[15]),
@@ -26,9 +26,9 @@ fn part_of(rule: &Rule) -> Part {
     }
 }
 
-/// The packets of all parts that are equal under `mask`.
-fn packets((protocol, number): Part, mask: u8) -> Match {
-    let Some(protocol) = protocol else { return Match::ToEnding(number & mask, mask) };
+/// Matches the packets of all buckets whose numbers are equal under `mask`.
+fn packets((protocol, number): Bucket, mask: u8) -> Match {
+    let Some(protocol) = protocol else { return Match::ToLastByte(number & mask, mask) };
     let first = match number & mask {
         0 => 0,
         n => FIRST_PORT + u16::from(n) * 16,
@@ -40,16 +40,16 @@ fn packets((protocol, number): Part, mask: u8) -> Match {
     Match::Ports(protocol, first, last)
 }
 
-/// See the module.
+/// The rules of one shared chain, grouped into buckets.
 #[derive(Clone, Debug)]
 pub(crate) struct Dispatch {
     chain: Shared,
-    parts: BTreeMap<Part, BTreeMap<ServiceKey, Vec<Rule>>>,
-    /// After those of the Services.
+    parts: BTreeMap<Bucket, BTreeMap<ServiceKey, Vec<Rule>>>,
+    /// The rules that follow those of the Services.
     pub(crate) last: Vec<Rule>,
-    /// The chains as they were last taken, without the rules of leaves.
+    /// The chains as of the last call of `take`, without the rules of the leaves.
     taken: BTreeMap<String, Vec<Rule>>,
-    touched: BTreeSet<Part>,
+    touched: BTreeSet<Bucket>,
 }
 
 impl Dispatch {
@@ -63,7 +63,7 @@ impl Dispatch {
         }
     }
 
-    /// Exchanges the rules that a Service has here.
+    /// Replaces a Service's rules in this chain.
     pub(crate) fn set(&mut self, key: &ServiceKey, old: &[(Shared, Rule)], new: &[(Shared, Rule)]) {
         let chain = self.chain;
         let [old, new] =
@@ -71,16 +71,16 @@ impl Dispatch {
         if old.clone().eq(new.clone()) {
             return;
         }
-        self.touched.extend(old.clone().chain(new.clone()).map(part_of));
+        self.touched.extend(old.clone().chain(new.clone()).map(bucket_of));
         for rule in old {
-            self.parts.entry(part_of(rule)).or_default().remove(key);
+            self.parts.entry(bucket_of(rule)).or_default().remove(key);
         }
         for rule in new {
-            self.parts.entry(part_of(rule)).or_default().entry(key.clone()).or_default().push(rule.clone());
+            self.parts.entry(bucket_of(rule)).or_default().entry(key.clone()).or_default().push(rule.clone());
         }
     }
 
-    /// Adds the chains that have changed since the last call, or `all`.
+    /// Adds the chains that changed since the last call to `out`, or all chains if `all` is set.
     pub(crate) fn take(&mut self, all: bool, out: &mut Chains) {
         let touched = std::mem::take(&mut self.touched);
         if !all && touched.is_empty() {
@@ -89,8 +89,8 @@ impl Dispatch {
         self.parts.retain(|_, services| !services.is_empty());
         let (table, top) = self.chain;
         let (is_flat, stem) =
-            (self.parts.values().map(BTreeMap::len).sum::<usize>() <= FLAT, short_hash(top));
-        let name = |(protocol, number): Part, mask: u8| {
+            (self.parts.values().map(BTreeMap::len).sum::<usize>() <= MAX_FLAT_SERVICES, short_hash(top));
+        let name = |(protocol, number): Bucket, mask: u8| {
             format!(
                 "KUBE-PART-{stem:.4}-{}-{:02x}-{mask:x}",
                 protocol.map_or("ip", Protocol::lower),

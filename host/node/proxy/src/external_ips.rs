@@ -1,7 +1,7 @@
 //! Decides which external IPs get rules.
 //!
-//! Whoever may create a Service may name any address in `externalIPs`. Such an address must not capture traffic to
-//! something that the cluster has given to somebody else. A change costs only the Services that it concerns.
+//! Anyone who can create a Service can put any address in `externalIPs`. Such an address must not capture traffic for
+//! anything else in the cluster. A change touches only the affected Services.
 
 use crate::hosts::Hosts;
 use crate::model::{Protocol, Service, ServiceKey};
@@ -19,14 +19,14 @@ pub(crate) enum Conflict {
     Assigned,
     OlderService,
     NodePort,
-    /// That node applies the rules when the packet arrives: only it knows its open ports.
+    /// The address belongs to another node, which applies the rules itself because only it knows its open ports.
     OtherNode,
     /// The addresses of the nodes could not be read yet.
     Unknown,
 }
 
 impl Conflict {
-    /// Whether the Service's owner must change something.
+    /// Returns whether the Service's owner must change something.
     pub(crate) const fn is_error(self) -> bool {
         !matches!(self, Self::OtherNode | Self::Unknown)
     }
@@ -45,7 +45,7 @@ impl fmt::Display for Conflict {
     }
 }
 
-/// What one Service has or wants.
+/// The addresses that one Service has been assigned or requests.
 #[derive(Default, PartialEq, Eq)]
 struct Claims {
     assigned: Vec<IpAddr>,
@@ -55,8 +55,8 @@ struct Claims {
     created: Box<str>,
 }
 
-/// The Services that want each port of one address, the oldest first.
-type Applicants = BTreeMap<Port, BTreeSet<(Box<str>, ServiceKey)>>;
+/// The Services that request each port of one address, oldest first.
+type Claimants = BTreeMap<Port, BTreeSet<(Box<str>, ServiceKey)>>;
 
 /// The claims of all Services, indexed by address and by port.
 #[derive(Default)]
@@ -64,7 +64,7 @@ pub(crate) struct ExternalIps {
     claims: HashMap<ServiceKey, Claims>,
     assigned: HashMap<IpAddr, HashSet<ServiceKey>>,
     node_ports: HashMap<Port, HashSet<ServiceKey>>,
-    wanted: HashMap<IpAddr, Applicants>,
+    wanted: HashMap<IpAddr, Claimants>,
     /// `None` until a Service has an external IP and the nodes have been read.
     hosts: Option<Hosts>,
     ranges: Vec<IpNet>,
@@ -90,7 +90,7 @@ fn index<K: std::hash::Hash + Eq + Copy>(
 }
 
 impl ExternalIps {
-    /// Takes in a change of a Service. Returns whether its claims differ.
+    /// Updates a Service. Returns whether its claims changed.
     pub(crate) fn set(&mut self, key: &ServiceKey, assigned: Vec<IpAddr>, service: Option<&Service>) -> bool {
         let mut new = Claims { assigned, ..Claims::default() };
         if let Some(service) = service {
@@ -129,15 +129,15 @@ impl ExternalIps {
         for ip in &claims.external_ips {
             for port in &claims.ports {
                 let ports = self.wanted.entry(*ip).or_default();
-                let applicants = ports.entry(*port).or_default();
-                // Only the first in line has the port, so nobody else is concerned.
-                self.dirty.extend(applicants.first().map(|(_, key)| key.clone()));
+                let claimants = ports.entry(*port).or_default();
+                // Only the oldest claimant gets the port, so no other Service is affected.
+                self.dirty.extend(claimants.first().map(|(_, key)| key.clone()));
                 if add {
-                    applicants.insert(applicant.clone());
+                    claimants.insert(applicant.clone());
                 } else {
-                    applicants.remove(&applicant);
+                    claimants.remove(&applicant);
                 }
-                match applicants.first() {
+                match claimants.first() {
                     Some((_, key)) => _ = self.dirty.insert(key.clone()),
                     None => _ = ports.remove(port),
                 }
@@ -148,23 +148,23 @@ impl ExternalIps {
         }
     }
 
-    /// Marks the Services that want this address, or one port of it.
+    /// Marks the Services that request this address, or one port of it, as dirty.
     fn touch(&mut self, ip: IpAddr, port: Option<Port>) {
         let ports =
             self.wanted.get(&ip).into_iter().flatten().filter(|(of, _)| port.is_none_or(|port| port == **of));
-        self.dirty.extend(ports.flat_map(|(_, applicants)| applicants).map(|(_, key)| key.clone()));
+        self.dirty.extend(ports.flat_map(|(_, claimants)| claimants).map(|(_, key)| key.clone()));
     }
 
     fn touch_all(&mut self) {
         self.addresses().into_iter().for_each(|ip| self.touch(ip, None));
     }
 
-    /// Whether any Service has an external IP.
+    /// Returns whether any Service has an external IP.
     pub(crate) fn is_used(&self) -> bool {
         !self.wanted.is_empty()
     }
 
-    /// Whether an external IP has come up of which it is not known whose it is.
+    /// Returns whether there is a new external IP whose owner has not been looked up.
     pub(crate) fn needs_hosts(&self) -> bool {
         self.is_used() && self.hosts.as_ref().is_none_or(|hosts| self.has_unprobed(hosts))
     }
@@ -174,7 +174,7 @@ impl ExternalIps {
         changed.flat_map(|claims| &claims.external_ips).any(|ip| !hosts.probed.contains(ip))
     }
 
-    /// All external IPs.
+    /// Returns all external IPs.
     pub(crate) fn addresses(&self) -> HashSet<IpAddr> {
         self.wanted.keys().copied().collect()
     }
@@ -199,7 +199,7 @@ impl ExternalIps {
         std::mem::take(&mut self.dirty)
     }
 
-    /// The ports of a Service's external IPs that get no rules.
+    /// Returns the ports of a Service's external IPs that get no rules.
     pub(crate) fn conflicts(&self, key: &ServiceKey) -> Vec<(IpAddr, Port, Conflict)> {
         let Some(claims) = self.claims.get(key) else { return Vec::new() };
         let all = claims.external_ips.iter().flat_map(|ip| claims.ports.iter().map(move |port| (*ip, *port)));
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_the_cluster_or_a_node_is_withheld() {
+    fn addresses_of_the_cluster_or_a_node_are_withheld() {
         let mut all = index();
         let ports = vec![ServicePort { port: 1, node_port: 30_000, ..ServicePort::default() }];
         all.set(&key("owner"), vec![ip(3)], Some(&Service { ports, ..Service::default() }));
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_reaches_exactly_the_services_that_it_concerns() {
+    fn a_change_marks_exactly_the_affected_services() {
         let mut all = index();
         all.set(&key("old"), Vec::new(), Some(&wanting(ip(9), 80, "1")));
         all.set(&key("new"), Vec::new(), Some(&wanting(ip(9), 80, "2")));

@@ -1,7 +1,7 @@
-//! Tells load balancers and monitors whether the proxy works, where kube-proxy does: `/healthz` and `/livez` on port 10256,
-//! `/proxyMode` on port 10249 of the node itself.
+//! Serves kube-proxy's health endpoints for load balancers and monitors: `/healthz` and `/livez` on port 10256, and
+//! `/proxyMode` on localhost port 10249.
 //!
-//! Source of the answers: `pkg/proxy/healthcheck/proxier_health.go`.
+//! Source of the responses: `pkg/proxy/healthcheck/proxier_health.go`.
 
 use crate::applied::Mode;
 use crate::model::ServiceKey;
@@ -27,42 +27,42 @@ use tokio_util::task::TaskTracker;
 const HEALTH: u16 = 10256;
 const STATUS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 10249);
 
-/// Changes that are not applied for this long are a fault.
-const TOO_LONG: Duration = Duration::from_secs(60);
-/// Connections served at a time.
+/// The proxy is unhealthy if changes stay unapplied for this long.
+const SYNC_DEADLINE: Duration = Duration::from_secs(60);
+/// The maximum number of concurrent connections.
 const CONNECTIONS: usize = 32;
-/// Nobody needs longer for an answer that is there.
+/// Responses are immediate, so the timeouts are short.
 const LIMITS: Limits = Limits {
     streams: 250,
     connections: CONNECTIONS,
-    patience: Some(Duration::from_secs(10)),
+    authentication_timeout: Some(Duration::from_secs(10)),
     drain: Duration::from_secs(1),
     idle: Duration::from_secs(10),
 };
-/// Pause before a port that is taken is tried again.
-const TAKEN: Duration = Duration::from_secs(5);
+/// The delay before retrying a port that is in use.
+const LISTEN_RETRY: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 struct State {
     /// When the rules were last known to be current.
     current: Option<Timestamp>,
-    /// Since when changes are being applied.
+    /// When the current sync started.
     busy: Option<Instant>,
-    /// The node is about to go: no new connection should come here.
+    /// The node is about to be removed and should get no new connections.
     leaving: bool,
 }
 
-/// What the proxy says of itself.
+/// The proxy's health state.
 #[derive(Default)]
 pub(crate) struct Health(Mutex<State>);
 
 impl Health {
-    /// Changes are there to be applied.
+    /// Records that changes are waiting to be applied.
     pub(crate) fn begin(&self) {
         self.0.lock().busy.get_or_insert_with(Instant::now);
     }
 
-    /// All changes are applied.
+    /// Records that all changes are applied.
     pub(crate) fn done(&self) {
         let mut state = self.0.lock();
         (state.current, state.busy) = (Some(Timestamp::now()), None);
@@ -72,7 +72,7 @@ impl Health {
         self.0.lock().leaving = leaving;
     }
 
-    /// What a health-check node port answers.
+    /// Returns the response of a health check node port.
     pub(crate) fn of_service(
         &self,
         (namespace, name): &ServiceKey,
@@ -90,12 +90,12 @@ impl Health {
         )
     }
 
-    /// Status and body. `whole` asks whether new connections are welcome, too.
+    /// Returns the status and body. With `whole`, the node must also be eligible for new connections.
     fn report(&self, whole: bool, now: Timestamp) -> (StatusCode, String) {
         let state = self.0.lock();
         let works = match state.busy {
             None => state.current.is_some(),
-            Some(since) => state.current.is_some() && since.elapsed() < TOO_LONG,
+            Some(since) => state.current.is_some() && since.elapsed() < SYNC_DEADLINE,
         };
         let updated = if works { now } else { state.current.unwrap_or(Timestamp::UNIX_EPOCH) };
         let eligible = !state.leaving;
@@ -131,11 +131,16 @@ fn missing() -> (StatusCode, &'static str, String) {
     (StatusCode::NOT_FOUND, "text/plain; charset=utf-8", "404 page not found\n".to_owned())
 }
 
-/// Answers on both ports until `cancel`. What it spawns is on `tracker`.
-pub(crate) async fn serve(told: Arc<Health>, mode: Mode, tracker: TaskTracker, cancel: CancellationToken) {
+/// Serves both ports until `cancel`. Its tasks run on `tracker`.
+pub(crate) async fn serve(
+    proxy_health: Arc<Health>,
+    mode: Mode,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
+) {
     let health = listen(
         || orlop_serving::bind_everywhere(HEALTH),
-        Arc::new(move |path| health(&told, path)),
+        Arc::new(move |path| health(&proxy_health, path)),
         tracker.clone(),
         cancel.clone(),
     );
@@ -160,9 +165,9 @@ pub(crate) async fn listen(
             Ok(listener) => break listener,
             Err(error) => {
                 if !std::mem::replace(&mut failed, true) {
-                    tracing::warn!(error = %ErrorChain(&error), "cannot tell there how the proxy is, trying on");
+                    tracing::warn!(error = %ErrorChain(&error), "cannot listen on a health port of the proxy; retrying");
                 }
-                tokio::time::sleep(TAKEN).await;
+                tokio::time::sleep(LISTEN_RETRY).await;
             }
         }
     };
@@ -170,7 +175,7 @@ pub(crate) async fn listen(
     loop {
         let Ok(seat) = seats.clone().acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
-            // Out of file descriptors, mostly.
+            // This usually means that the process is out of file descriptors.
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
@@ -195,36 +200,36 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_proxy_that_is_stuck_says_so() {
-        let told = Health::default();
+    async fn a_stuck_proxy_reports_unhealthy() {
+        let proxy_health = Health::default();
         let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let code = |whole| told.report(whole, now).0.as_u16();
+        let code = |whole| proxy_health.report(whole, now).0.as_u16();
         assert_eq!(code(true), 503, "nothing is applied yet");
-        told.begin();
-        told.done();
+        proxy_health.begin();
+        proxy_health.done();
         assert_eq!(
-            told.report(true, now),
+            proxy_health.report(true, now),
             (
                 StatusCode::OK,
                 r#"{"lastUpdated": "2026-01-01T00:00:00Z","currentTime": "2026-01-01T00:00:00Z", "nodeEligible": true}"#
                     .to_owned()
             )
         );
-        told.begin();
+        proxy_health.begin();
         tokio::time::advance(Duration::from_secs(59)).await;
-        told.begin();
+        proxy_health.begin();
         assert_eq!(code(true), 200);
         tokio::time::advance(Duration::from_secs(2)).await;
         assert_eq!((code(true), code(false)), (503, 503));
-        told.done();
-        told.set_leaving(true);
-        assert_eq!((code(true), code(false)), (503, 200), "a node that goes still lives");
+        proxy_health.done();
+        proxy_health.set_leaving(true);
+        assert_eq!((code(true), code(false)), (503, 200), "a leaving node is still live");
     }
 
     #[test]
-    fn paths() {
-        let told = Health::default();
-        assert_eq!(health(&told, "/x").0, StatusCode::NOT_FOUND);
+    fn health_endpoints_are_routed_by_path() {
+        let proxy_health = Health::default();
+        assert_eq!(health(&proxy_health, "/x").0, StatusCode::NOT_FOUND);
         assert_eq!(status(Mode::Iptables, "/proxyMode").2, "iptables");
     }
 }

@@ -1,4 +1,4 @@
-//! Which external IPs are addresses of nodes, and which ports this node uses itself.
+//! Finds which external IPs are node addresses, and which ports this node uses itself.
 
 use crate::external_ips::Port;
 use crate::model::Protocol;
@@ -20,17 +20,17 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(5);
 const LISTENING: &str = "0A";
 const UNCONNECTED: &str = "07";
 
-/// A port on one address, or on all.
+/// A port that is bound on one address, or on all.
 type Bound = (Option<IpAddr>, Port);
 
-/// A snapshot, for some external IPs.
+/// A snapshot of the owners of some external IPs.
 #[derive(Debug, Default)]
 pub(crate) struct Hosts {
     /// The addresses that were looked up.
     pub(crate) probed: HashSet<IpAddr>,
-    /// Those of them that this node has.
+    /// The probed addresses that this node has.
     pub(crate) local: HashSet<IpAddr>,
-    /// Those that another node has.
+    /// The probed addresses that another node has.
     pub(crate) remote: HashSet<IpAddr>,
     /// Listening sockets and host ports of this node.
     pub(crate) ports: BTreeSet<Bound>,
@@ -41,7 +41,7 @@ impl Hosts {
         self.ports.contains(&(None, port)) || self.ports.contains(&(Some(ip), port))
     }
 
-    /// All that is known about an address, for comparing two snapshots.
+    /// Returns everything known about an address, for comparing two snapshots.
     pub(crate) fn facts(&self, ip: IpAddr) -> (bool, bool, Option<BTreeSet<Bound>>) {
         (
             self.probed.contains(&ip),
@@ -149,7 +149,8 @@ impl HostWatch {
         Self { node: node.to_owned(), nodes, pods, _stop: cancel.drop_guard() }
     }
 
-    /// Looks `addresses` up. `floating` are addresses that move between nodes. `None` until the lists have arrived.
+    /// Looks up the owners of `addresses`. `floating` are addresses that move between nodes. Returns `None` until the
+    /// initial lists have arrived.
     pub(crate) async fn probe(&self, addresses: HashSet<IpAddr>, floating: &[IpAddr]) -> Option<Hosts> {
         if self.nodes.resource_version() == 0 || self.pods.resource_version() == 0 {
             return None;
@@ -161,7 +162,7 @@ impl HostWatch {
             for ip in addresses {
                 let owners = nodes.by_index("address", &ip.to_string());
                 let is_others = owners.iter().any(|owner| owner.name() != node);
-                // With `ip_nonlocal_bind` every address can be bound, so the Nodes are asked first.
+                // With `ip_nonlocal_bind`, any address can be bound, so check the Node objects first.
                 if owners.iter().any(|owner| owner.name() == node)
                     || !is_others && UdpSocket::bind((ip, 0)).is_ok()
                 {

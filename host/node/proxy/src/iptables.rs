@@ -1,5 +1,4 @@
-//! The backend for iptables. Beside the chains it has the rules that lead to them, and the
-//! canaries, which tell whether somebody else has flushed them.
+//! The iptables backend. Besides the chains, it manages the jumps to them and the canaries that detect a flush.
 
 mod text;
 
@@ -7,15 +6,15 @@ pub use text::iptables_text;
 
 use crate::chains::SERVICE_CHAINS;
 use crate::rule::{Chains, SHARED};
-use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Place};
+use orlop_netfilter::{Family, Jump, NetfilterError, OwnedRules, Owner, Position};
 
-/// All that a proxy ever used, the ones before this included.
+/// All tables that this proxy or a previous one may have used.
 const TABLES: [&str; 3] = ["mangle", "nat", "filter"];
 
 const NEW: &[&str] = &["-m", "conntrack", "--ctstate", "NEW"];
 
 const fn jump(table: &'static str, chain: &'static str, target: &'static str) -> Jump {
-    Jump::new(table, chain, target, Place::First)
+    Jump::new(table, chain, target, Position::First)
 }
 
 const PORTALS: &str = "kubernetes service portals";
@@ -40,7 +39,7 @@ static OWNER: Owner = Owner {
         jump("nat", "PREROUTING", "KUBE-SERVICES").comment(PORTALS),
         jump("nat", "POSTROUTING", "KUBE-POSTROUTING").comment("kubernetes postrouting rules"),
     ],
-    filled: &[
+    non_empty: &[
         ("filter", "KUBE-FORWARD"),
         ("nat", "KUBE-SERVICES"),
         ("nat", "KUBE-MARK-MASQ"),
@@ -48,7 +47,7 @@ static OWNER: Owner = Owner {
     ],
 };
 
-/// The proxy's rules of one family, of which none is known to be there.
+/// Returns a handle to the rules of one family that assumes nothing about existing rules.
 pub(crate) const fn owned(family: Family) -> OwnedRules {
     OwnedRules::new(&OWNER, family)
 }
@@ -57,7 +56,7 @@ fn is_service_chain(chain: &str) -> bool {
     SERVICE_CHAINS.iter().any(|prefix| chain.starts_with(prefix))
 }
 
-/// Writes all chains, and removes the others of Services, whoever made them.
+/// Writes all chains and removes all other Service chains, regardless of which proxy created them.
 pub(crate) async fn replace(rules: &mut OwnedRules, mut chains: Chains) -> Result<(), NetfilterError> {
     for (table, called) in text::TABLES {
         for there in rules.chains(called).await?.into_iter().filter(|chain| is_service_chain(chain)) {
@@ -67,7 +66,7 @@ pub(crate) async fn replace(rules: &mut OwnedRules, mut chains: Chains) -> Resul
     rules.restore(&iptables_text(rules.family(), &chains, true)).await
 }
 
-/// Removes all that the proxy ever made. Twice changes nothing.
+/// Removes everything that the proxy created. Idempotent.
 pub(crate) async fn clean_up(family: Family) -> Result<(), NetfilterError> {
     let ours = |table: &str, chain: &str| {
         text::FIXED.contains(&(table, chain))

@@ -1,8 +1,8 @@
-//! Services and EndpointSlices into rules of the packet filter, after kube-proxy's design.
+//! The service proxy: turns Services and EndpointSlices into iptables or nftables rules, following kube-proxy's design.
 //!
-//! [`render`] turns one Service into a [`Fragment`] and [`Ruleset`] turns fragments into chains; both are pure. iptables or
-//! nftables spell them. [`Proxy`] watches, applies what changed, and writes everything again now and then and when somebody
-//! has flushed the rules. Connections live in conntrack and survive every update.
+//! [`render`] turns one Service into a [`Fragment`], and [`Ruleset`] combines fragments into chains. Both are pure, and
+//! a backend translates the result. [`Proxy`] applies changes incrementally, and rewrites all rules periodically and
+//! after another process has flushed them. Connections are tracked by conntrack and survive every update.
 #![forbid(unsafe_code)]
 
 mod applied;
@@ -12,10 +12,10 @@ mod external_ips;
 mod health;
 mod hosts;
 mod iptables;
+mod load_balancers;
 mod metrics;
 pub mod model;
 mod nftables;
-mod outside;
 mod proxy;
 mod render;
 pub mod rule;
@@ -23,8 +23,8 @@ mod ruleset;
 
 pub use applied::Mode;
 pub use iptables::iptables_text;
+pub use load_balancers::Announced;
 pub use orlop_netfilter::{NetfilterError, UdpTargets};
-pub use outside::Announced;
-pub use proxy::{Config, Observer, Proxy};
+pub use proxy::{Config, Proxy};
 pub use render::{Fragment, Settings, render};
 pub use ruleset::Ruleset;

@@ -1,4 +1,4 @@
-//! `kubeproxy_*`.
+//! The `kubeproxy_*` metrics.
 
 use crate::Mode;
 use orlop_telemetry::metrics::{Gauge, Histogram, IntCounter, counter, exponential, gauge, histogram};
@@ -17,19 +17,25 @@ pub(crate) struct Metrics {
 pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let name = |rest| format!("kubeproxy_sync_proxy_rules_{rest}");
     Metrics {
-        service_changes: counter(&name("service_changes_total"), "Changes of Services."),
-        endpoint_changes: counter(&name("endpoint_changes_total"), "Changes of EndpointSlices."),
+        service_changes: counter(&name("service_changes_total"), "Number of Service changes."),
+        endpoint_changes: counter(&name("endpoint_changes_total"), "Number of EndpointSlice changes."),
         took: histogram(
             &name("duration_seconds"),
-            "How long it took to bring the rules up to date.",
+            "Latency of syncing the proxy rules, in seconds.",
             &exponential(0.001, 2.0, 15),
         ),
-        last: gauge(&name("last_timestamp_seconds"), "When the rules were last found or made right."),
+        last: gauge(
+            &name("last_timestamp_seconds"),
+            "The last time that the proxy rules were successfully synced.",
+        ),
         iptables_failures: counter(
             &name("iptables_restore_failures_total"),
-            "Changes that iptables refused.",
+            "Number of failed iptables updates.",
         ),
-        nftables_failures: counter(&name("nftables_sync_failures_total"), "Changes that nftables refused."),
+        nftables_failures: counter(
+            &name("nftables_sync_failures_total"),
+            "Number of failed nftables updates.",
+        ),
     }
 });
 

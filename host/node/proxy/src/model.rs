@@ -1,4 +1,4 @@
-//! What the proxy reads of Services and EndpointSlices, reduced to what rules are made of.
+//! The fields of Services and EndpointSlices that the rules depend on.
 
 pub use orlop_netfilter::Family;
 
@@ -10,12 +10,12 @@ use std::net::IpAddr;
 /// Namespace and name of a Service.
 pub type ServiceKey = (Box<str>, Box<str>);
 
-/// A Service with this label is another proxy's affair.
+/// A Service with this label is handled by another proxy.
 const PROXY_NAME_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 pub(crate) const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 
-/// Affinity that no timeout was given for, in seconds.
+/// The default session affinity timeout in seconds.
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
 
 /// Protocol of a port.
@@ -40,7 +40,7 @@ impl Protocol {
         }
     }
 
-    /// As iptables spells it.
+    /// Returns the name that iptables uses.
     #[must_use]
     pub const fn lower(self) -> &'static str {
         match self {
@@ -54,65 +54,65 @@ impl Protocol {
 /// One port of a Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServicePort {
-    /// Name of the port; may be empty where it is the only one.
+    /// The port's name. It may be empty if the Service has only one port.
     pub name: String,
     /// Protocol of the port and of its endpoints.
     pub protocol: Protocol,
     /// The port of the cluster IP, of external IPs and of load balancers.
     pub port: u16,
-    /// The port of every node; 0 for none.
+    /// The node port, or 0.
     pub node_port: u16,
 }
 
-/// A Service that has rules: not headless, not ExternalName, nobody else's.
+/// A Service that gets rules: not headless, not an ExternalName, and not handled by another proxy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
-    /// Of both families.
+    /// The cluster IPs of both families.
     pub cluster_ips: Vec<IpAddr>,
-    /// Of both families.
+    /// The external IPs of both families.
     pub external_ips: Vec<IpAddr>,
     /// Ports of external IPs that get no rules on this node, because they belong to something else.
     pub withheld: BTreeSet<(IpAddr, Protocol, u16)>,
-    /// Of two Services with the same external IP and port, the older one has it.
+    /// The creation timestamp. If two Services have the same external IP and port, the older one wins.
     pub created: Box<str>,
-    /// Addresses of load balancers that pass packets on unchanged.
+    /// The addresses of load balancers that forward packets without changing the destination.
     pub load_balancer_ips: Vec<IpAddr>,
-    /// Who may reach the load balancer's addresses; empty for everybody. CIDRs of both families.
+    /// The CIDRs of both families that may reach the load balancer's addresses. Empty allows all.
     pub source_ranges: Vec<String>,
-    /// Seconds for which a client keeps its endpoint.
+    /// The session affinity timeout in seconds.
     pub affinity: Option<u32>,
     /// `internalTrafficPolicy: Local`
     pub internal_local: bool,
     /// `externalTrafficPolicy: Local`
     pub external_local: bool,
-    /// Where every node says how many endpoints it has; 0 for nowhere.
+    /// The health check node port, which reports the number of local endpoints, or 0.
     pub health_check_port: u16,
-    /// The addresses of its load balancer are from an AddressPool, so that one node answers for each.
+    /// Whether the load balancer addresses come from an AddressPool, so that one node announces each.
     pub is_announced: bool,
-    /// In the order of the spec.
+    /// The ports in the order of the spec.
     pub ports: Vec<ServicePort>,
 }
 
 /// One endpoint of one port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
-    /// Its address.
+    /// The endpoint's address.
     pub ip: IpAddr,
-    /// Its port.
+    /// The endpoint's port.
     pub port: u16,
-    /// Takes new connections.
+    /// The endpoint accepts new connections.
     pub ready: bool,
-    /// Answers; stays so while it terminates.
+    /// The endpoint is healthy, even if it is terminating.
     pub serving: bool,
-    /// Its pod is being deleted.
+    /// The endpoint's pod is being deleted.
     pub terminating: bool,
-    /// Runs on this node.
+    /// The endpoint runs on this node.
     pub local: bool,
-    /// Is known to run on another one.
+    /// The endpoint is known to run on another node.
     pub remote: bool,
-    /// Whether the clients of this node should use it; `None` for no hint.
+    /// Whether a topology hint assigns it to this node. `None` if there is no node hint.
     pub for_node: Option<bool>,
-    /// Zones whose clients should use it; empty for no hint.
+    /// The zones that topology hints assign it to.
     pub zones: Vec<String>,
 }
 
@@ -123,7 +123,7 @@ pub struct Slice {
     pub ports: BTreeMap<(String, Protocol), Vec<Endpoint>>,
 }
 
-// === the objects' shapes ===
+// === API object shapes ===
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
@@ -249,7 +249,7 @@ fn addresses<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<IpAddr> {
     texts.into_iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-/// Reads a Service; `None` where it gets no rules.
+/// Parses a Service. Returns `None` if it gets no rules.
 #[must_use]
 pub fn service(object: &Object) -> Option<Service> {
     if object.label(PROXY_NAME_LABEL).is_some() || object.label(HEADLESS_LABEL).is_some() {
@@ -258,7 +258,7 @@ pub fn service(object: &Object) -> Option<Service> {
     let raw: RawService = match object.parse() {
         Ok(raw) => raw,
         Err(error) => {
-            tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(&error), "a Service cannot be read");
+            tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(&error), "cannot parse a Service");
             return None;
         }
     };
@@ -270,7 +270,7 @@ pub fn service(object: &Object) -> Option<Service> {
     if cluster_ips.is_empty() {
         cluster_ips = addresses([&spec.cluster_ip]);
     }
-    // "None" of a headless Service, or not allocated yet.
+    // The Service is headless, or its cluster IP is not allocated yet.
     if cluster_ips.is_empty() {
         return None;
     }
@@ -300,14 +300,14 @@ pub fn service(object: &Object) -> Option<Service> {
     })
 }
 
-/// The addresses that the cluster has assigned to a Service, whether this proxy has rules for them or not.
+/// Returns the addresses that the cluster has assigned to a Service, even if this proxy has no rules for them.
 pub(crate) fn assigned_addresses(object: &Object) -> Vec<IpAddr> {
     let RawService { spec, status } = object.parse().unwrap_or_default();
     let balancers = status.load_balancer.ingress.iter().map(|ingress| &ingress.ip);
     addresses(spec.cluster_ips.iter().chain([&spec.cluster_ip]).chain(balancers))
 }
 
-/// The Service that a slice belongs to; `None` where it has none, or one without rules.
+/// Returns the Service that a slice belongs to, or `None` if there is none or it gets no rules.
 #[must_use]
 pub fn service_of(slice: &Object) -> Option<ServiceKey> {
     if slice.label(HEADLESS_LABEL).is_some() || slice.label(PROXY_NAME_LABEL).is_some() {
@@ -316,13 +316,13 @@ pub fn service_of(slice: &Object) -> Option<ServiceKey> {
     Some((slice.namespace().into(), slice.label(SERVICE_NAME_LABEL)?.into()))
 }
 
-/// Reads an EndpointSlice, as seen from `node`.
+/// Parses an EndpointSlice from the perspective of `node`.
 #[must_use]
 pub fn slice(object: &Object, node: &str) -> Slice {
     let raw: RawSlice = match object.parse() {
         Ok(raw) => raw,
         Err(error) => {
-            tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(&error), "an EndpointSlice cannot be read");
+            tracing::warn!(namespace = object.namespace(), name = object.name(), error = %ErrorChain(&error), "cannot parse an EndpointSlice");
             return Slice::default();
         }
     };

@@ -1,4 +1,4 @@
-//! The backend for nftables: one table for each family, changed in one transaction.
+//! The nftables backend: one table for each family, updated in one transaction.
 
 use crate::model::{Family, Protocol};
 use crate::rule::{Chains, Match, Rule, Table, Target};
@@ -8,7 +8,7 @@ use std::fmt::{self, Write as _};
 
 const TABLE: &str = "orlop-proxy";
 
-/// The chains that no Service changes, with their hooks. They come before those of iptables.
+/// The chains that do not depend on Services, with their hooks. They run before those of iptables.
 const FIXED: [(&str, &str, &[&str]); 7] = [
     ("KUBE-MARK-MASQ", "", &["meta mark set meta mark | 0x4000"]),
     ("nat-prerouting", "nat hook prerouting priority -110", &["jump KUBE-SERVICES"]),
@@ -29,18 +29,18 @@ const FIXED: [(&str, &str, &[&str]); 7] = [
 const FIREWALL: &str = "ct state new jump filter-KUBE-PROXY-FIREWALL";
 const EXTERNAL: &str = "ct state new jump filter-KUBE-EXTERNAL-SERVICES";
 const REFUSED: &str = "ct state new jump filter-KUBE-SERVICES";
-/// route_localnet would let others reach what listens on 127.0.0.1.
+/// Without this rule, `route_localnet` would let other hosts reach services on 127.0.0.1.
 const LOCALNET: &str =
     "ip daddr 127.0.0.0/8 ip saddr != 127.0.0.0/8 ct state new,invalid,untracked ct status & dnat == 0 drop";
 
-/// See the module.
+/// The state of one family's table.
 pub(crate) struct Nftables {
     family: Family,
-    /// Chains that remember clients, in a set of their name.
+    /// The chains with session affinity. Each stores its clients in a set of the same name.
     sets: BTreeSet<String>,
-    /// An empty chain whose name changes with each write, so that an older copy of the table is noticed.
+    /// An empty chain whose name changes with each write, to detect that an older copy of the table was restored.
     mark: String,
-    /// The kernel's count of changes when all was last found intact.
+    /// The nf_tables generation at which the table was last found intact.
     seen: Option<u32>,
 }
 
@@ -60,7 +60,7 @@ impl Nftables {
         }
     }
 
-    /// Removes the table, which need not be there.
+    /// Removes the table, if it exists.
     pub(crate) async fn clean_up(&self) -> Result<(), NetfilterError> {
         nft(&self.removal()).await.map(drop)
     }
@@ -69,10 +69,10 @@ impl Nftables {
         format!("add table {0} {TABLE}\ndelete table {0} {TABLE}\n", self.ip())
     }
 
-    /// Writes these chains; with `whole`, in place of all that is there.
+    /// Writes these chains. With `whole`, they replace the entire table.
     pub(crate) async fn write(&mut self, chains: &Chains, whole: bool) -> Result<(), NetfilterError> {
         let mut text = if whole { self.removal() } else { String::new() };
-        let _ = self.spell(&mut text, chains, whole);
+        let _ = self.translate(&mut text, chains, whole);
         nft(&text).await.map(drop)
     }
 
@@ -94,7 +94,7 @@ impl Nftables {
         Ok(true)
     }
 
-    fn spell(&mut self, out: &mut String, chains: &Chains, whole: bool) -> fmt::Result {
+    fn translate(&mut self, out: &mut String, chains: &Chains, whole: bool) -> fmt::Result {
         let (table, mut lines, mut removed) =
             (format!("{} {TABLE}", self.ip()), String::new(), String::new());
         if whole {
@@ -125,7 +125,7 @@ impl Nftables {
                 .iter()
                 .flatten()
                 .flat_map(|rule| &rule.matches)
-                .any(|m| matches!(m, Match::Remember(_)));
+                .any(|m| matches!(m, Match::RecordAffinity(_)));
             if remembers && self.sets.insert(name.clone()) {
                 writeln!(out, "add set {chain} {{ typeof {} saddr; flags dynamic,timeout; }}", self.ip())?;
             } else if !remembers && self.sets.remove(name) {
@@ -148,8 +148,13 @@ impl Nftables {
             match one {
                 Match::To(address) => write!(out, " {ip} daddr {address}"),
                 Match::Within(range) => write!(out, " {ip} daddr {range} fib daddr type != local"),
-                Match::ToEnding(value, mask) => {
-                    write!(out, " {ip} daddr & {} == {}", family.ending(*mask), family.ending(*value))
+                Match::ToLastByte(value, mask) => {
+                    write!(
+                        out,
+                        " {ip} daddr & {} == {}",
+                        family.with_last_byte(*mask),
+                        family.with_last_byte(*value)
+                    )
                 }
                 Match::ToLocal => write!(out, " fib daddr type local"),
                 Match::Protocol(protocol) => write!(out, " meta l4proto {}", protocol.number()),
@@ -163,9 +168,9 @@ impl Nftables {
                 Match::NotFrom(range) => write!(out, " {ip} saddr != {range}"),
                 Match::FromLocal => write!(out, " fib saddr type local"),
                 Match::OneIn(n) => write!(out, " numgen random mod {n} == 0"),
-                Match::Remembered(by, _) => write!(out, " {ip} saddr @{by}"),
-                // A rule of its own: a set that is full would end the one that sends the packet on.
-                Match::Remember(seconds) => write!(
+                Match::HasAffinity(by, _) => write!(out, " {ip} saddr @{by}"),
+                // Use a separate rule, because a full set would abort the rule that forwards the packet.
+                Match::RecordAffinity(seconds) => write!(
                     out,
                     " update @{chain} {{ {ip} saddr timeout {seconds}s }}\nadd rule {ip} {TABLE} {chain}"
                 ),

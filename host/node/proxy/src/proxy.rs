@@ -1,18 +1,21 @@
-//! Watches Services and EndpointSlices and keeps the rules current.
+//! The proxy's main loop, which keeps the rules in sync with Services and EndpointSlices.
 
 use crate::applied::{Applied, Mode};
 use crate::external_ips::{Conflict, ExternalIps, Port};
 use crate::health::{self, Health};
 use crate::hosts::HostWatch;
+use crate::load_balancers::{Announced, LoadBalancers};
 use crate::metrics::METRICS;
 use crate::model::{self, Family, Service, ServiceKey, Slice};
-use crate::outside::{Announced, Outside};
 use crate::render::{Fragment, Settings, render};
 use ipnet::IpNet;
 
-use orlop_apimachinery::{ErrorChain, Gvr};
+use orlop_apimachinery::{ErrorChain, Gvr, json};
 use orlop_client::write::Reference;
-use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, Informer, ListOptions, Occurrence};
+use orlop_client::{
+    ApiClient, Cache, Delta, EventRecorder, EventSource, Informer, ListOptions, Occurrence, ServiceCaches,
+    ServiceInformers, ServiceSubscriber,
+};
 use orlop_netfilter::NetfilterError;
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -22,13 +25,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-const SERVICES: Gvr = Gvr::new("", "v1", "services");
-const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 const RANGES: Gvr = Gvr::new("networking.k8s.io", "v1", "servicecidrs");
@@ -37,33 +38,32 @@ const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The taint of a node that an autoscaler is about to remove.
 const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
 
-/// How the proxy works.
+/// The proxy's configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name of this node.
     pub node: String,
-    /// Where all pods of the cluster have their addresses: they reach Services under their own,
-    /// traffic from elsewhere is masqueraded, so that pods of other nodes answer this one. `None`
-    /// takes the Node's `spec.podCIDR`, which is right for a cluster of one node only.
+    /// The cluster CIDR. Pods reach Services with their own source address. Other traffic is masqueraded, so that pods
+    /// on other nodes respond through this node. `None` uses the Node's `spec.podCIDR`, which is correct only for a
+    /// single-node cluster.
     pub cluster_cidr: Option<String>,
-    /// Where Services have their addresses, beside what ServiceCIDRs say. Both fields may have a range of each family,
-    /// with a comma between them.
+    /// The Service CIDR, in addition to the ServiceCIDR objects. This field and `cluster_cidr` may have one CIDR of
+    /// each family, separated by a comma.
     pub service_cidr: String,
     /// Addresses that move between nodes, such as the masters' virtual IP. External IPs treat them like nodes' addresses.
     pub floating_ips: Vec<IpAddr>,
-    /// `None` writes no rules, and only watches for its observers.
+    /// The backend. With `None`, the proxy writes no rules and only computes the load balancer addresses to announce.
     pub mode: Option<Mode>,
-    /// How long a change waits for others that come with it. Changes that never end are applied at
-    /// least ten times as often as not.
+    /// How long to wait for more changes before applying them.
     pub debounce: Duration,
-    /// All rules are written again after this time, whatever is there.
+    /// The interval at which all rules are rewritten unconditionally.
     pub full_sync: Duration,
-    /// How often to look whether somebody else has removed rules, and which ports this node uses.
+    /// How often to check whether another process has removed rules, and which ports this node uses.
     pub canary: Duration,
 }
 
 impl Config {
-    /// Changes wait 5 ms; all rules every hour; canaries every 5 s.
+    /// Returns the defaults: a debounce of 5 ms, a full sync every hour, and a canary check every 5 s.
     #[must_use]
     pub fn new(node: impl Into<String>, cluster_cidr: Option<String>) -> Self {
         Self {
@@ -79,19 +79,7 @@ impl Config {
     }
 }
 
-/// Another part of the node that needs what the proxy watches, so that a node watches it once. Called on the informers'
-/// tasks: it must be quick.
-pub trait Observer: Send + Sync {
-    /// A Service has changed.
-    fn service(&self, delta: &Delta);
-    /// An EndpointSlice has changed.
-    fn slice(&self, delta: &Delta);
-    /// Told of all Services and EndpointSlices that there are; these caches hold them. That of slices has the index `service`, by
-    /// `namespace/name`.
-    fn complete(&self, services: Cache, slices: Cache);
-}
-
-/// What the watches have seen.
+/// The state built from the watches.
 #[derive(Default)]
 struct State {
     services: HashMap<ServiceKey, Service>,
@@ -101,15 +89,15 @@ struct State {
     zone: Option<String>,
     /// Something that all rules depend on has changed.
     all_dirty: bool,
-    /// Of each ServiceCIDR.
+    /// The CIDRs of each ServiceCIDR object.
     ranges: BTreeMap<Box<str>, String>,
-    /// This node answers for no load balancer.
+    /// This node is excluded from load balancers.
     is_excluded: bool,
     external_ips: ExternalIps,
 }
 
-/// What the proxy needs to keep external IPs from shadowing something, and to report that.
-struct Guard {
+/// The state for detecting and reporting external IPs that would shadow other addresses.
+struct ExternalIpGuard {
     watch: Option<HostWatch>,
     services: Cache,
     events: EventRecorder,
@@ -119,7 +107,7 @@ struct Guard {
     cancel: CancellationToken,
 }
 
-impl Guard {
+impl ExternalIpGuard {
     /// Records an Event for the first conflict of a Service, unless it is the one that was reported last.
     fn report(&mut self, key: &ServiceKey, conflicts: &[(IpAddr, Port, Conflict)]) {
         let first = conflicts.iter().find(|(.., conflict)| conflict.is_error());
@@ -152,6 +140,9 @@ impl Guard {
 }
 
 struct Shared {
+    node: String,
+    /// The Service cache, set once all Services and EndpointSlices are known.
+    services: SetOnce<Cache>,
     state: Mutex<State>,
     changed: Notify,
     health: Arc<Health>,
@@ -164,7 +155,6 @@ pub struct Proxy {
     node_client: Arc<dyn ApiClient>,
     config: Config,
     shared: Arc<Shared>,
-    observers: Vec<Arc<dyn Observer>>,
     announced: watch::Sender<Announced>,
 }
 
@@ -188,8 +178,8 @@ struct RawTaint {
     key: String,
 }
 
-impl Shared {
-    fn service(&self, delta: &Delta) {
+impl ServiceSubscriber for Shared {
+    fn on_service(&self, delta: &Delta) {
         METRICS.service_changes.inc();
         let Some(object) = delta.latest() else { return };
         let key: ServiceKey = (object.namespace().into(), object.name().into());
@@ -209,7 +199,7 @@ impl Shared {
         self.changed.notify_one();
     }
 
-    fn slice(&self, delta: &Delta, node: &str) {
+    fn on_slice(&self, delta: &Delta) {
         METRICS.endpoint_changes.inc();
         let old = delta.old.as_deref().and_then(|o| Some((model::service_of(o)?, o.name())));
         let new = delta.new.as_deref().and_then(|o| Some((model::service_of(o)?, o)));
@@ -228,9 +218,9 @@ impl Shared {
             dirty = true;
         }
         if let Some((key, object)) = new {
-            let slice = model::slice(object, node);
+            let slice = model::slice(object, &self.node);
             let slices = state.slices.entry(key.clone()).or_default();
-            // Most updates of a slice change nothing that a rule is made of.
+            // Most slice updates change nothing that the rules depend on.
             if slices.get(object.name()) != Some(&slice) {
                 slices.insert(object.name().into(), slice);
                 state.dirty.insert(key);
@@ -243,15 +233,17 @@ impl Shared {
         }
     }
 
-    fn range(&self, delta: &Delta) {
+    fn on_synced(&self, caches: &ServiceCaches) {
+        _ = self.services.set(caches.services.clone());
+    }
+}
+
+impl Shared {
+    fn on_service_cidr(&self, delta: &Delta) {
         let Some(object) = delta.latest() else { return };
         let range = object.to_value();
-        let cidrs: Vec<&str> = range["spec"]["cidrs"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|cidr| cidr.as_str())
-            .collect();
+        let cidrs: Vec<&str> =
+            json::items(&range["spec"]["cidrs"]).filter_map(|cidr| cidr.as_str()).collect();
         match delta.new {
             Some(_) => self.state.lock().ranges.insert(object.name().into(), cidrs.join(",")),
             None => self.state.lock().ranges.remove(object.name()),
@@ -259,7 +251,7 @@ impl Shared {
         self.changed.notify_one();
     }
 
-    fn node(&self, delta: &Delta, take_cidr: bool) {
+    fn on_node(&self, delta: &Delta, take_cidr: bool) {
         let Some(object) = &delta.new else { return };
         let zone = object.label(ZONE_LABEL).map(str::to_owned);
         let raw: RawNode = object.parse().unwrap_or_default();
@@ -284,21 +276,21 @@ impl Shared {
 }
 
 impl Proxy {
-    /// A proxy that reads through `client`. It does nothing before [`Proxy::run`].
+    /// Creates a proxy that subscribes to `informers` and reads all other objects through `client`. It writes no
+    /// rules until both [`Proxy::run`] and the informers are running.
     #[must_use]
-    pub fn new(client: Arc<dyn ApiClient>, config: Config) -> Self {
+    pub fn new(client: Arc<dyn ApiClient>, config: Config, informers: &mut ServiceInformers) -> Self {
         let state = State { cluster_cidr: config.cluster_cidr.clone(), ..State::default() };
-        let shared =
-            Arc::new(Shared { state: Mutex::new(state), changed: Notify::new(), health: Arc::default() });
+        let shared = Arc::new(Shared {
+            node: config.node.clone(),
+            services: SetOnce::new(),
+            state: Mutex::new(state),
+            changed: Notify::new(),
+            health: Arc::default(),
+        });
+        informers.subscribe(shared.clone());
         let node_client = client.clone();
-        Self {
-            client,
-            node_client,
-            config,
-            shared,
-            observers: Vec::new(),
-            announced: watch::Sender::default(),
-        }
+        Self { client, node_client, config, shared, announced: watch::Sender::default() }
     }
 
     /// Reads the host ports of this node's pods through `client`: `system:kube-proxy` may not read pods.
@@ -308,24 +300,17 @@ impl Proxy {
         self
     }
 
-    /// Lets somebody see what the proxy watches.
-    #[must_use]
-    pub fn with_observer(mut self, observer: Arc<dyn Observer>) -> Self {
-        self.observers.push(observer);
-        self
-    }
-
-    /// The addresses of load balancers that this node can serve, as soon as their rules are there.
+    /// Returns the load balancer addresses that this node can serve. An address appears once its rules are applied.
     #[must_use]
     pub fn announced(&self) -> watch::Receiver<Announced> {
         self.announced.subscribe()
     }
 
-    /// Keeps the rules current until `cancel`, then returns; the rules stay, and Services work on.
+    /// Keeps the rules in sync until `cancel`. The rules stay in place afterwards, so Services keep working.
     ///
     /// # Errors
-    /// [`NetfilterError::Missing`] at once where iptables is not installed. Other failures are tried
-    /// again for ever.
+    /// [`NetfilterError::Missing`] if the backend's command is not installed. Failures to apply rules are retried
+    /// forever.
     pub async fn run(self, cancel: CancellationToken) -> Result<(), NetfilterError> {
         if let Some(mode) = self.config.mode {
             orlop_netfilter::run(
@@ -336,89 +321,64 @@ impl Proxy {
             .await?;
             set_route_localnet("1", "node ports are not reachable through 127.0.0.1");
         }
-        // The informers live and die with this call.
+        // The informers stop when this call ends.
         let cancel = cancel.child_token();
         let _stop = cancel.clone().drop_guard();
         let tracker = TaskTracker::new();
-        let shared = self.shared.clone();
-        let mut services = Informer::new(self.client.clone(), SERVICES, ListOptions::default())
-            .with_handler(Box::new(move |delta| shared.service(delta)));
-        let (shared, node) = (self.shared.clone(), self.config.node.clone());
-        let mut slices = Informer::new(self.client.clone(), SLICES, ListOptions::default())
-            .with_index(
-                "service",
-                Box::new(|slice| {
-                    Vec::from_iter(
-                        slice
-                            .label(model::SERVICE_NAME_LABEL)
-                            .map(|name| format!("{}/{name}", slice.namespace())),
-                    )
-                }),
-            )
-            .with_handler(Box::new(move |delta| shared.slice(delta, &node)));
-        for observer in &self.observers {
-            let (of_services, of_slices) = (observer.clone(), observer.clone());
-            services = services.with_handler(Box::new(move |delta| of_services.service(delta)));
-            slices = slices.with_handler(Box::new(move |delta| of_slices.slice(delta)));
-        }
         let (shared, take_cidr) = (self.shared.clone(), self.config.cluster_cidr.is_none());
         let own = ListOptions {
             field_selector: format!("metadata.name={}", self.config.node),
             ..ListOptions::default()
         };
         let nodes = Informer::new(self.client.clone(), NODES, own)
-            .with_handler(Box::new(move |delta| shared.node(delta, take_cidr)));
-        let (services, run) = services.start(cancel.clone());
-        tracker.spawn(run);
-        let (slices, run) = slices.start(cancel.clone());
-        tracker.spawn(run);
+            .with_handler(Box::new(move |delta| shared.on_node(delta, take_cidr)));
         let (nodes, run) = nodes.start(cancel.clone());
         tracker.spawn(run);
         let shared = self.shared.clone();
         let ranges = Informer::new(self.client.clone(), RANGES, ListOptions::default());
-        tracker
-            .spawn(ranges.with_handler(Box::new(move |delta| shared.range(delta))).start(cancel.clone()).1);
+        tracker.spawn(
+            ranges.with_handler(Box::new(move |delta| shared.on_service_cidr(delta))).start(cancel.clone()).1,
+        );
         if let Some(mode) = self.config.mode {
             tracker.spawn(health::serve(self.shared.health.clone(), mode, tracker.clone(), cancel.clone()));
         }
-        let outside =
-            Outside::new(self.shared.health.clone(), self.announced.clone(), tracker.clone(), cancel.clone());
+        let load_balancers = LoadBalancers::new(
+            self.shared.health.clone(),
+            self.announced.clone(),
+            tracker.clone(),
+            cancel.clone(),
+        );
         let source = EventSource { component: "kube-proxy".to_owned(), host: self.config.node.clone() };
         let (events, writing) = EventRecorder::new(self.client.clone(), source);
         tracker.spawn(cancel.clone().run_until_cancelled_owned(writing));
-        let guard = Guard {
-            watch: None,
-            services: services.clone(),
-            events,
-            reported: HashMap::new(),
-            tracker: tracker.clone(),
-            cancel: cancel.clone(),
-        };
         tracker.close();
-        let ready = async {
-            // Rules from half of the picture would cut connections to the other half.
-            let all = services.synced().await && slices.synced().await;
-            for observer in self.observers.iter().filter(|_| all) {
-                observer.complete(services.clone(), slices.clone());
+        let work = async {
+            // Rules built from an incomplete list would break connections to the missing Services.
+            let services = self.shared.services.wait().await.clone();
+            if nodes.synced().await {
+                let (tracker, cancel) = (tracker.clone(), cancel.clone());
+                let guard = ExternalIpGuard {
+                    watch: None,
+                    services,
+                    events,
+                    reported: HashMap::new(),
+                    tracker,
+                    cancel,
+                };
+                match self.work(load_balancers, guard).await {}
             }
-            all && nodes.synced().await
         };
-        let ended = tokio::select! {
-            () = cancel.cancelled() => true,
-            ready = ready => !ready,
-        };
-        if !ended {
-            tokio::select! {
-                () = cancel.cancelled() => {}
-                never = self.work(outside, guard) => match never {},
-            }
-        }
+        cancel.run_until_cancelled(work).await;
         cancel.cancel();
         tracker.wait().await;
         Ok(())
     }
 
-    async fn work(&self, mut outside: Outside, mut guard: Guard) -> std::convert::Infallible {
+    async fn work(
+        &self,
+        mut load_balancers: LoadBalancers,
+        mut guard: ExternalIpGuard,
+    ) -> std::convert::Infallible {
         let mut families = Vec::from_iter(
             [Family::V4, Family::V6]
                 .into_iter()
@@ -446,7 +406,7 @@ impl Proxy {
             let full = now >= full_at;
             let started = Instant::now();
             self.shared.health.begin();
-            match self.sync(&mut families, &mut outside, &mut guard, full).await {
+            match self.sync(&mut families, &mut load_balancers, &mut guard, full).await {
                 Ok(()) => {
                     self.shared.health.done();
                     METRICS.synced(started.elapsed());
@@ -455,11 +415,11 @@ impl Proxy {
                     if full {
                         full_at = Instant::now() + self.config.full_sync;
                     }
-                    // A storm of changes gets half of the time at most.
+                    // Under constant changes, spend at most half of the time syncing.
                     tokio::time::sleep(started.elapsed().min(Duration::from_secs(1))).await;
                 }
                 Err(error) => {
-                    tracing::error!(error = %ErrorChain(&error), "the Services' rules could not be applied, trying again");
+                    tracing::error!(error = %ErrorChain(&error), "failed to apply the Service rules; retrying");
                     METRICS.failed(self.config.mode);
                     failures += 1;
                     pending = true;
@@ -470,8 +430,8 @@ impl Proxy {
         }
     }
 
-    /// Looks up whose the external IPs are: if there is a new one, or `periodically`.
-    async fn probe_hosts(&self, guard: &mut Guard, periodically: bool) {
+    /// Looks up the owners of the external IPs if there is a new one, or if `periodically` is set.
+    async fn probe_hosts(&self, guard: &mut ExternalIpGuard, periodically: bool) {
         let addresses = {
             let external_ips = &self.shared.state.lock().external_ips;
             if self.config.mode.is_none() || !(periodically || external_ips.needs_hosts()) {
@@ -496,8 +456,8 @@ impl Proxy {
     async fn sync(
         &self,
         families: &mut [Applied],
-        outside: &mut Outside,
-        guard: &mut Guard,
+        load_balancers: &mut LoadBalancers,
+        guard: &mut ExternalIpGuard,
         full: bool,
     ) -> Result<(), NetfilterError> {
         let mut changes = [Vec::new(), Vec::new()];
@@ -517,7 +477,7 @@ impl Proxy {
             for key in std::mem::take(&mut state.dirty) {
                 let (service, slices) =
                     (state.services.get(&key), state.slices.get(&key).unwrap_or(&none).values());
-                outside.note(&key, service, slices.clone(), !families.is_empty());
+                load_balancers.note(&key, service, slices.clone(), !families.is_empty());
                 let conflicts =
                     if families.is_empty() { Vec::new() } else { state.external_ips.conflicts(&key) };
                 guard.report(&key, &conflicts);
@@ -543,19 +503,19 @@ impl Proxy {
         };
         let mut result = Ok(());
         for (applied, changes) in families.iter_mut().zip(changes) {
-            // The changes are in the ruleset even where applying them failed: nothing is lost.
+            // The changes stay in the ruleset even if applying them fails, so nothing is lost.
             result = result.and(applied.sync(changes, &ranges, full).await);
         }
-        result.map(|()| outside.publish(is_excluded))
+        result.map(|()| load_balancers.publish(is_excluded))
     }
 
-    /// Removes every chain and rule that a proxy made, of both families, and disables `route_localnet`. Twice changes nothing.
+    /// Removes all of the proxy's chains and rules in both families, and disables `route_localnet`. Idempotent.
     ///
     /// # Errors
-    /// [`NetfilterError`]; retryable. Where iptables is not installed there is nothing to remove.
+    /// [`NetfilterError`], which is retryable. It is not an error if iptables is not installed.
     pub async fn cleanup() -> Result<(), NetfilterError> {
-        // First, because it is only safe behind the rules.
-        set_route_localnet("0", "neighboring hosts can reach what listens on 127.0.0.1");
+        // Disable it first, because it is only safe while the rules exist.
+        set_route_localnet("0", "neighboring hosts can reach services that listen on 127.0.0.1");
         for family in [Family::V4, Family::V6] {
             Mode::Iptables.clean_up(family).await?;
             Mode::Nftables.clean_up(family).await?;
@@ -568,14 +528,14 @@ fn networks(text: &str) -> impl Iterator<Item = IpNet> {
     text.split(',').filter_map(|range| Some(range.parse::<IpNet>().ok()?.trunc()))
 }
 
-/// Lets node ports be reached through 127.0.0.1, as kube-proxy does; `KUBE-FIREWALL` keeps others
-/// from reaching what listens there.
+/// Sets `route_localnet`, which makes node ports reachable on 127.0.0.1 as with kube-proxy. `KUBE-FIREWALL` keeps other
+/// hosts from reaching services there.
 fn set_route_localnet(value: &str, otherwise: &str) {
     let path = Path::new("/proc/sys/net/ipv4/conf/all/route_localnet");
     if std::fs::read_to_string(path).is_ok_and(|now| now.trim() == value) {
         return;
     }
     if let Err(error) = std::fs::write(path, value) {
-        tracing::warn!(error = %ErrorChain(&error), "route_localnet could not be set to {value}; {otherwise}");
+        tracing::warn!(error = %ErrorChain(&error), "failed to set route_localnet to {value}; {otherwise}");
     }
 }

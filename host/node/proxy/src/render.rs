@@ -1,10 +1,10 @@
-//! One Service and its endpoints as rules.
+//! Renders one Service and its endpoints as rules.
 //!
-//! Pure: same input, same rules. A backend spells and applies them.
+//! This module is pure. A backend translates and applies the rules.
 //!
-//! Invariant: a chain never jumps to a chain of this Service that is not in the same fragment.
-//! The rules and their order are kube-proxy's (pkg/proxy/iptables), so that what people know of one
-//! holds for the other. But an endpoint has a chain only where it needs one: the kernel looks at all chains at each change.
+//! Invariant: a chain never jumps to a chain of this Service that is not in the same fragment. The rules and their
+//! order follow kube-proxy (pkg/proxy/iptables), so knowledge of one applies to the other. Unlike there, an endpoint
+//! gets its own chain only if it needs one, because the kernel validates all chains on every change.
 
 use crate::chains::{PortChains, endpoint_chain};
 use crate::model::{Endpoint, Family, Protocol, Service, ServiceKey, ServicePort, Slice};
@@ -14,34 +14,33 @@ use orlop_netfilter::UdpTargets;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// What holds for all Services.
+/// The settings that apply to all Services.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// Traffic from elsewhere than this (all pods' addresses) to a cluster IP is masqueraded; `None`
-    /// masquerades nothing of that kind.
+    /// Traffic to a cluster IP from outside this CIDR is masqueraded. `None` disables that.
     pub cluster_cidr: Option<IpNet>,
     /// The zone of this node, for endpoints with topology hints.
     pub zone: Option<String>,
 }
 
-/// The rules of one Service: parts of the chains that all Services share, and chains of its own.
+/// The rules of one Service: its rules in the shared chains, and its own chains.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fragment {
-    /// Its rules in shared chains.
+    /// The Service's rules in shared chains.
     pub shared: Vec<(Shared, Rule)>,
     /// Chains of the nat table by name.
     pub chains: BTreeMap<String, Vec<Rule>>,
-    /// Who serves UDP clients, which may hold on to an endpoint that has gone.
+    /// The endpoints of UDP ports, for deleting flows to removed endpoints.
     pub udp: UdpTargets,
 }
 
 /// The endpoints that a port uses, by policy.
-struct Chosen<'a> {
+struct SelectedEndpoints<'a> {
     cluster: Vec<&'a Endpoint>,
     local: Vec<&'a Endpoint>,
 }
 
-/// Endpoints of one port of one family, without duplicates, in order.
+/// Returns the endpoints of one port and family, sorted and without duplicates.
 fn endpoints_of<'a>(
     slices: impl Iterator<Item = &'a Slice>,
     port: &ServicePort,
@@ -50,7 +49,7 @@ fn endpoints_of<'a>(
     let key = (port.name.clone(), port.protocol);
     let mut all: BTreeMap<SocketAddr, &Endpoint> = BTreeMap::new();
     for endpoint in slices.filter_map(|s| s.ports.get(&key)).flatten().filter(|e| family.has(e.ip)) {
-        // While an endpoint moves between slices it may be in two: the better one counts.
+        // An endpoint that is moving between slices may be in two. The healthier copy wins.
         let rank = |e: &Endpoint| (e.ready, e.serving, !e.terminating);
         let slot = all.entry(SocketAddr::new(endpoint.ip, endpoint.port)).or_insert(endpoint);
         if rank(endpoint) > rank(slot) {
@@ -60,15 +59,15 @@ fn endpoints_of<'a>(
     all
 }
 
-/// Ready endpoints, or where there are none those that still serve while they terminate.
+/// Returns the ready endpoints or, if there are none, the terminating ones that still serve.
 fn usable<'a>(all: impl Iterator<Item = &'a Endpoint> + Clone) -> Vec<&'a Endpoint> {
     let ready: Vec<_> = all.clone().filter(|e| e.ready).collect();
     if ready.is_empty() { all.filter(|e| e.serving && e.terminating).collect() } else { ready }
 }
 
-fn choose<'a>(all: &BTreeMap<SocketAddr, &'a Endpoint>, zone: Option<&str>) -> Chosen<'a> {
+fn choose<'a>(all: &BTreeMap<SocketAddr, &'a Endpoint>, zone: Option<&str>) -> SelectedEndpoints<'a> {
     let mut cluster = usable(all.values().copied());
-    // Hints count only where every endpoint has one and some are for us.
+    // Hints apply only if every endpoint has one and some match this node.
     if cluster.iter().all(|e| e.ready && e.for_node.is_some())
         && cluster.iter().any(|e| e.for_node == Some(true))
     {
@@ -81,10 +80,10 @@ fn choose<'a>(all: &BTreeMap<SocketAddr, &'a Endpoint>, zone: Option<&str>) -> C
             cluster = ours;
         }
     }
-    Chosen { cluster, local: usable(all.values().copied().filter(|e| e.local)) }
+    SelectedEndpoints { cluster, local: usable(all.values().copied().filter(|e| e.local)) }
 }
 
-/// Renders a Service for one family. Empty where it has no address of that family.
+/// Renders a Service for one family. The result is empty if it has no address of that family.
 #[must_use]
 pub fn render<'a>(
     key: &ServiceKey,
@@ -128,8 +127,8 @@ struct PortRules<'a> {
     service: &'a Service,
     port: &'a ServicePort,
     cluster_ip: IpAddr,
-    chosen: Chosen<'a>,
-    /// Endpoints that may keep the clients that they have, whether they get new ones or not.
+    chosen: SelectedEndpoints<'a>,
+    /// The endpoints that may keep their existing clients, even if they get no new ones.
     serving: BTreeSet<SocketAddr>,
     family: Family,
     settings: &'a Settings,
@@ -183,7 +182,7 @@ impl PortRules<'_> {
                 .extend(refusal(service.external_local, to.collect()).map(|it| (rule::REFUSED_EXTERNAL, it)));
             out.shared.extend(has_endpoints.then_some((chain, entry)));
         }
-        self.note_udp(out);
+        self.add_udp_targets(out);
         if has_endpoints && self.is_external() {
             self.firewall(out);
             out.chains.insert(chains.external.clone(), self.external_chain(uses_local));
@@ -196,7 +195,7 @@ impl PortRules<'_> {
         }
     }
 
-    /// The ways in from outside.
+    /// Returns the rules for node ports, external IPs and load balancer addresses.
     fn external_entries(&self) -> Vec<(Shared, Rule)> {
         let external = &self.chains.external;
         let balanced = if self.service.source_ranges.is_empty() { external } else { &self.chains.firewall };
@@ -212,7 +211,7 @@ impl PortRules<'_> {
         all
     }
 
-    /// Only the source ranges are led on; what is left for a load balancer's address is dropped.
+    /// Forwards only the source ranges. Other traffic to a load balancer address is dropped.
     fn firewall(&self, out: &mut Fragment) {
         if self.service.source_ranges.is_empty() || self.load_balancer_ips().next().is_none() {
             return;
@@ -227,15 +226,15 @@ impl PortRules<'_> {
         );
         out.shared.extend(
             self.load_balancer_ips()
-                .map(|ip| (rule::FIREWALL, self.rule("from no source range", self.to(ip), Target::Drop))),
+                .map(|ip| (rule::FIREWALL, self.rule("not from a source range", self.to(ip), Target::Drop))),
         );
     }
 
     fn external_chain(&self, has_local: bool) -> Vec<Rule> {
-        let (cluster, outside) =
+        let (cluster, from_outside) =
             (&self.chains.cluster, |chain| self.rule("from outside", Vec::new(), jump(chain)));
         if !self.service.external_local {
-            return vec![outside(MASQUERADE), outside(cluster)];
+            return vec![from_outside(MASQUERADE), from_outside(cluster)];
         }
         let pods = self
             .settings
@@ -243,15 +242,15 @@ impl PortRules<'_> {
             .map(|pods| self.rule("from pods", vec![Match::From(pods)], jump(cluster)));
         let host = [MASQUERADE, cluster]
             .map(|chain| self.rule("from this node", vec![Match::FromLocal], jump(chain)));
-        pods.into_iter().chain(host).chain(has_local.then(|| outside(&self.chains.local))).collect()
+        pods.into_iter().chain(host).chain(has_local.then(|| from_outside(&self.chains.local))).collect()
     }
 
-    /// A chain that picks one of `endpoints`, and the endpoints' chains.
+    /// Renders a chain that picks one of `endpoints`, and the endpoints' chains.
     fn policy_chain(&self, out: &mut Fragment, chain: &str, endpoints: &[&Endpoint], internal: bool) {
         let (mut rules, mut picks) = (Vec::new(), Vec::new());
         if internal && let Some(pods) = self.settings.cluster_cidr {
             rules.push(self.rule(
-                "from no pod",
+                "not from a pod",
                 vec![Match::To(self.cluster_ip), Match::NotFrom(pods)],
                 jump(MASQUERADE),
             ));
@@ -267,7 +266,7 @@ impl PortRules<'_> {
                     Target::Dnat(at),
                 )
             };
-            // An endpoint of another node never meets itself here.
+            // A remote endpoint never needs hairpin NAT on this node.
             if endpoint.remote && affinity.is_none() {
                 picks.push(send(chance));
                 continue;
@@ -275,20 +274,20 @@ impl PortRules<'_> {
             let own = endpoint_chain(&self.name, self.port.protocol, at);
             rules.extend(
                 affinity.map(|seconds| {
-                    self.rule(&why, vec![Match::Remembered(own.clone(), seconds)], jump(&own))
+                    self.rule(&why, vec![Match::HasAffinity(own.clone(), seconds)], jump(&own))
                 }),
             );
             picks.push(self.rule(&why, Vec::from_iter(chance), jump(&own)));
             let hairpin = self.rule("to itself", vec![Match::From(at.ip().into())], jump(MASQUERADE));
-            out.chains.insert(own, vec![hairpin, send(affinity.map(Match::Remember))]);
+            out.chains.insert(own, vec![hairpin, send(affinity.map(Match::RecordAffinity))]);
         }
         rules.extend(picks);
         out.chains.insert(chain.to_owned(), rules);
     }
 
-    /// Notes where UDP clients come in, and who serves them. Like a TCP connection, a flow stays
-    /// with an endpoint that terminates for as long as that one serves.
-    fn note_udp(&self, out: &mut Fragment) {
+    /// Records the UDP destinations and their endpoints. Like a TCP connection, a flow stays with a terminating
+    /// endpoint while that endpoint serves.
+    fn add_udp_targets(&self, out: &mut Fragment) {
         if self.port.protocol != Protocol::Udp {
             return;
         }

@@ -1,70 +1,70 @@
-//! Rules, before a backend spells them.
+//! The backend-independent representation of rules.
 
 use crate::model::Protocol;
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 
-/// What a packet must be.
+/// A condition on a packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Match {
-    /// To this address.
+    /// The destination is this address.
     To(IpAddr),
-    /// To an address of this network that is not the host's own.
+    /// The destination is in this network and is not a local address.
     Within(IpNet),
-    /// To an address whose last byte, under the mask (the second), has this value.
-    ToEnding(u8, u8),
-    /// To an address of the host.
+    /// The last byte of the destination equals the first value under the mask in the second.
+    ToLastByte(u8, u8),
+    /// The destination is a local address.
     ToLocal,
-    /// Of this protocol.
+    /// The packet has this protocol.
     Protocol(Protocol),
-    /// To a port from the first to the last.
+    /// The destination port is in this inclusive range.
     Ports(Protocol, u16, u16),
-    /// From this network.
+    /// The source is in this network.
     From(IpNet),
-    /// From elsewhere.
+    /// The source is outside this network.
     NotFrom(IpNet),
-    /// From the host.
+    /// The source is a local address.
     FromLocal,
-    /// One in so many, by chance.
+    /// Matches randomly, with a probability of one in this number.
     OneIn(usize),
-    /// From a client that the chain of this name has remembered within so many seconds.
-    Remembered(String, u32),
-    /// Any; this chain remembers its client for so many seconds.
-    Remember(u32),
+    /// The named chain recorded the client within this many seconds.
+    HasAffinity(String, u32),
+    /// Always matches, and records the client for this many seconds.
+    RecordAffinity(u32),
 }
 
-/// What becomes of it.
+/// The action for a matching packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// It goes through another chain.
+    /// Jumps to another chain.
     Jump(String),
-    /// It is sent to an endpoint.
+    /// Translates the destination to an endpoint.
     Dnat(SocketAddr),
-    /// It passes.
+    /// Accepts the packet.
     Accept,
-    /// It vanishes.
+    /// Drops the packet.
     Drop,
-    /// Its sender is told: of TCP by a reset, which the kernel does not ration as it does ICMP.
+    /// Rejects the packet. TCP gets a reset, which the kernel does not rate-limit as it does ICMP.
     Reject(Protocol),
 }
 
 /// One rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// For a reader; may be empty.
+    /// A comment for people who read the rules. It may be empty.
     pub comment: String,
-    /// All must hold.
+    /// The conditions, all of which must match.
     pub matches: Vec<Match>,
     /// See [`Target`].
     pub target: Target,
 }
 
-/// Where a chain is.
+/// The table of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Table {
-    /// Decides whether packets pass.
+    /// Accepts or rejects packets.
     Filter,
-    /// Decides where they go.
+    /// Translates addresses.
     Nat,
 }
 
@@ -80,10 +80,10 @@ pub(crate) const HEALTH_PORTS: Shared = (Table::Filter, "KUBE-NODEPORTS");
 pub(crate) const SHARED: [Shared; 6] =
     [SERVICES, NODE_PORTS, REFUSED, REFUSED_EXTERNAL, FIREWALL, HEALTH_PORTS];
 
-/// The chain that has a packet masqueraded; each backend brings it.
+/// The chain that marks a packet for masquerading. Each backend defines it.
 pub(crate) const MASQUERADE: &str = "KUBE-MARK-MASQ";
 
-/// Chains that are to be written as a whole, and by `None` those that are to go.
+/// The chains to rewrite completely, and those to delete as `None`.
 pub type Chains = std::collections::BTreeMap<(Table, String), Option<Vec<Rule>>>;
 
 pub(crate) fn jump(chain: &str) -> Target {

@@ -1,6 +1,6 @@
-//! All Services' rules together, and the chains that lead from what is applied to what should be.
+//! Combines the rules of all Services and computes the chains that differ from the applied ones.
 //!
-//! Pure. A change costs its own Services, and their parts of the shared chains.
+//! This module is pure. A change touches only the changed Services and their buckets in the shared chains.
 
 use crate::dispatch::Dispatch;
 use crate::model::{Protocol, ServiceKey};
@@ -24,13 +24,13 @@ impl Default for Ruleset {
 }
 
 impl Ruleset {
-    /// Whether no Service has rules.
+    /// Returns whether no Service has rules.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.fragments.is_empty()
     }
 
-    /// Who serves the UDP clients of all Services.
+    /// Returns the UDP endpoints of all Services.
     #[must_use]
     pub fn udp(&self) -> UdpTargets {
         let mut all = UdpTargets::default();
@@ -38,13 +38,13 @@ impl Ruleset {
         all
     }
 
-    /// The rules of one Service.
+    /// Returns the rules of one Service.
     #[must_use]
     pub fn get(&self, key: &ServiceKey) -> Option<&Fragment> {
         self.fragments.get(key)
     }
 
-    /// Everything. What goes to one of `ranges` and to no Service is refused.
+    /// Returns all chains. Packets to `ranges` that match no Service are rejected.
     pub fn full(&mut self, ranges: &[IpNet]) -> Chains {
         let own = self.fragments.values().flat_map(|fragment| &fragment.chains);
         let mut out = own.map(|(name, rules)| ((Table::Nat, name.clone()), Some(rules.clone()))).collect();
@@ -55,7 +55,7 @@ impl Ruleset {
         out
     }
 
-    /// Takes in new rules of some Services (an empty fragment for one that has gone) and returns what differs.
+    /// Replaces the rules of some Services, with an empty fragment for a deleted one. Returns the changed chains.
     pub fn update(&mut self, changes: Vec<(ServiceKey, Fragment)>) -> Chains {
         let mut out = Chains::new();
         for (key, new) in changes {

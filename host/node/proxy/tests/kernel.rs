@@ -1,4 +1,4 @@
-//! Services on the real kernel: a host, pods and a machine outside, each in a network namespace.
+//! Tests Services on a real kernel. A host, its pods and an external host each have a network namespace.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -16,7 +16,7 @@ const SERVICES: Gvr = Gvr::new("", "v1", "services");
 const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
-/// A host with three pods, a machine outside, and a proxy.
+/// A host with three pods and a proxy, and an external host.
 struct World {
     mode: Mode,
     canary: Duration,
@@ -61,8 +61,11 @@ impl World {
             service_cidr: "10.96.0.0/16".into(),
             ..Config::new("here", None)
         };
-        self.host.spawn(async move { Proxy::new(client, config).run(cancel).await.unwrap() });
-        // The last of the rules that lead to the others.
+        let mut informers = orlop_client::ServiceInformers::new(client.clone());
+        let proxy = Proxy::new(client, config, &mut informers);
+        self.host
+            .spawn(async move { tokio::join!(informers.run(cancel.clone()), proxy.run(cancel)).1.unwrap() });
+        // Wait for the last of the jump rules.
         self.wait_for_rule(if self.mode == Mode::Iptables {
             "-j KUBE-POSTROUTING"
         } else {
@@ -70,7 +73,7 @@ impl World {
         });
     }
 
-    /// Creates or replaces an object, but for its metadata.
+    /// Creates an object, or replaces everything but its metadata.
     fn set(&self, gvr: &Gvr, object: Value) {
         let name = object["metadata"]["name"].as_str().unwrap();
         let change = |now: &mut Value| {
@@ -131,7 +134,7 @@ impl World {
         })
     }
 
-    /// Servers that answer on an address, each with the client's address as it sees it.
+    /// Returns the servers that respond on an address, each with the client address that it sees.
     fn servers(&self, from: &Netns, ip: &str, port: u16) -> HashSet<(String, String)> {
         (0..48)
             .map(|_| from.dial(at(ip, port)).unwrap())
@@ -183,7 +186,7 @@ fn tcp_services(mode: Mode) {
     assert_eq!(names(world.servers(&world.host.netns, "127.0.0.1", 30080)), both);
     assert_eq!(names(world.servers(c, "10.88.2.1", 30080)), both);
 
-    // Connections outlive every change of the rules; new ones go by the new rules.
+    // Connections survive every rule change. New connections use the new rules.
     let mut connections: Vec<_> = (0..8).map(|_| c.dial(at("10.96.0.10", 80)).unwrap()).collect();
     world.endpoints("web", "TCP", &[("b", "")]);
     world.wait_for_no_rule("10.88.0.2:8080");
@@ -198,7 +201,7 @@ fn tcp_services(mode: Mode) {
     for connection in &mut connections {
         assert!(connection.echo("still there").unwrap(), "a connection to {} broke", connection.server);
     }
-    // Endpoints that terminate are better than none.
+    // Terminating endpoints are used if there are no others.
     world.endpoints("web", "TCP", &[("a", "t")]);
     world.wait_for_rule("10.88.0.2:8080");
     assert_eq!(world.servers(c, "10.96.0.10", 80), set(&[("a", "10.88.2.2")]));
@@ -218,7 +221,7 @@ fn affinity_and_traffic_policies(mode: Mode) {
         let found = names(world.servers(from, "10.96.0.11", 80));
         assert_eq!(found.len(), 1, "a client stays with its endpoint: {found:?}");
     }
-    // Only this node's endpoints, and the client's own address.
+    // Only this node's endpoints are used, and the client address is preserved.
     let ports = json!([{"name": "web", "port": 80, "nodePort": 30081}]);
     let spec = json!({"type": "NodePort", "clusterIP": "10.96.0.12", "externalTrafficPolicy": "Local", "ports": ports});
     world.service("local", spec);
@@ -296,7 +299,7 @@ fn udp_clients_follow_the_endpoints(mode: Mode) {
     world.wait_for_rule("default/dns:web has no endpoints");
     let c = &world.pods["c"];
     assert_eq!(c.ask_udp(4001, at("10.96.0.14", 53), 1), None);
-    // The same client, the same port, all the time: its flow must be led anew each time.
+    // The client keeps its source port, so its flow must be redirected after each change.
     for (pod, before) in [("a", "-"), ("b", "a"), ("a", "b")] {
         world.endpoints("dns", "UDP", &[(pod, "")]);
         wait_until(&format!("the client is led from {before} to {pod}"), || {
@@ -307,29 +310,28 @@ fn udp_clients_follow_the_endpoints(mode: Mode) {
         });
     }
     assert_eq!(c.ask_udp(4003, at("10.96.0.14", 53), 3).as_deref(), Some("a"));
-    // A client stays with its endpoint for as long as that one serves, as with TCP; others go to one that
-    // does not terminate.
+    // As with TCP, a client stays with its endpoint while that serves. New clients get one that is not terminating.
     world.endpoints("dns", "UDP", &[("a", "t"), ("b", "")]);
     let mut new_clients = 4100..;
-    wait_until("new clients are led to the endpoint that stays", || {
+    wait_until("new clients go to the remaining endpoint", || {
         let port = new_clients.next().unwrap();
         c.ask_udp(port, at("10.96.0.14", 53), 1).as_deref() == Some("b")
     });
     assert_eq!(c.ask_udp(4001, at("10.96.0.14", 53), 1).as_deref(), Some("a"));
     assert_eq!(world.outside.ask_udp(4002, at("192.0.2.1", 30053), 1).as_deref(), Some("a"));
-    // A flow that has nothing to do with the Service, through the same port of another host.
+    // An unrelated flow to the same port of another host.
     world.outside.serve("far", 30053);
     world.outside.ip("route add 10.88.0.0/16 via 192.0.2.1");
     assert_eq!(c.ask_udp(4005, at("192.0.2.9", 30053), 3).as_deref(), Some("far"));
     let flows = || world.host.netns.command("conntrack -L -p udp --orig-port-src 4005");
     assert!(flows().contains("sport=4005"));
     world.endpoints("dns", "UDP", &[("b", "")]);
-    wait_until("its clients are led elsewhere when it is gone", || {
+    wait_until("its clients are redirected when it is removed", || {
         c.ask_udp(4001, at("10.96.0.14", 53), 1).as_deref() == Some("b")
             && world.outside.ask_udp(4002, at("192.0.2.1", 30053), 1).as_deref() == Some("b")
     });
-    assert!(flows().contains("sport=4005"), "only what it concerns is forgotten");
-    // One that terminates is better than none; a Service that is gone serves nobody.
+    assert!(flows().contains("sport=4005"), "only the affected flows are deleted");
+    // A terminating endpoint is used if there is no other. A deleted Service has no endpoints.
     world.endpoints("dns", "UDP", &[("c", "t")]);
     wait_until("the last endpoint is used while it terminates", || {
         world.pods["a"].ask_udp(4006, at("10.96.0.14", 53), 1).as_deref() == Some("c")
@@ -347,7 +349,7 @@ fn restarts_flushes_and_cleanup() {
     world.endpoints("web", "TCP", &[("a", "")]);
     world.start();
     let mut open = world.pods["c"].dial(at("10.96.0.10", 80)).unwrap();
-    // Services work without the proxy; what changed meanwhile is put right by the next one.
+    // Services work while the proxy is stopped. The next proxy applies the changes made meanwhile.
     world.cancel.cancel();
     assert_eq!(names(world.servers(&world.pods["c"], "10.96.0.10", 80)).len(), 1);
     world.delete(SERVICES, "web");
@@ -359,7 +361,7 @@ fn restarts_flushes_and_cleanup() {
     assert!(!world.rules().contains("10.96.0.10"));
     assert_eq!(world.servers(&world.pods["c"], "10.96.0.20", 80), set(&[("b", "10.88.2.2")]));
     assert!(open.echo("still there").unwrap());
-    // Somebody flushes the rules: they come back, once each.
+    // Flushed rules are restored without duplicates.
     let jumps = |world: &World| world.rules().lines().filter(|l| l.contains("-j KUBE-")).count();
     let before = jumps(&world);
     for damage in ["iptables -F", "iptables -t nat -F", "iptables -t nat -F KUBE-SERVICES"] {
@@ -368,7 +370,7 @@ fn restarts_flushes_and_cleanup() {
             jumps(&world) == before && world.rules().contains("default/web:web cluster IP")
         });
     }
-    // At one stroke, or the proxy would begin to put them back in the middle of it.
+    // Flush atomically, or the proxy would start restoring the rules halfway.
     world.host.netns.run(|| {
         let empty = "printf '*nat\\nCOMMIT\\n*filter\\nCOMMIT\\n*mangle\\nCOMMIT\\n' | iptables-restore";
         assert!(std::process::Command::new("sh").args(["-c", empty]).status().unwrap().success());
@@ -438,7 +440,7 @@ fn load_balancers(mode: Mode) {
     }
 }
 
-/// As `netfilter-persistent reload` does. An update that came before the next check used to hide it.
+/// Restores saved rules as `netfilter-persistent reload` does. An update before the next check must not hide that.
 fn saved_rules_are_loaded_again(mode: Mode) {
     let mut world = World::new(mode);
     world.canary = Duration::from_secs(3600);
@@ -488,7 +490,7 @@ in_both_modes!(
 );
 
 #[test]
-fn modes_take_over_from_each_other() {
+fn modes_replace_each_others_rules() {
     let mut world = World::new(Mode::Iptables);
     world.service("web", json!({"clusterIP": "10.96.0.10", "sessionAffinity": "ClientIP"}));
     world.endpoints("web", "TCP", &[("a", "")]);

@@ -1,4 +1,4 @@
-//! The rules as text: golden files, and that every update leads to what a full write gives.
+//! Tests the rendered rules against snapshots, and checks that incremental updates equal a full write.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
@@ -86,7 +86,7 @@ fn cluster_ip() {
     );
     insta::assert_snapshot!(full(vec![
         fragment("svc1", json!({"clusterIP": "172.30.0.41", "ports": port(json!({}))}), &[one]),
-        // The same endpoint in two slices counts once, and the ready one wins.
+        // An endpoint in two slices is used once, and the ready copy wins.
         fragment(
             "svc2",
             json!({"clusterIP": "172.30.0.42", "ports": port(json!({}))}),
@@ -153,7 +153,7 @@ fn affinity_and_protocols() {
     let udp = slice(53, "UDP", &[("10.180.0.1", ""), ("10.180.0.2", "")]);
     let sctp = json!({"clusterIP": "172.30.0.42", "ports": port(json!({"protocol": "SCTP"}))});
     let nameless = json!({"clusterIP": "172.30.0.43", "ports": [{"port": 9}]});
-    // A slice of another protocol or port name is not this port's.
+    // A slice with another protocol or port name does not belong to this port.
     insta::assert_snapshot!(full(vec![
         fragment("svc1", affine, std::slice::from_ref(&udp)),
         fragment("svc2", sctp, &[slice(9, "SCTP", &[("10.180.0.3", "")]), udp.clone()]),
@@ -242,7 +242,7 @@ fn topology_hints() {
     assert_eq!(used(partly, Some("a")), 2, "one without a hint");
 }
 
-/// What `iptables-restore --noflush` does to the chains that it is told about.
+/// Simulates what `iptables-restore --noflush` does to the declared chains.
 #[derive(Default, Debug, PartialEq, Eq, Clone)]
 struct Model {
     chains: BTreeMap<(String, String), Vec<String>>,
@@ -284,7 +284,7 @@ impl Model {
     }
 }
 
-/// A Service and endpoints of every kind, by chance.
+/// Generates a random Service and endpoints of every kind.
 fn any_fragment(n: u64, mut random: impl FnMut(u64) -> u64) -> (ServiceKey, Fragment) {
     let name = format!("svc{n}");
     if random(5) == 0 {
@@ -310,7 +310,7 @@ fn any_fragment(n: u64, mut random: impl FnMut(u64) -> u64) -> (ServiceKey, Frag
 }
 
 #[test]
-fn updates_lead_to_what_a_full_write_gives() {
+fn incremental_updates_equal_a_full_write() {
     let mut seed = 1u64;
     let mut random = move |n: u64| {
         seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
@@ -323,7 +323,7 @@ fn updates_lead_to_what_a_full_write_gives() {
     for _ in 0..400 {
         let changes: BTreeMap<ServiceKey, Fragment> = (0..=random(2))
             .map(|_| {
-                // So many that shared chains are split and joined again.
+                // Enough Services that shared chains are split and merged again.
                 let n = random(64) * 3;
                 any_fragment(n, &mut random)
             })

@@ -160,7 +160,7 @@ async fn certificates_are_renewed_while_they_are_in_use() {
     let (_, shown) = handshake(api, &ca, Some(admin), version).await.unwrap();
     let shown = pki.clients().identify(&shown, unix(now));
     assert!(shown.user(unix(now)).is_some(), "a copy goes on working");
-    assert!(shown.user(unix(now + 170 * DAY)).is_none(), "until its own end");
+    assert!(shown.user(unix(now + 170 * DAY)).is_none(), "until it expires");
 }
 
 #[tokio::test]
@@ -186,7 +186,7 @@ async fn an_untrusted_client_certificate_does_not_fail_the_handshake() {
             assert!(matches!(own.clients().identify(&shown, now), ClientIdentity::Unknown));
         }
         for stolen in [(admin.0, stranger.1), (OLD.0, stranger.1)] {
-            assert!(shake(Some(stolen)).await.is_err(), "who has no key has no certificate");
+            assert!(shake(Some(stolen)).await.is_err(), "a certificate is useless without its key");
         }
     }
     // A serving certificate does not authenticate a client.

@@ -26,11 +26,11 @@ fn empty() -> Cluster {
     Cluster::new(Zone {
         domain: Name::parse("cluster.local").unwrap(),
         server: Ipv4Addr::new(10, 96, 0, 10),
-        networks: vec![(Ipv4Addr::new(10, 96, 0, 0), 16), (Ipv4Addr::new(10, 244, 0, 0), 14)],
+        networks: vec!["10.96.0.0/16".parse().unwrap(), "10.244.0.0/14".parse().unwrap()],
     })
 }
 
-/// A shop with one Service of each kind.
+/// A namespace `shop` with one Service of each kind.
 fn shop() -> Cluster {
     let cluster = empty();
     let http = json!([{"name": "http", "port": 80, "protocol": "TCP"}, {"port": 53, "protocol": "UDP"}]);
@@ -90,7 +90,7 @@ fn data(record: &Record) -> String {
     }
 }
 
-/// The data of all answers in order; or why there are none.
+/// Returns the sorted data of all answer records, or the reason why there are none.
 fn ask(cluster: &Cluster, name: &str, kind: u16) -> String {
     let reply = match cluster.answer(&query(name, kind)) {
         Step::Done(reply) => reply,
@@ -99,7 +99,7 @@ fn ask(cluster: &Cluster, name: &str, kind: u16) -> String {
     assert!(reply.authoritative || reply.code != Code::NoError);
     let authority: Vec<&Record> = reply.authority.iter().collect();
     let nothing = matches!(reply.code, Code::NameError | Code::NoError) && reply.answers.is_empty();
-    assert_eq!(authority.len(), usize::from(nothing), "resolvers keep nothing only with its authority");
+    assert_eq!(authority.len(), usize::from(nothing), "a negative response needs an SOA record to be cached");
     let mut all: Vec<String> = reply.answers.iter().map(data).collect();
     all.sort();
     match reply.code {
@@ -126,7 +126,7 @@ fn services_and_endpoints() {
         ("db-0.db.shop.svc.cluster.local", kind::A, "10.244.0.5"),
         ("db-0.db.shop.svc.cluster.local", kind::AAAA, "no data"),
         ("10-244-0-6.db.shop.svc.cluster.local", kind::A, "10.244.0.6"),
-        // It has another name, is not ready, is of another Service.
+        // These endpoints have a hostname, are not ready, or belong to another Service.
         ("10-244-0-5.db.shop.svc.cluster.local", kind::A, "no name"),
         ("10-244-0-9.db.shop.svc.cluster.local", kind::A, "no name"),
         ("10-244-0-7.db.shop.svc.cluster.local", kind::A, "no name"),
@@ -138,7 +138,7 @@ fn services_and_endpoints() {
 }
 
 #[test]
-fn ports() {
+fn srv_records() {
     let cluster = shop();
     let web = "0 100 80 web.shop.svc.cluster.local.";
     let db = "0 50 8080 10-244-0-6.db.shop.svc.cluster.local., 0 50 8080 db-0.db.shop.svc.cluster.local.";
@@ -163,7 +163,7 @@ fn ports() {
 }
 
 #[test]
-fn aliases() {
+fn external_names_are_cnames() {
     let cluster = shop();
     assert_eq!(ask(&cluster, "outside.shop.svc.cluster.local", kind::A), "1 -> www.Example.org.");
     assert_eq!(ask(&cluster, "outside.shop.svc.cluster.local", kind::CNAME), "www.Example.org.");
@@ -171,7 +171,7 @@ fn aliases() {
     assert_eq!(ask(&cluster, "inside.shop.svc.cluster.local", kind::A), inside);
     assert_eq!(ask(&cluster, "circle.shop.svc.cluster.local", kind::A), "ServerFailure");
     assert_eq!(ask(&cluster, "number.shop.svc.cluster.local", kind::A), "no name");
-    // A Service that becomes another one, and back.
+    // The Service changes its type and changes back.
     let alias = service("web", json!({"type": "ExternalName", "externalName": "example.org"}));
     cluster.service(&delta(&alias));
     assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "1 -> example.org.");
@@ -182,7 +182,7 @@ fn aliases() {
 }
 
 #[test]
-fn the_zone_itself() {
+fn the_zone_apex() {
     let cluster = shop();
     for (name, kind, expected) in [
         ("cluster.local", kind::A, "no data"),
@@ -207,7 +207,7 @@ fn the_zone_itself() {
 }
 
 #[test]
-fn names_of_addresses() {
+fn reverse_lookups() {
     let cluster = shop();
     let nibbles = "7.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa";
     for (name, kind, expected) in [
@@ -216,7 +216,7 @@ fn names_of_addresses() {
         ("5.0.244.10.in-addr.arpa", kind::PTR, "db-0.db.shop.svc.cluster.local."),
         ("6.0.244.10.in-addr.arpa", kind::PTR, "10-244-0-6.db.shop.svc.cluster.local."),
         ("6.0.244.10.in-addr.arpa", kind::A, "no data"),
-        // A pod without a name of its own, and one that is not ready.
+        // A pod without a hostname, and one that is not ready.
         ("7.0.244.10.in-addr.arpa", kind::PTR, "no name"),
         ("9.0.244.10.in-addr.arpa", kind::PTR, "no name"),
         ("1.2.0.192.in-addr.arpa", kind::PTR, "0 -> 1.2.0.192.in-addr.arpa."),
@@ -233,7 +233,7 @@ fn names_of_addresses() {
 }
 
 #[test]
-fn everybody_gets_a_turn() {
+fn addresses_are_rotated() {
     let cluster = shop();
     let first = || match cluster.answer(&query("db.shop.svc.cluster.local", kind::A)) {
         Step::Done(reply) => data(&reply.answers[0]),
@@ -243,7 +243,7 @@ fn everybody_gets_a_turn() {
 }
 
 #[test]
-fn what_is_not_known_yet_is_not_denied() {
+fn names_are_not_denied_before_the_initial_sync() {
     let cluster = empty();
     assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "ServerFailure");
     assert_eq!(ask(&cluster, "example.org", kind::A), "0 -> example.org.");
@@ -255,7 +255,7 @@ fn what_is_not_known_yet_is_not_denied() {
 }
 
 #[test]
-fn questions_that_are_refused() {
+fn unsupported_queries_are_refused() {
     let cluster = shop();
     let refused = Step::Done(Reply::failed(Code::Refused));
     let question = query("web.shop.svc.cluster.local", kind::AXFR);
@@ -265,14 +265,14 @@ fn questions_that_are_refused() {
     assert_eq!(cluster.answer(&modest), refused, "it wants no recursion");
     let edns = Some(Edns { size: 1232, version: 1, dnssec: false });
     let future = Query { edns, ..query("web.shop.svc.cluster.local", kind::A) };
-    let Step::Done(reply) = cluster.answer(&future) else { panic!("nobody else is asked") };
+    let Step::Done(reply) = cluster.answer(&future) else { panic!("the query was forwarded") };
     let bytes = wire::reply(&future, &reply, 512);
     // BADVERS is 16: the upper bits of the code are in the OPT record.
     assert_eq!((bytes[3] & 15, bytes[bytes.len() - 6]), (0, 1));
 }
 
 #[test]
-fn another_dns_wins() {
+fn another_dns_server_takes_precedence() {
     let cluster = shop();
     let is_ours = cluster.is_ours();
     let dns = |labels: Value, selector: Value| {
@@ -281,7 +281,7 @@ fn another_dns_wins() {
             &json!({"metadata": {"name": "kube-dns", "namespace": "kube-system", "labels": labels}, "spec": spec}),
         )
     };
-    assert!(*is_ours.borrow(), "nobody has it");
+    assert!(*is_ours.borrow(), "no Service has the address");
     let label = json!({"dns.orlop.dev/answered-by": "node"});
     cluster.service(&dns(label.clone(), Value::Null));
     assert!(*is_ours.borrow());

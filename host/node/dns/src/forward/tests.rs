@@ -26,7 +26,8 @@ fn forwarder(servers: &[String]) -> Forwarder {
     forwarder
 }
 
-/// A name server that knows every name; `many` has more addresses than fit. Counts questions by UDP.
+/// Starts a name server that knows every name, and counts its UDP queries. The addresses of `many` do not fit in a UDP
+/// response.
 async fn server() -> (String, Arc<AtomicUsize>) {
     let (socket, listener) = loop {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -49,7 +50,7 @@ async fn server() -> (String, Arc<AtomicUsize>) {
             let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
             counted.fetch_add(1, Ordering::Relaxed);
             let answer = answer(&buffer[..length], 512);
-            // Somebody guesses: the wrong number, then no answer at all.
+            // Simulate spoofing: first a wrong ID, then a message that is not a response.
             let mut forged = answer.clone();
             forged[0] ^= 1;
             for message in [&forged[..], &buffer[..length], &answer] {
@@ -78,7 +79,7 @@ async fn ask(forwarder: &Forwarder, text: &str) -> Reply {
 }
 
 #[tokio::test]
-async fn others_are_asked_once() {
+async fn equal_queries_are_forwarded_once() {
     let (at, count) = server().await;
     let forwarder = forwarder(&[at]);
     let questions = (0..20).map(|_| ask(&forwarder, "Www.Example.org"));
@@ -91,22 +92,22 @@ async fn others_are_asked_once() {
     let reply = forwarder.answer(&query, vec![alias.clone()], &target, CLIENT).await;
     assert_eq!(reply.answers, [alias, address("www.example.org", 0)]);
     assert_eq!(count.load(Ordering::Relaxed), 1);
-    forwarder.forget();
+    forwarder.clear_cache();
     ask(&forwarder, "www.example.org").await;
     assert_eq!(count.load(Ordering::Relaxed), 2);
     assert!(forwarder.under_way.lock().is_empty());
 }
 
 #[tokio::test]
-async fn long_answers_come_by_tcp() {
+async fn long_responses_are_fetched_over_tcp() {
     let (at, _) = server().await;
     assert_eq!(ask(&forwarder(&[at]), "many.example.org").await.answers.len(), 100);
 }
 
 #[tokio::test]
-async fn a_dead_server_is_asked_last() {
+async fn a_dead_server_is_tried_last() {
     let (alive, count) = server().await;
-    // Its port is free again at once.
+    // The socket is closed immediately, so nothing listens on its port.
     let dead = UdpSocket::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let forwarder = forwarder(&[dead.to_string(), alive]);
     assert_eq!(ask(&forwarder, "a.example.org").await.code, Code::NoError);
@@ -172,7 +173,7 @@ async fn ask_with_edns(servers: &[String]) -> (Code, usize) {
 }
 
 #[tokio::test]
-async fn servers_that_bend_the_rules_are_understood() {
+async fn nonconforming_servers_are_tolerated() {
     let quirks: [(&str, Quirk, bool); 10] = [
         ("oversized", |_, _| {}, false),
         ("uppercase", |_, bytes| bytes[12..27].make_ascii_uppercase(), false),
@@ -192,7 +193,7 @@ async fn servers_that_bend_the_rules_are_understood() {
 }
 
 #[tokio::test]
-async fn the_next_server_is_asked_after_a_failure() {
+async fn the_next_server_is_tried_after_a_failure() {
     let quirks: [(Quirk, (Code, usize)); 4] = [
         (|_, bytes| only_header(bytes, Code::Refused as u16), (Code::Refused, 0)),
         (|_, bytes| only_header(bytes, Code::ServerFailure as u16), (Code::ServerFailure, 0)),

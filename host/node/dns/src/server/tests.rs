@@ -1,7 +1,8 @@
 use crate::wire::{Message, Name, flag, kind, question};
 use crate::{Config, Dns};
-use orlop_apimachinery::Object;
-use orlop_client::Delta;
+use orlop_apimachinery::{Gvr, Object};
+use orlop_client::{Delta, ServiceInformers, ServiceSubscriber};
+use orlop_testkit::{MemoryApi, eventually};
 use serde_json::json;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio_util::sync::CancellationToken;
 
-/// A DNS with a headless Service of 100 pods.
+/// A server with a headless Service of 100 pods.
 fn dns(directory: &std::path::Path, listen: SocketAddrV4) -> Dns {
     let config = Config {
         listen,
@@ -21,12 +22,12 @@ fn dns(directory: &std::path::Path, listen: SocketAddrV4) -> Dns {
     };
     let dns = Dns::new(config).unwrap();
     let delta = |object| Delta { old: None, new: Some(Arc::new(Object::from_value(&object).unwrap())) };
-    dns.service(&delta(
+    dns.on_service(&delta(
         json!({"metadata": {"name": "db", "namespace": "shop"}, "spec": {"clusterIP": "None"}}),
     ));
     let endpoints: Vec<_> = (1..=100).map(|n| json!({"addresses": [format!("10.244.0.{n}")]})).collect();
     let labels = json!({"kubernetes.io/service-name": "db", "service.kubernetes.io/headless": ""});
-    dns.slice(&delta(json!({
+    dns.on_slice(&delta(json!({
         "metadata": {"name": "db-a", "namespace": "shop", "labels": labels}, "endpoints": endpoints,
     })));
     dns.server.cluster.complete();
@@ -39,7 +40,7 @@ fn asked(dnssec: Option<bool>) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn by_udp_and_by_tcp() {
+async fn queries_are_answered_over_udp_and_tcp() {
     let directory = tempfile::tempdir().unwrap();
     let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let listen = SocketAddrV4::new([127, 0, 0, 1].into(), free);
@@ -52,7 +53,7 @@ async fn by_udp_and_by_tcp() {
             Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     };
-    // Two questions at once are answered one after the other.
+    // Pipelined queries are answered in order.
     let question = asked(None);
     let framed = [&(question.len() as u16).to_be_bytes(), &question[..]].concat();
     stream.write_all(&framed.repeat(2)).await.unwrap();
@@ -62,7 +63,7 @@ async fn by_udp_and_by_tcp() {
         assert_eq!(Message::read(&answer).unwrap().answers.len(), 100);
     }
     stream.write_all(&[0xff, 0xff]).await.unwrap();
-    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "nobody asks 64 KiB");
+    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "a 64 KiB query closes the connection");
 
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     socket.connect(listen).await.unwrap();
@@ -78,7 +79,7 @@ async fn by_udp_and_by_tcp() {
 }
 
 #[test]
-fn anything_may_come() {
+fn any_message_is_handled() {
     let directory = tempfile::tempdir().unwrap();
     let dns = dns(directory.path(), SocketAddrV4::new([127, 0, 0, 1].into(), 1));
     let question = asked(Some(true));
@@ -87,4 +88,38 @@ fn anything_may_come() {
         let answer = dns.answer(&question[..length]);
         assert_eq!(answer.map(|bytes| bytes[3] & 15), (length >= 6).then_some(1), "{length}");
     }
+}
+
+#[tokio::test]
+async fn every_subscriber_of_the_shared_informers_follows_services_without_a_proxy() {
+    const SERVICES: Gvr = Gvr::new("", "v1", "services");
+    const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
+    let (api, directory) = (MemoryApi::new(), tempfile::tempdir().unwrap());
+    let metadata = json!({"name": "db", "namespace": "shop"});
+    api.put(&SERVICES, json!({"metadata": metadata, "spec": {"clusterIP": "None"}})).unwrap();
+    let config = Config {
+        listen: SocketAddrV4::new([127, 0, 0, 1].into(), 0),
+        domain: "cluster.local".to_owned(),
+        networks: vec![],
+        resolv_conf: "".into(),
+        checkpoint: directory.path().join("dns.json"),
+    };
+    let servers = [config.clone(), config].map(|config| Dns::new(config).unwrap());
+    let (mut informers, cancel) = (ServiceInformers::new(api.client()), CancellationToken::new());
+    servers.iter().for_each(|dns| informers.subscribe(Arc::new(dns.clone())));
+    let running = tokio::spawn(informers.run(cancel.clone()));
+    let are_synced = || servers.iter().all(|dns| dns.known.borrow().is_some());
+    eventually("both servers are synced", are_synced).await.unwrap();
+
+    let labels = json!({"kubernetes.io/service-name": "db"});
+    let metadata = json!({"name": "db-a", "namespace": "shop", "labels": labels});
+    api.put(&SLICES, json!({"metadata": metadata, "endpoints": [{"addresses": ["10.244.0.7"]}]})).unwrap();
+    let resolves =
+        |dns: &Dns| dns.answer(&asked(None)).is_some_and(|bytes| bytes.ends_with(&[10, 244, 0, 7]));
+    eventually("both servers resolve the endpoint", || servers.iter().all(resolves)).await.unwrap();
+    let caches = servers[0].known.borrow().clone().unwrap();
+    assert_eq!((caches.slices_of("shop", "db").len(), caches.slices_of("other", "db").len()), (1, 0));
+
+    cancel.cancel();
+    running.await.unwrap();
 }

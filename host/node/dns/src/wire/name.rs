@@ -2,22 +2,22 @@
 
 use std::fmt;
 
-/// Bytes of a name, lengths and root included.
-const LONGEST: usize = 255;
+/// The maximum length of a name in bytes, including length bytes and the root.
+const MAX_NAME_LENGTH: usize = 255;
 const MAX_LABEL: usize = 63;
 
-/// A domain name as on the wire: each label after its length, and the root's zero.
+/// A domain name in wire format: length-prefixed labels followed by a zero byte.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Name(Box<[u8]>);
 
 impl Name {
-    /// Reads `www.example.org`, with or without a dot at its end. `None` where it is no name, or the root.
+    /// Parses `www.example.org`, with or without a trailing dot. Returns `None` for an invalid name or the root.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let text = text.strip_suffix('.').unwrap_or(text);
         Self::of(text.split('.'))
     }
 
-    /// The name of these labels; `None` where one is empty or anything is too long.
+    /// Builds a name from labels. Returns `None` if a label is empty, or a label or the name is too long.
     pub(crate) fn of<'a>(labels: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut wire = Vec::with_capacity(64);
         for label in labels {
@@ -26,15 +26,15 @@ impl Name {
             wire.extend_from_slice(label.as_bytes());
         }
         wire.push(0);
-        (wire.len() <= LONGEST).then(|| Self(wire.into()))
+        (wire.len() <= MAX_NAME_LENGTH).then(|| Self(wire.into()))
     }
 
-    /// Takes what [`super::read`] has put together; `None` where it is too long.
+    /// Wraps the bytes that [`super::read`] has assembled. Returns `None` if the name is too long.
     pub(super) fn from_wire(wire: Vec<u8>) -> Option<Self> {
-        (wire.len() <= LONGEST).then(|| Self(wire.into()))
+        (wire.len() <= MAX_NAME_LENGTH).then(|| Self(wire.into()))
     }
 
-    /// This name below `labels`.
+    /// Prepends `labels` to this name.
     pub(crate) fn child<'a>(&self, labels: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let mut wire = Self::of(labels)?.0.into_vec();
         wire.pop();
@@ -42,30 +42,30 @@ impl Name {
         Self::from_wire(wire)
     }
 
-    /// As on the wire.
+    /// Returns the wire format.
     pub(crate) fn wire(&self) -> &[u8] {
         &self.0
     }
 
-    /// The name by which names are compared. Lengths are smaller than any letter, so they stay.
+    /// Returns the form in which names are compared. Length bytes are below all letters, so they are unchanged.
     pub(crate) fn to_lowercase(&self) -> Self {
         Self(self.0.to_ascii_lowercase().into())
     }
 
-    /// What follows each label's length, with the place of that length.
-    fn places(&self) -> impl Iterator<Item = (usize, &[u8])> {
+    /// Iterates over the labels, each with the offset of its length byte.
+    fn label_offsets(&self) -> impl Iterator<Item = (usize, &[u8])> {
         let mut at = 0;
         std::iter::from_fn(move || {
             let length = usize::from(*self.0.get(at)?);
             let label = self.0.get(at + 1..at + 1 + length).filter(|label| !label.is_empty())?;
-            let place = at;
+            let offset = at;
             at += 1 + length;
-            Some((place, label))
+            Some((offset, label))
         })
     }
 
-    /// The labels before those of `zone`, the first one first; `None` where the name is not in the zone. Both must be
-    /// lowercase. What is no text is no name of an object either, and becomes one that none has.
+    /// Returns the labels before those of `zone`, leftmost first, or `None` if the name is not in the zone. Both must
+    /// be lowercase. A label that is not UTF-8 is replaced with one that matches no object.
     pub(crate) fn labels_below(&self, zone: &Self) -> Option<Vec<&str>> {
         let above = self.0.len().checked_sub(zone.0.len())?;
         if self.0.get(above..)? != &*zone.0 {
@@ -73,18 +73,18 @@ impl Name {
         }
         let mut end = 0;
         let mut labels = Vec::new();
-        for (place, label) in self.places().take_while(|(place, _)| *place < above) {
-            end = place + 1 + label.len();
+        for (offset, label) in self.label_offsets().take_while(|(offset, _)| *offset < above) {
+            end = offset + 1 + label.len();
             labels.push(std::str::from_utf8(label).unwrap_or("?"));
         }
-        // Where the zone's bytes begin in the middle of a label they are no zone.
+        // A match that starts in the middle of a label does not count.
         (end == above).then_some(labels)
     }
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (_, label) in self.places() {
+        for (_, label) in self.label_offsets() {
             write!(f, "{}.", label.escape_ascii())?;
         }
         if self.0.len() == 1 { f.write_str(".") } else { Ok(()) }

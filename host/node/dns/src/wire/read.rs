@@ -1,11 +1,11 @@
-//! Messages that somebody sent. Nothing here trusts a byte, and all work is bounded by the length of the message.
+//! Parses received messages. All input is untrusted, and all work is bounded by the length of the message.
 
 use super::{Code, Edns, IN, Name, Record, flag, kind, names_in};
 
-/// Compression pointers in one name: one for each label that it can have.
+/// The maximum number of compression pointers in one name: one for each possible label.
 const MAX_POINTERS: usize = 127;
 
-/// A place in a message.
+/// A cursor in a message.
 struct Reader<'a> {
     message: &'a [u8],
     at: usize,
@@ -26,7 +26,7 @@ impl<'a> Reader<'a> {
         self.bytes(4)?.try_into().ok().map(u32::from_be_bytes)
     }
 
-    /// A name, with what its pointers lead to. They should point backwards, but CoreDNS accepts any.
+    /// Reads a name, following compression pointers. They should point backwards, but CoreDNS accepts any.
     fn name(&mut self) -> Option<Name> {
         let mut wire = Vec::with_capacity(64);
         let (mut at, mut pointers, mut after) = (self.at, 0, None);
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
                 }
                 _ => return None,
             }
-            // Longer than any name: no need to read on.
+            // Stop once the name exceeds the maximum length.
             if wire.len() > 255 {
                 return None;
             }
@@ -93,38 +93,38 @@ impl Edns {
     }
 }
 
-/// A question.
+/// A parsed query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Query {
     pub(crate) id: u16,
     pub(crate) flags: u16,
-    /// As it was written: the answer repeats it letter by letter.
+    /// The name in its original letter case, which the response must preserve.
     pub(crate) name: Name,
     pub(crate) kind: u16,
     pub(crate) class: u16,
     pub(crate) edns: Option<Edns>,
 }
 
-/// Why a message is no question.
+/// Why a message is not a valid query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Problem {
-    /// Nobody waits for an answer.
-    Silence,
-    /// What to answer, by the header alone.
+pub(crate) enum InvalidQuery {
+    /// The message gets no response.
+    Ignore,
+    /// The message gets an error response that consists of a header only.
     Answer { id: u16, flags: u16, code: Code },
 }
 
 impl Query {
-    /// Reads a question.
-    pub(crate) fn read(message: &[u8]) -> Result<Self, Problem> {
+    /// Parses a query.
+    pub(crate) fn read(message: &[u8]) -> Result<Self, InvalidQuery> {
         let mut reader = Reader { message, at: 0 };
         let (Some(id), Some(flags), Some(questions)) = (reader.u16(), reader.u16(), reader.u16()) else {
-            return Err(Problem::Silence);
+            return Err(InvalidQuery::Ignore);
         };
         if flags & flag::RESPONSE != 0 {
-            return Err(Problem::Silence);
+            return Err(InvalidQuery::Ignore);
         }
-        let problem = |code| Problem::Answer { id, flags, code };
+        let problem = |code| InvalidQuery::Answer { id, flags, code };
         if flags & flag::OPCODE != 0 {
             return Err(problem(Code::NotImplemented));
         }
@@ -148,7 +148,7 @@ impl Query {
     }
 }
 
-/// An answer of a name server.
+/// A response of an upstream server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Message {
     pub(crate) id: u16,
@@ -171,8 +171,8 @@ impl Message {
         self.flags & flag::TRUNCATED != 0
     }
 
-    /// Reads an answer; `None` if it is none, or its question cannot be read. It counts as truncated if an answer or
-    /// authority record is missing or damaged.
+    /// Parses a response. Returns `None` if the message is not a response or its question is malformed. It is treated
+    /// as truncated if an answer or authority record is missing or damaged.
     pub(crate) fn read(message: &[u8]) -> Option<Self> {
         let mut reader = Reader { message, at: 0 };
         let (id, mut flags) = (reader.u16()?, reader.u16()?);

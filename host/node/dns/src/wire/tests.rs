@@ -13,7 +13,7 @@ fn a(owner: &str, last: u8) -> Record {
 }
 
 #[test]
-fn names() {
+fn names_are_parsed_and_compared() {
     assert_eq!(name("WWW.Example.org.").to_string(), "WWW.Example.org.");
     assert_eq!(name("WWW.Example.org").to_lowercase(), name("www.example.org"));
     for wrong in ["", ".", "a..b", &"a".repeat(64), &["a"; 128].join(".")] {
@@ -25,14 +25,14 @@ fn names() {
     assert_eq!(name("cluster.local").labels_below(&zone), Some(vec![]));
     assert_eq!(name("mycluster.local").labels_below(&zone), None);
     assert_eq!(name("local").labels_below(&zone), None);
-    // The bytes of a zone within a label are no zone.
+    // A zone's bytes inside a label do not match the zone.
     let hidden = Name::of(["x\u{7}cluster\u{5}local"]).unwrap();
     assert_eq!(hidden.labels_below(&zone), None);
     assert_eq!(zone.child(["web", "svc"]), Some(name("web.svc.cluster.local")));
 }
 
 #[test]
-fn questions_are_read() {
+fn queries_are_parsed() {
     let query = Query::read(&asked("web.default", kind::AAAA, Some(true))).unwrap();
     assert_eq!((query.id, query.kind, query.class), (7, kind::AAAA, IN));
     assert_eq!(query.name, name("web.default"));
@@ -42,9 +42,13 @@ fn questions_are_read() {
     let good = asked("web", kind::A, None);
     let mut answer = good.clone();
     answer[2] |= 0x80;
-    assert_eq!(Query::read(&answer), Err(Problem::Silence), "servers that answer each other never end");
-    assert_eq!(Query::read(&good[..5]), Err(Problem::Silence));
-    let problem = |code| Err(Problem::Answer { id: 7, flags: flag::RECURSION_DESIRED, code });
+    assert_eq!(
+        Query::read(&answer),
+        Err(InvalidQuery::Ignore),
+        "responding to a response would cause a loop"
+    );
+    assert_eq!(Query::read(&good[..5]), Err(InvalidQuery::Ignore));
+    let problem = |code| Err(InvalidQuery::Answer { id: 7, flags: flag::RECURSION_DESIRED, code });
     assert_eq!(Query::read(&good[..good.len() - 1]), problem(Code::FormatError));
     let mut two = good.clone();
     two[5] = 2;
@@ -56,9 +60,9 @@ fn questions_are_read() {
 }
 
 #[test]
-fn pointers_end() {
+fn invalid_compression_pointers_are_rejected() {
     let header = [0, 7, 0x80, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    // To itself, past the end, in a circle, and a kind of label that does not exist.
+    // A pointer to itself, past the end, in a cycle, and a label type that does not exist.
     for tail in [&[0xc0, 12][..], &[0xc0, 99], &[1, b'a', 0xc0, 12], &[0x40, 0], &[63, 1]] {
         let message = [&header[..], tail, &[0, 1, 0, 1]].concat();
         assert_eq!(Message::read(&message), None, "{tail:?}");
@@ -66,7 +70,7 @@ fn pointers_end() {
 }
 
 #[test]
-fn answers_are_written_and_read() {
+fn responses_round_trip() {
     let query = Query::read(&asked("Web.Example.org", kind::A, Some(false))).unwrap();
     let alias = Record {
         name: name("Web.Example.org"),
@@ -87,7 +91,7 @@ fn answers_are_written_and_read() {
 }
 
 #[test]
-fn what_does_not_fit_is_left_out() {
+fn records_that_do_not_fit_are_omitted() {
     let query = Query::read(&asked("many.example.org", kind::A, None)).unwrap();
     let answers: Vec<Record> = (0..100).map(|n| a("many.example.org", n)).collect();
     let whole = Reply { answers: answers.clone(), ..Reply::default() };
@@ -98,7 +102,7 @@ fn what_does_not_fit_is_left_out() {
     assert!(read.flags & flag::TRUNCATED != 0);
     let all = Message::read(&reply(&query, &whole, 65_535)).unwrap();
     assert_eq!((all.answers.len(), all.flags & flag::TRUNCATED), (100, 0));
-    // Nobody asked for what is additional.
+    // Omitting additional records does not set the truncation flag.
     let helpful = Reply { answers: answers[..1].to_vec(), additional: answers, ..Reply::default() };
     let read = Message::read(&reply(&query, &helpful, 512)).unwrap();
     assert_eq!((read.answers.len(), read.additional.len(), read.flags & flag::TRUNCATED), (1, 28, 0));

@@ -1,18 +1,18 @@
-//! Messages that we send.
+//! Encodes queries and responses.
 
-use super::{Edns, Message, Name, Problem, Query, Record, Reply, compresses, flag, kind, names_in};
+use super::{Edns, InvalidQuery, Message, Name, Query, Record, Reply, compresses, flag, kind, names_in};
 
-/// Largest UDP message that goes through every network unbroken.
+/// The largest UDP message that crosses every network without fragmentation.
 pub(crate) const UDP_SIZE: u16 = 1232;
-/// Bytes of an OPT record without options.
+/// The length of an OPT record without options.
 const OPT_LENGTH: usize = 11;
-/// Places of names that are remembered; the names of an answer repeat themselves early.
-const MAX_PLACES: usize = 64;
+/// How many name offsets are kept for compression. The names of a response repeat early.
+const MAX_COMPRESSION_OFFSETS: usize = 64;
 
 struct Writer {
     out: Vec<u8>,
-    /// Where names, and the ends of names, begin that others may point to.
-    places: Vec<u16>,
+    /// The offsets of names and name suffixes that pointers can refer to.
+    label_offsets: Vec<u16>,
 }
 
 impl Writer {
@@ -21,7 +21,7 @@ impl Writer {
         out.extend_from_slice(&id.to_be_bytes());
         out.extend_from_slice(&flags.to_be_bytes());
         out.extend_from_slice(&[0; 8]);
-        Self { out, places: Vec::new() }
+        Self { out, label_offsets: Vec::new() }
     }
 
     fn u16(&mut self, value: u16) {
@@ -30,14 +30,14 @@ impl Writer {
 
     /// Sets one of the four counts of the header, or its flags.
     fn set(&mut self, field: usize, value: u16) {
-        if let Some(place) = self.out.get_mut(2 * field..2 * field + 2) {
-            place.copy_from_slice(&value.to_be_bytes());
+        if let Some(offset) = self.out.get_mut(2 * field..2 * field + 2) {
+            offset.copy_from_slice(&value.to_be_bytes());
         }
     }
 
-    /// Whether the name at a place of this message is this one, letter by letter.
-    fn is_at(&self, place: u16, name: &[u8]) -> bool {
-        let (mut at, mut rest) = (usize::from(place), name);
+    /// Returns whether the name at an offset of this message equals `name`, including letter case.
+    fn is_at(&self, offset: u16, name: &[u8]) -> bool {
+        let (mut at, mut rest) = (usize::from(offset), name);
         while let Some(&length) = self.out.get(at) {
             if length >= 0xc0 {
                 let Some(&low) = self.out.get(at + 1) else { return false };
@@ -59,11 +59,11 @@ impl Writer {
     fn name(&mut self, name: &[u8]) {
         let mut rest = name;
         while let Some(&length) = rest.first().filter(|length| **length != 0) {
-            if let Some(&place) = self.places.iter().find(|place| self.is_at(**place, rest)) {
-                return self.u16(0xc000 | place);
+            if let Some(&offset) = self.label_offsets.iter().find(|offset| self.is_at(**offset, rest)) {
+                return self.u16(0xc000 | offset);
             }
-            if self.places.len() < MAX_PLACES && self.out.len() < 0x4000 {
-                self.places.push(self.out.len() as u16);
+            if self.label_offsets.len() < MAX_COMPRESSION_OFFSETS && self.out.len() < 0x4000 {
+                self.label_offsets.push(self.out.len() as u16);
             }
             let (label, after) = rest.split_at(rest.len().min(1 + usize::from(length)));
             self.out.extend_from_slice(label);
@@ -86,7 +86,7 @@ impl Writer {
         let (head, mut rest) = record.data.split_at(before.min(record.data.len()));
         self.out.extend_from_slice(head);
         for _ in 0..names {
-            // Names are written out in the data, so each ends at its zero.
+            // Names in the data are uncompressed, so each ends at its zero byte.
             let mut end = 0;
             while let Some(&length) = rest.get(end).filter(|length| **length != 0) {
                 end += 1 + usize::from(length);
@@ -100,7 +100,7 @@ impl Writer {
         self.out.extend_from_slice(rest);
     }
 
-    /// Writes a record where it fits; else nothing.
+    /// Writes a record if it fits.
     fn record(&mut self, record: &Record, limit: usize) -> bool {
         let begin = self.out.len();
         self.name(record.name.wire());
@@ -113,14 +113,14 @@ impl Writer {
         let length = self.out.len() - length_at - 2;
         match u16::try_from(length) {
             Ok(length) if self.out.len() <= limit => {
-                if let Some(place) = self.out.get_mut(length_at..length_at + 2) {
-                    place.copy_from_slice(&length.to_be_bytes());
+                if let Some(offset) = self.out.get_mut(length_at..length_at + 2) {
+                    offset.copy_from_slice(&length.to_be_bytes());
                 }
                 true
             }
             _ => {
                 self.out.truncate(begin);
-                self.places.retain(|place| usize::from(*place) < begin);
+                self.label_offsets.retain(|offset| usize::from(*offset) < begin);
                 false
             }
         }
@@ -135,7 +135,7 @@ impl Writer {
     }
 }
 
-/// A question to a name server.
+/// Encodes a query to an upstream server.
 pub(crate) fn question(id: u16, flags: u16, name: &Name, kind: u16, dnssec: Option<bool>) -> Vec<u8> {
     let mut writer = Writer::new(id, flags);
     writer.question(name, kind, super::IN);
@@ -146,8 +146,8 @@ pub(crate) fn question(id: u16, flags: u16, name: &Name, kind: u16, dnssec: Opti
     writer.out
 }
 
-/// Writes an answer of at most `limit` bytes. What does not fit is left out, and the answer says so, unless it was only
-/// there for convenience: old resolvers use what they get.
+/// Encodes a response of at most `limit` bytes. Records that do not fit are omitted and the TC flag is set, unless they
+/// are only additional records. The rest is still sent, because old resolvers use it.
 pub(crate) fn reply(query: &Query, reply: &Reply, limit: usize) -> Vec<u8> {
     let kept = flag::RECURSION_DESIRED | flag::CHECKING_DISABLED;
     let mut flags = flag::RESPONSE | flag::RECURSION_AVAILABLE | query.flags & kept | reply.code as u16;
@@ -183,8 +183,8 @@ pub(crate) fn reply(query: &Query, reply: &Reply, limit: usize) -> Vec<u8> {
     writer.out
 }
 
-impl Problem {
-    /// The answer, where one is due.
+impl InvalidQuery {
+    /// Returns the error response, if one should be sent.
     pub(crate) fn answer(self) -> Option<Vec<u8>> {
         let Self::Answer { id, flags, code } = self else { return None };
         let kept = flag::OPCODE | flag::RECURSION_DESIRED | flag::CHECKING_DISABLED;
@@ -193,7 +193,7 @@ impl Problem {
 }
 
 impl Message {
-    /// Whether this answers a question that we asked.
+    /// Returns whether this is the response to a query that we sent.
     pub(crate) fn answers(&self, id: u16, name: &Name, kind: u16) -> bool {
         let (asked, asked_kind, class) = &self.question;
         self.id == id && *asked_kind == kind && *class == super::IN && asked.to_lowercase() == *name

@@ -215,7 +215,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn damaged_hashes_verify_nothing(text in r"(\$|\$2y\$04\$|\$apr1\$|\$5\$|rounds=|\{SHA\}|é|[a1=]{1,22}){0,6}") {
+        fn damaged_hashes_never_verify(text in r"(\$|\$2y\$04\$|\$apr1\$|\$5\$|rounds=|\{SHA\}|é|[a1=]{1,22}){0,6}") {
             assert!(Hash::parse(&text).is_none_or(|hash| !hash.verify(b"secret")));
         }
     }

@@ -1,4 +1,4 @@
-//! External authentication: a request without a body asks the service at `auth-url` whether the real one may pass.
+//! External authentication: a subrequest without a body asks the service at `auth-url` whether the request is allowed.
 
 use super::remote::Remote;
 use super::{FORBIDDEN, UNAUTHORIZED, Verdict};
@@ -8,7 +8,7 @@ use crate::forward::body::Upload;
 use crate::forward::{Destination, Refusal, exchange, headers};
 use crate::request_line::percent_encoded;
 use crate::server::Served;
-use crate::table::{Action, normal};
+use crate::table::{Action, normalize};
 use crate::template::{Context, Template};
 use http::header::{CONTENT_LENGTH, EXPECT, LOCATION, SET_COOKIE, WWW_AUTHENTICATE};
 use http::request::Parts;
@@ -27,7 +27,7 @@ const MARKER: &str = "x-orlop-auth-request";
 const FAILED: Refusal =
     Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the authentication service failed or is unreachable\n");
 
-/// Where the authentication service is.
+/// The location of the authentication service.
 pub(crate) enum Server {
     /// `None` if the Service does not exist.
     Service(Option<Arc<Backend>>),
@@ -100,7 +100,7 @@ impl External {
         };
         let (path, query) =
             target.split_once('?').map_or((target.as_str(), None), |(path, query)| (path, Some(query)));
-        let path = normal(path)?;
+        let path = normalize(path)?;
         let route =
             if is_same_host { served.table.load().ingress_rule(&action.host, &path).cloned() } else { None };
         let remote;
@@ -135,7 +135,7 @@ impl External {
             if let Ok(Ok(_)) =
                 tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await
             {
-                connection.give_back();
+                connection.return_to_pool();
             }
         });
         Some((head.status, head.headers))

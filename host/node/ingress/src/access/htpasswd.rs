@@ -20,8 +20,23 @@ const MAX_PASSWORD_BYTES: usize = 255;
 const MAX_HEADER_BYTES: usize = 1024;
 /// How long a request waits for its turn to be verified.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(10);
-const BUSY: &str = "too many passwords are being verified; try again\n";
-const NO_USERS: &str = "the Secret with the passwords is missing or has no usable entry\n";
+
+/// Why a password could not be verified. The client gets status 503 and may retry.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("{}", self.response_body().trim_end())]
+pub(super) enum VerifyError {
+    Busy,
+    NoUsers,
+}
+
+impl VerifyError {
+    pub(super) const fn response_body(self) -> &'static str {
+        match self {
+            Self::Busy => "too many passwords are being verified; try again\n",
+            Self::NoUsers => "the Secret with the passwords is missing or has no usable entry\n",
+        }
+    }
+}
 
 /// Hashing gets at most a quarter of the CPUs, or one.
 static HASHING: LazyLock<Semaphore> = LazyLock::new(|| {
@@ -124,7 +139,7 @@ impl Passwords {
         }
     }
 
-    /// What is wrong with the Secret, without any of its content.
+    /// Describes what is wrong with the Secret, without revealing its contents.
     pub(crate) fn problem(&self, format: Format) -> Option<String> {
         let users = self.users(format)?;
         match (users.unusable, format) {
@@ -137,14 +152,15 @@ impl Passwords {
         }
     }
 
-    /// Whether the header has a valid password. The error is for the client, and says why that cannot be decided.
+    /// Returns whether the header has a valid password.
     pub(super) async fn verify(
         &self,
         format: Format,
         header: Option<&HeaderValue>,
-    ) -> Result<bool, &'static str> {
+    ) -> Result<bool, VerifyError> {
         static SALT: LazyLock<[u8; 16]> = LazyLock::new(rand::random);
-        let users = self.users(format).filter(|users| !users.by_name.is_empty()).ok_or(NO_USERS)?;
+        let users =
+            self.users(format).filter(|users| !users.by_name.is_empty()).ok_or(VerifyError::NoUsers)?;
         let Some((name, password)) = header.and_then(credentials) else { return Ok(false) };
         let Some(user) = users.by_name.get(&name).cloned() else { return Ok(false) };
         let digest = Some(sha256(&[&SALT[..], &password[..]].concat()));
@@ -152,8 +168,9 @@ impl Passwords {
             return Ok(true);
         }
         let deadline = tokio::time::Instant::now() + QUEUE_TIMEOUT;
-        let turn =
-            tokio::time::timeout_at(deadline, self.queue.clone().lock_owned()).await.map_err(|_| BUSY)?;
+        let turn = tokio::time::timeout_at(deadline, self.queue.clone().lock_owned())
+            .await
+            .map_err(|_| VerifyError::Busy)?;
         // A browser sends the first requests of a page all at once.
         if *user.accepted.lock() == digest {
             return Ok(true);
@@ -162,7 +179,7 @@ impl Passwords {
             .await
             .ok()
             .and_then(Result::ok)
-            .ok_or(BUSY)?;
+            .ok_or(VerifyError::Busy)?;
         let verify = move || {
             // Held until the work ends, even if the client has left.
             let _held = (turn, permit);
@@ -172,7 +189,7 @@ impl Passwords {
             }
             is_valid
         };
-        tokio::task::spawn_blocking(verify).await.map_err(|_| BUSY)
+        tokio::task::spawn_blocking(verify).await.map_err(|_| VerifyError::Busy)
     }
 }
 

@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How long resolved addresses are used, and how long a failure is.
+/// How long successful and failed DNS lookups are cached.
 const TTL: Duration = Duration::from_secs(30);
 const FAILURE_TTL: Duration = Duration::from_secs(2);
 const MAX_ADDRESSES: usize = 16;
@@ -61,7 +61,7 @@ struct Resolved {
     expires: Instant,
 }
 
-/// See the module.
+/// A remote authentication service with its cached addresses.
 pub(crate) struct Remote {
     pub(crate) host: String,
     port: u16,

@@ -1,4 +1,4 @@
-//! Bodies on their way through. Nothing is buffered: each side reads as fast as the other.
+//! Streams request and response bodies without buffering, so each side applies backpressure to the other.
 
 use crate::pool::Connection;
 use bytes::Bytes;
@@ -21,10 +21,10 @@ const LINGER: Duration = Duration::from_secs(30);
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
-/// How far an upload has come.
+/// The progress of an upload.
 #[derive(Clone, Copy)]
 pub(super) struct Progress {
-    /// When a part was last passed on.
+    /// When the last chunk was forwarded.
     pub(super) at: Instant,
     pub(super) is_complete: bool,
     pub(super) is_too_large: bool,
@@ -59,7 +59,7 @@ impl Upload {
         }
     }
 
-    /// Sets the largest size. Returns whether the announced length is within it.
+    /// Sets the maximum size. Returns whether the declared length is within it.
     pub(super) fn limit(&mut self, max_bytes: u64) -> bool {
         self.remaining = max_bytes;
         self.size_hint().lower() <= max_bytes
@@ -132,7 +132,7 @@ pub(crate) struct Download {
     pub(super) deadline: Option<Pin<Box<Sleep>>>,
     /// How long the backend may pause.
     pub(super) read_timeout: Option<Duration>,
-    /// Runs only while the backend is waited for, so that a slow client does not count.
+    /// Runs only while waiting for the backend, so that a slow client does not trigger it.
     pub(super) pause: Option<Pin<Box<Sleep>>>,
 }
 
@@ -144,7 +144,7 @@ impl Body for Download {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let expired = || Poll::Ready(Some(Err("the route's timeout has passed".into())));
+        let expired = || Poll::Ready(Some(Err("the route's timeout expired".into())));
         if self.deadline.as_mut().is_some_and(|deadline| deadline.as_mut().poll(cx).is_ready()) {
             return expired();
         }
@@ -176,7 +176,7 @@ impl Body for Download {
 impl Drop for Download {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.take() {
-            connection.give_back();
+            connection.return_to_pool();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The headers that a proxy takes away and adds.
+//! The headers that the proxy removes and adds.
 
 use super::origin::Origin;
 use crate::backends::Protocol;
@@ -21,7 +21,7 @@ static ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-
 /// CGI programs read it as `HTTP_PROXY`.
 static PROXY: HeaderName = HeaderName::from_static("proxy");
 
-/// Removes those that are about one connection (RFC 9110, 7.6.1).
+/// Removes the hop-by-hop headers (RFC 9110, 7.6.1).
 pub(super) fn strip(headers: &mut HeaderMap) {
     let named = headers
         .get_all(CONNECTION)
@@ -83,7 +83,7 @@ pub(crate) fn prepare(headers: &mut HeaderMap, origin: &Origin, authority: &Auth
         let chain: Vec<HeaderValue> = headers.get_all(&OWN[0]).iter().cloned().collect();
         headers.extend(chain.into_iter().map(|line| (ORIGINAL_FORWARDED_FOR.clone(), line)));
     }
-    // HTTP/2 splits them, and HTTP/1 allows one.
+    // HTTP/2 may split cookies across several headers, but HTTP/1 allows only one.
     if headers.get_all(COOKIE).iter().nth(1).is_some() {
         let all: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
         if let Ok(joined) = HeaderValue::from_bytes(&all.join(&b"; "[..])) {

@@ -1,11 +1,12 @@
-//! Who sent a request and how: the peer of the connection, or what a trusted proxy reports in `X-Forwarded-*`.
+//! The client address and scheme of a request: those of the connection, or those that a trusted proxy reports in
+//! `X-Forwarded-*`.
 
 use http::HeaderMap;
 use http::uri::Authority;
 use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr};
 
-/// See the module.
+/// The original client of a request.
 pub(crate) struct Origin {
     pub(crate) address: IpAddr,
     pub(crate) is_https: bool,
@@ -82,7 +83,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn what_the_client_wrote_does_not_count(own in "[ -~é]{0,30}") {
+        fn forged_forwarded_headers_are_ignored(own in "[ -~é]{0,30}") {
             assert_eq!(client("10.0.0.1", &[&format!("{own},192.0.2.1")]), "192.0.2.1");
         }
     }

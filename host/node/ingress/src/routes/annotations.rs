@@ -1,6 +1,7 @@
-//! Annotations of other ingress controllers that are not implemented. Those that restrict access close the Ingress.
+//! Classifies the unimplemented annotations of other ingress controllers. If one restricts access, the Ingress is
+//! *closed*: all its requests get status 403.
 
-/// Domains of controllers that do not have `ingress` in theirs. Subdomains count too.
+/// The annotation domains of controllers that do not contain the word `ingress`. Subdomains also match.
 const DOMAINS: [&str; 20] = [
     "apisix.apache.org",
     "bunkerweb.io",
@@ -30,7 +31,7 @@ const RESTRICTING_WORDS: &str = "auth authn authz authentication authorization a
     openid saml ldap jwt apikey mtls satisfy acl allowed allowlist whitelist denylist blacklist blocklist \
     middleware middlewares plugin plugins policies";
 
-/// The same for parts of a name that span several words.
+/// Like the words above, for phrases of several words.
 const RESTRICTING_PHRASES: [&str; 16] = [
     "allow-list",
     "white-list",
@@ -50,11 +51,11 @@ const RESTRICTING_PHRASES: [&str; 16] = [
     "allow-ip",
 ];
 
-/// Words in a snippet of nginx or HAProxy configuration that turn clients away.
+/// Words in an nginx or HAProxy snippet that reject clients.
 const RESTRICTING_DIRECTIVES: &str =
     "allow deny reject silent-drop tarpit auth satisfy internal include ssl_verify_client 401 403 404 444";
 
-/// What an annotation means here.
+/// How an annotation of another controller is treated.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Foreign {
     /// It has no effect.
@@ -66,7 +67,7 @@ pub(super) enum Foreign {
 /// `None` unless the annotation is for another ingress controller.
 pub(super) fn classify(key: &str, value: &str) -> Option<Foreign> {
     let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
-    // Traefik 1 also took names without a domain.
+    // Traefik 1 also accepted names without a domain.
     let (domain, name) =
         key.split_once('/').or_else(|| Some(("traefik.io", key.strip_prefix("traefik.")?)))?;
     let is_known =
@@ -96,7 +97,7 @@ fn restricts(name: &str, value: &str) -> bool {
                     .any(|start| word.starts_with(start))
         });
     }
-    // Exemptions from a rate limit and the origins of CORS keep nobody out, nor does a list of everybody.
+    // Rate limit exemptions, CORS origins and a list that allows everyone do not restrict access.
     let is_allow_list = ["allow", "white", "inbound"].iter().any(|word| name.contains(word));
     if has("limit")
         || has("cors")

@@ -12,30 +12,30 @@ use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Reason and message of a condition that is false.
-pub(super) type Fault = (&'static str, String);
+/// The reason and message of a failed condition.
+pub(super) type ConditionFailure = (&'static str, String);
 
 pub(super) struct Gateway {
     pub(super) object: Arc<Object>,
     value: Value,
     pub(super) listeners: Vec<Listener>,
-    refusal: Option<Fault>,
+    refusal: Option<ConditionFailure>,
 }
 
 pub(super) struct Listener {
     pub(super) spec: Value,
-    /// Where it is served.
+    /// The port on which the listener is served.
     pub(super) port: Option<u16>,
     pub(super) takes_http_routes: bool,
     pub(super) attached: usize,
-    refusal: Option<Fault>,
-    unresolved: Option<Fault>,
-    conflict: Option<Fault>,
+    refusal: Option<ConditionFailure>,
+    unresolved: Option<ConditionFailure>,
+    conflict: Option<ConditionFailure>,
 }
 
-/// A condition, with the time that it has among `old` where its status is the same.
-pub(super) fn condition(of: &Object, old: &Value, kind: &str, fault: Option<&Fault>) -> Value {
-    let (status, reason, message) = match (kind, fault) {
+/// Builds a condition. It keeps its transition time from `old` if its status is unchanged.
+pub(super) fn condition(of: &Object, old: &Value, kind: &str, failure: Option<&ConditionFailure>) -> Value {
+    let (status, reason, message) = match (kind, failure) {
         // The one condition that is true when something is wrong.
         ("Conflicted", Some((reason, message))) => ("True", *reason, message.as_str()),
         ("Conflicted", None) => ("False", "NoConflicts", ""),
@@ -52,15 +52,16 @@ pub(super) fn condition(of: &Object, old: &Value, kind: &str, fault: Option<&Fau
     })
 }
 
-/// The object of the core `kind` that a reference names, where the referrer may use it. `wrong` is the reason for another kind.
+/// Resolves a reference to an object of the core `kind`, if the referrer may use it. `wrong` is the condition reason
+/// for another kind.
 pub(super) fn follow(
     grants: &[(Arc<Object>, Value)],
     (by, from): (&str, &str),
     to: &Value,
     kind: &str,
     wrong: &'static str,
-) -> Result<Key, Fault> {
-    if !text(&to["group"]).is_empty() || to["kind"].as_str().is_some_and(|said| said != kind) {
+) -> Result<Key, ConditionFailure> {
+    if !text(&to["group"]).is_empty() || to["kind"].as_str().is_some_and(|declared| declared != kind) {
         return Err((wrong, format!("only a {kind} is supported here")));
     }
     let (namespace, name) = (to["namespace"].as_str().unwrap_or(from), text(&to["name"]));
@@ -84,7 +85,7 @@ pub(super) fn follow(
     Ok((namespace.to_owned(), name.to_owned()))
 }
 
-/// Whether a listener of a Gateway in `home` allows routes of `namespace`.
+/// Returns whether a listener of a Gateway in `home` allows routes from `namespace`.
 pub(super) fn allows(api: &GatewayApi, home: &str, listener: &Value, namespace: &str) -> bool {
     let allowed = &listener["allowedRoutes"]["namespaces"];
     match text(&allowed["from"]) {
@@ -100,8 +101,8 @@ pub(super) fn allows(api: &GatewayApi, home: &str, listener: &Value, namespace: 
 /// The oldest Gateway that has a listener for each port and hostname.
 type Owners = HashMap<(u16, String), Arc<Object>>;
 
-/// Why a listener is not distinct from another one of its Gateway. None of the conflicting listeners is served.
-fn conflict(listeners: &Value, own: &Value) -> Option<Fault> {
+/// Returns the conflict between a listener and another one of its Gateway. None of the conflicting listeners is served.
+fn conflict(listeners: &Value, own: &Value) -> Option<ConditionFailure> {
     let is_rival = |other: &&Value| {
         other["name"] != own["name"]
             && other["port"] == own["port"]
@@ -119,15 +120,19 @@ fn conflict(listeners: &Value, own: &Value) -> Option<Fault> {
     })
 }
 
-fn parameters(reference: &Value) -> Option<Fault> {
+fn parameters(reference: &Value) -> Option<ConditionFailure> {
     reference.is_object().then(|| ("InvalidParameters", "parametersRef is not supported".to_owned()))
 }
 
-fn refusal(spec: &Value) -> Option<Fault> {
+fn refusal(spec: &Value) -> Option<ConditionFailure> {
     let addresses = items(&spec["addresses"]).any(|one| !text(&one["value"]).is_empty());
     parameters(&spec["infrastructure"]["parametersRef"])
         .or(addresses.then(|| {
-            ("UnsupportedAddress", "ask for an address in the Service kube-system/orlop-ingress".to_owned())
+            (
+                "UnsupportedAddress",
+                "addresses are not supported; request an address in the Service kube-system/orlop-ingress"
+                    .to_owned(),
+            )
         }))
         .or(spec
             .get("tls")
@@ -138,9 +143,9 @@ impl Builder<'_> {
     pub(super) fn gateways(&mut self, api: &GatewayApi) {
         let mut classes = by_age(&api.classes);
         classes.retain(|(object, class)| class["spec"]["controllerName"] == CONTROLLER && {
-            let fault = parameters(&class["spec"]["parametersRef"]);
-            self.findings.status(&GATEWAY_CLASSES, object, class, json!({ "conditions": [condition(object, &class["status"], "Accepted", fault.as_ref())] }));
-            fault.is_none()
+            let failure = parameters(&class["spec"]["parametersRef"]);
+            self.findings.status(&GATEWAY_CLASSES, object, class, json!({ "conditions": [condition(object, &class["status"], "Accepted", failure.as_ref())] }));
+            failure.is_none()
         });
         let (grants, mut gateways) = (by_age(&api.grants), Vec::new());
         let mut owners = Owners::new();
@@ -167,8 +172,9 @@ impl Builder<'_> {
         }
     }
 
-    /// Keeps a listener's hostname from the routes of broader listeners, and from younger Ingresses of namespaces that it
-    /// does not allow. This holds also while it is not served for lack of a certificate.
+    /// Reserves a listener's hostname against the routes of broader listeners, and against newer Ingresses in
+    /// namespaces that it does not allow. This also applies while the listener is not served because it has no
+    /// certificate.
     fn isolate(&mut self, api: &GatewayApi, gateway: &Object, listener: &Listener) {
         let (spec, hostname) = (&listener.spec, text(&listener.spec["hostname"]));
         let served = port(&spec["port"]).and_then(|number| self.table.ports.get_mut(&number));
@@ -244,16 +250,17 @@ impl Builder<'_> {
         }
         let (is_tls, mut certificates) = (protocol == "HTTPS", Vec::new());
         for reference in items(&spec["tls"]["certificateRefs"]) {
-            let fault = follow(grants, ("Gateway", namespace), reference, "Secret", "InvalidCertificateRef")
-                .map_or_else(Some, |key| {
-                    let (certificate, fault) =
-                        self.secrets.certificates.get(self.watcher, &key, Certificate::problem);
-                    if certificate.key.load().is_some() {
-                        certificates.push(certificate);
-                    }
-                    fault.map(|why| ("InvalidCertificateRef", why))
-                });
-            this.unresolved = this.unresolved.or(fault);
+            let failure =
+                follow(grants, ("Gateway", namespace), reference, "Secret", "InvalidCertificateRef")
+                    .map_or_else(Some, |key| {
+                        let (certificate, failure) =
+                            self.secrets.certificates.get(self.watcher, &key, Certificate::problem);
+                        if certificate.key.load().is_some() {
+                            certificates.push(certificate);
+                        }
+                        failure.map(|why| ("InvalidCertificateRef", why))
+                    });
+            this.unresolved = this.unresolved.or(failure);
         }
         if is_tls && certificates.is_empty() {
             return this;
@@ -273,7 +280,7 @@ impl Builder<'_> {
 impl Gateway {
     fn status(&self, addresses: &[Value]) -> Value {
         let (of, old, idle) =
-            (&self.object, &self.value["status"], ("Invalid", "nothing of it is served".to_owned()));
+            (&self.object, &self.value["status"], ("Invalid", "the listener is not served".to_owned()));
         let listener = |it: &Listener| {
             let old =
                 items(&old["listeners"]).find(|old| old["name"] == it.spec["name"]).unwrap_or(&Value::Null);
@@ -283,7 +290,7 @@ impl Gateway {
                 ("Programmed", it.port.is_none().then_some(&idle)),
                 ("Conflicted", it.conflict.as_ref()),
             ];
-            let conditions = faults.map(|(kind, fault)| condition(of, old, kind, fault));
+            let conditions = faults.map(|(kind, failure)| condition(of, old, kind, failure));
             let kinds = Vec::from_iter(
                 it.takes_http_routes.then(|| json!({ "group": GATEWAY_API, "kind": "HTTPRoute" })),
             );
@@ -302,7 +309,7 @@ impl Gateway {
         }
         let nowhere = addresses
             .is_empty()
-            .then(|| ("AddressNotAssigned", "no node that is Ready serves the ingress".to_owned()));
+            .then(|| ("AddressNotAssigned", "no Ready node serves the ingress".to_owned()));
         let programmed = condition(
             of,
             old,

@@ -1,9 +1,9 @@
-//! Ingresses, on the ports 80 and 443.
+//! Translates Ingresses into routes on ports 80 and 443.
 
 use super::annotations::{Foreign, classify};
 use super::nginx::{PREFIX, Reader};
-use super::{Builder, SILENCE, by_age, timeout};
-use crate::backends::{Backend, Protocol};
+use super::{Builder, DEFAULT_IDLE_TIMEOUT, by_age, timeout};
+use crate::backends::{Backend, BackendError, Protocol};
 use crate::certificates::Certificate;
 use crate::filters::Filters;
 use crate::policy::Policy;
@@ -32,7 +32,7 @@ pub(super) struct Rule<'a> {
     pub(super) backend: &'a Value,
 }
 
-/// A default backend serves the hosts of its own Ingress, and all that nobody has.
+/// A default backend serves the hosts of its own Ingress, and all hosts without any rule.
 pub(super) fn rules(spec: &Value) -> Vec<Rule<'_>> {
     let mut all = Vec::new();
     for rule in items(&spec["rules"]) {
@@ -66,12 +66,12 @@ fn class(ingress: &Value) -> Option<&str> {
         .or(ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].as_str())
 }
 
-/// What the Ingresses of one namespace decide for each other. Both sets hold namespace and host.
+/// The settings that Ingresses in one namespace share for a host. Both sets hold namespace and host.
 #[derive(Default)]
 struct HostModes<'a> {
     /// The hosts in a `tls` section.
     tls: HashSet<(&'a str, &'a str)>,
-    /// As with ingress-nginx, one `use-regex` or `rewrite-target` makes regular expressions of all paths of a host.
+    /// As in ingress-nginx, one `use-regex` or `rewrite-target` turns all paths of a host into regular expressions.
     regex: HashSet<(&'a str, &'a str)>,
 }
 
@@ -92,11 +92,11 @@ impl<'a> HostModes<'a> {
     }
 }
 
-/// What all rules of an Ingress have in common.
+/// The settings that all rules of an Ingress share.
 struct Common<'a> {
     object: &'a Arc<Object>,
     policy: Arc<Policy>,
-    silence: Option<Duration>,
+    idle_timeout: Option<Duration>,
     is_nginx_class: bool,
     is_closed: bool,
     redirects_always: bool,
@@ -146,7 +146,7 @@ impl Builder<'_> {
         }
     }
 
-    /// The Ingresses of our classes, the oldest first.
+    /// Returns the Ingresses of our classes, oldest first.
     fn served_ingresses(&mut self, watches: &Watches) -> Vec<(Arc<Object>, Value)> {
         let (ours, others): (Vec<_>, Vec<_>) = by_age(&watches.classes)
             .into_iter()
@@ -158,7 +158,7 @@ impl Builder<'_> {
         let mut all = by_age(&watches.ingresses);
         all.retain(|(object, ingress)| {
             let Some(class) = class(ingress) else { return is_default };
-            // The annotation needs no IngressClass, so other names in it may well be served.
+            // The annotation needs no IngressClass, so another controller may serve the other names in it.
             let needs_class = class == NGINX || ingress["spec"]["ingressClassName"].is_string();
             if needs_class && watches.classes.get("", class).is_none() {
                 let message = format!(
@@ -229,7 +229,7 @@ impl Builder<'_> {
         let redirects_with_tls = reader.flag("ssl-redirect").unwrap_or(is_nginx_class);
         let common = Common {
             object,
-            silence: own_timeout.unwrap_or(policy.read_timeout.or(Some(SILENCE))),
+            idle_timeout: own_timeout.unwrap_or(policy.read_timeout.or(Some(DEFAULT_IDLE_TIMEOUT))),
             policy: Arc::new(policy),
             is_nginx_class,
             is_closed: self.check_annotations(object, annotations, &reader),
@@ -254,14 +254,14 @@ impl Builder<'_> {
         }
     }
 
-    /// Adds a route that only redirects, unless an older one takes the same requests.
+    /// Adds a route that only redirects, unless an older route matches the same requests.
     fn redirect(&mut self, common: &Common<'_>, host: &str, when: Match, redirect: (StatusCode, Template)) {
         let policy = Arc::new(Policy { redirect: Some(redirect), ..Policy::default() });
         let action = Action { policy, counts: self.counts("Ingress", common.object), ..Action::default() };
         self.add(common.object, host, when, action);
     }
 
-    /// Returns the older route that takes the same requests.
+    /// Adds a route. Returns the older route that matches the same requests, if there is one.
     fn add(&mut self, object: &Arc<Object>, host: &str, when: Match, action: Action) -> Option<Route> {
         let route = Route {
             when: Match { one_label: true, ..when },
@@ -334,12 +334,12 @@ impl Builder<'_> {
             requires_https: common.requires_https(modes, host),
             is_closed,
             spellings: (is_closed || !policy.access.is_open()).then(|| Spellings::new(&when)),
-            silence: common.silence,
+            idle_timeout: common.idle_timeout,
             counts: counts.clone(),
             ..Action::default()
         };
         let what = if is_default {
-            format!("what no rule has of `{host}`")
+            format!("the default backend of `{host}`")
         } else {
             format!("{host}{:/<1}", when.path)
         };
@@ -370,15 +370,11 @@ impl Builder<'_> {
                 let key = (object.namespace().to_owned(), name.to_owned());
                 self.backend(key, port.get("number").unwrap_or(&port["name"]), protocol)
             }
-            None => Err("only Services are supported as backends".to_owned()),
+            None => Err(BackendError::NotAService),
         };
         backend
             .map_err(|why| {
-                self.findings.warn(
-                    object,
-                    "InvalidBackend",
-                    format!("{why}; its requests get the status 500"),
-                )
+                self.findings.warn(object, "InvalidBackend", format!("{why}; its requests get status 500"))
             })
             .ok()
     }
@@ -407,8 +403,9 @@ impl Builder<'_> {
         }
         if !restricting.is_empty() {
             let message = format!(
-                "all requests get status 403, because this controller cannot enforce the access control of {}. \
-                 Use the controller that does, or remove these annotations to serve everybody",
+                "all requests get status 403, because this controller cannot enforce the access control of \
+                 {}. Use a controller that implements them, or remove these annotations to allow all \
+                 clients",
                 restricting.join(", ")
             );
             self.findings.warn(object, "UnsupportedAccessControl", message);

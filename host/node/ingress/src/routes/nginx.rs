@@ -51,7 +51,7 @@ impl<'a> Reader<'a> {
         self.peek(name)
     }
 
-    /// A value that is ignored if it is invalid.
+    /// Reads a value that is ignored if it is invalid.
     fn optional<T>(
         &mut self,
         name: &'static str,
@@ -65,7 +65,7 @@ impl<'a> Reader<'a> {
         value
     }
 
-    /// A value that closes the Ingress if it is invalid.
+    /// Reads a value that closes the Ingress if it is invalid.
     fn critical<T>(
         &mut self,
         name: &'static str,
@@ -103,7 +103,7 @@ impl<'a> Reader<'a> {
         self.optional(name, "a valid header value", |value| value.replace('\n', " ").parse().ok())
     }
 
-    /// Accepts an annotation if it asks for what this controller does anyway.
+    /// Accepts an annotation that requests this controller's default behavior.
     fn satisfied(&mut self, name: &'static str, is_satisfied: impl FnOnce(&str) -> bool) {
         if self.peek(name).is_none_or(is_satisfied) {
             self.read.insert(name);

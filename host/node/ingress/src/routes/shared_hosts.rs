@@ -13,7 +13,7 @@ pub(super) fn report(port: &Port, findings: &mut Findings) {
             broader.filter(|route| !routes.as_ptr_range().contains(&std::ptr::from_ref(*route)))
         };
         for (position, route) in routes.iter().enumerate() {
-            // Between two HTTPRoutes, their listener has allowed it.
+            // If both are HTTPRoutes, their listener has allowed the sharing.
             let is_foreign = |other: &&Route| {
                 other.source.namespace() != route.source.namespace()
                     && (other.when.listener.is_none() || route.when.listener.is_none())

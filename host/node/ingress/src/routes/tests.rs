@@ -1,4 +1,4 @@
-//! From objects to the route that a request takes.
+//! Tests which route a request matches for a given set of objects.
 
 use crate::tests::{Built, build};
 use crate::watches::{CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES};
@@ -6,7 +6,7 @@ use orlop_apimachinery::Gvr;
 use serde_json::{Value, json};
 
 impl Built {
-    /// `namespace/name` of the object that serves a URL on port 80; `403` or `404`.
+    /// Returns the `namespace/name` of the object that serves a URL on port 80, or `403` or `404`.
     fn serves(&self, url: &str) -> String {
         let (host, path) = url.split_at(url.find('/').unwrap());
         match self.0.ports[&80].find(host, path, &http::Request::new(()).into_parts().0) {

@@ -1,4 +1,4 @@
-//! Policies and pods go in; packets tell what came of them.
+//! Feeds policies and pods into the state, and checks the resulting rules with simulated packets.
 
 use super::*;
 use crate::model;
@@ -6,7 +6,7 @@ use orlop_apimachinery::Object;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Runs packets through rules as the kernel does, as far as our rules need it.
+/// Simulates how the kernel evaluates the rules that we generate.
 struct Filter(BTreeMap<String, Vec<Vec<String>>>);
 
 #[derive(Clone, Copy)]
@@ -26,7 +26,7 @@ fn within(network: &str, address: &str) -> bool {
 
 impl Filter {
     fn of(state: &mut State) -> Self {
-        state.settle();
+        state.render_dirty();
         let text = state.rules.full(&BTreeSet::new());
         let mut chains: BTreeMap<String, Vec<Vec<String>>> = BTreeMap::new();
         for line in text.lines() {
@@ -48,7 +48,7 @@ impl Filter {
         passes
     }
 
-    /// Whether the packet comes back from the chain.
+    /// Returns whether the packet returns from the chain.
     fn run(&self, chain: &str, packet: Packet<'_>, mark: &mut bool) -> bool {
         for rule in self.0.get(chain).unwrap_or_else(|| panic!("{chain} is missing")) {
             let mut words = rule.iter().map(String::as_str);
@@ -124,7 +124,7 @@ fn pod(name: &str, address: &str) -> Option<Pod> {
 const PODS: [(&str, &str); 4] =
     [("x/a", "10.1.0.1"), ("x/b", "10.1.0.2"), ("y/a", "10.1.1.1"), ("y/b", "10.1.1.2")];
 
-/// Four pods in two namespaces; those of `x` are of this node.
+/// Four pods in two namespaces. The pods in `x` run on this node.
 fn state() -> State {
     let mut state = State::new(Default::default());
     for name in ["x", "y"] {
@@ -143,7 +143,7 @@ fn apply(state: &mut State, name: &str, spec: Value) {
     state.set_policy(key(name), Some(model::policy(&object(name, json!({ "spec": spec })))));
 }
 
-/// Who reaches `to` by TCP on this port.
+/// Returns the pods that can reach `to` on this TCP port.
 fn reach(state: &mut State, to: &str, port: u16) -> Vec<&'static str> {
     let filter = Filter::of(state);
     let (_, to) = PODS.into_iter().find(|(name, _)| *name == to).unwrap();
@@ -195,7 +195,7 @@ fn peers_follow_their_labels() {
 }
 
 #[test]
-fn ports_are_of_the_pod_that_listens() {
+fn named_ports_resolve_on_the_destination_pod() {
     let mut state = state();
     let rule = json!([{"ports": [{"port": "http"}, {"port": 90, "endPort": 92}]}]);
     apply(&mut state, "x/in", json!({"podSelector": {}, "ingress": rule}));
@@ -218,7 +218,7 @@ fn ports_are_of_the_pod_that_listens() {
 }
 
 #[test]
-fn networks_have_holes() {
+fn ip_blocks_have_exceptions() {
     let mut state = state();
     let to = json!([{"ipBlock": {"cidr": "10.1.0.0/16", "except": ["10.1.1.2/32"]}}]);
     apply(&mut state, "x/out", json!({"podSelector": {}, "policyTypes": ["Egress"], "egress": [{"to": to}]}));
@@ -232,22 +232,25 @@ fn networks_have_holes() {
 fn a_pod_waits_for_its_policies() {
     let mut state = state();
     let web = key("x/web");
-    assert_eq!(state.holds(&web, 0), None, "nothing is known yet");
+    assert_eq!(state.is_enforced(&web, 0), None, "nothing is known yet");
     state.is_complete = true;
-    assert_eq!(state.holds(&web, 0), Some(true), "there is no policy");
+    assert_eq!(state.is_enforced(&web, 0), Some(true), "there is no policy");
     apply(&mut state, "x/deny", json!({"podSelector": {}}));
-    state.give_address(web.clone(), "new", "10.1.0.9".parse().unwrap());
-    assert_eq!(state.holds(&web, state.revision()), None, "the API has not told of it");
+    state.set_address(web.clone(), "new", "10.1.0.9".parse().unwrap());
+    assert_eq!(state.is_enforced(&web, state.revision()), None, "the API has not told of it");
     state.set_local(web.clone(), pod("x/web", ""));
     let revision = state.revision();
-    assert_eq!([revision - 1, revision].map(|applied| state.holds(&web, applied)), [Some(false), Some(true)]);
+    assert_eq!(
+        [revision - 1, revision].map(|applied| state.is_enforced(&web, applied)),
+        [Some(false), Some(true)]
+    );
     let packet = Packet { from: "10.1.0.1", to: "10.1.0.9", protocol: "tcp", port: 80 };
     assert!(!Filter::of(&mut state).passes(packet), "its address is known before the API has it");
-    state.take_address(web.clone(), "old");
+    state.clear_address(web.clone(), "old");
     assert!(!Filter::of(&mut state).passes(packet), "an earlier pod of this name had another sandbox");
-    state.take_address(web.clone(), "new");
+    state.clear_address(web.clone(), "new");
     assert!(Filter::of(&mut state).passes(packet), "another pod may have the address now");
     state.set_local(web, None);
-    state.settle();
+    state.render_dirty();
     assert_eq!(state.local.len(), 2);
 }

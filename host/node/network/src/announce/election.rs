@@ -1,31 +1,32 @@
-//! Who holds one address. Pure.
+//! Elects the holder of one address. This module does no I/O.
 //!
-//! The holder says so twice a second. Who has not heard it three times asks for the address, and takes it where nobody
-//! answers. Each machine has a rank for each address: the best one asks first, goes on where two ask at once, and stays where
-//! two hold it.
-//! A holder that gives the address up asks for it: who hears that does not wait for its silence.
+//! The holder announces the address twice a second. A host that misses three announcements probes for the address, and
+//! claims it if there is no reply. Each host has a rank for each address. The best-ranked host probes first, wins if
+//! two probe at once, and keeps the address if two hold it. A holder that releases the address sends a probe, so the
+//! others do not wait for the timeout.
 
-use super::packet::{Asker, Hardware, Heard, Kind};
+use super::packet::{Kind, MacAddress, Packet, Requester};
 use sha2::{Digest, Sha256};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-const BEAT: Duration = Duration::from_millis(500);
-const SILENCE: Duration = Duration::from_millis(1500);
-/// How long an answer is waited for, and how much later the worst rank asks than the best.
-const ANSWER: Duration = Duration::from_millis(250);
-/// Who answers so often in a row without a beat is none of ours. The kernel of a holder that was killed does it for a while.
-const STRANGER: u32 = 8;
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
+const HOLDER_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long to wait for a reply to a probe. It is also the delay between the probes of the best and the worst rank.
+const PROBE_WAIT: Duration = Duration::from_millis(250);
+/// A host that replies this many times in a row without an announcement is outside the cluster. The kernel of a killed
+/// holder also replies for a short time.
+const MAX_FOREIGN_REPLIES: u32 = 8;
 
-/// What to do on the link.
+/// The action to perform on the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Probe,
-    Take,
-    Beat,
-    Answer(Asker),
-    Yield,
-    Complain(Hardware),
+    Claim,
+    Announce,
+    Reply(Requester),
+    Release,
+    ReportConflict(MacAddress),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,25 +41,25 @@ pub(super) struct Election {
     rank: u32,
     role: Role,
     next: Instant,
-    /// Answers to probes since the last beat of another.
-    answers: u32,
-    /// Who beat last.
-    holder: Option<Hardware>,
+    /// The number of replies to probes since another host's last announcement.
+    replies: u32,
+    /// The sender of the last announcement.
+    holder: Option<MacAddress>,
 }
 
-fn rank(address: IpAddr, machine: Hardware) -> u32 {
-    let digest = Sha256::new().chain_update(address.to_string()).chain_update(machine).finalize();
+fn rank(address: IpAddr, host: MacAddress) -> u32 {
+    let digest = Sha256::new().chain_update(address.to_string()).chain_update(host).finalize();
     digest.first_chunk().copied().map_or(0, u32::from_be_bytes)
 }
 
 impl Election {
-    pub(super) fn new(address: IpAddr, own: Hardware, now: Instant) -> Self {
+    pub(super) fn new(address: IpAddr, own: MacAddress, now: Instant) -> Self {
         let mut this = Self {
             address,
             rank: rank(address, own),
             role: Role::Waiting,
             next: now,
-            answers: 0,
+            replies: 0,
             holder: None,
         };
         this.wait(now);
@@ -71,52 +72,54 @@ impl Election {
 
     fn wait(&mut self, until: Instant) {
         (self.role, self.next) =
-            (Role::Waiting, until + ANSWER.mul_f64(f64::from(self.rank) / f64::from(u32::MAX)));
+            (Role::Waiting, until + PROBE_WAIT.mul_f64(f64::from(self.rank) / f64::from(u32::MAX)));
     }
 
     pub(super) fn tick(&mut self, now: Instant) -> Option<Step> {
         let (role, pause, step) = match self.role {
             _ if now < self.next => return None,
-            Role::Waiting => (Role::Probing, ANSWER, Step::Probe),
-            Role::Probing => (Role::Holding, BEAT, Step::Take),
-            Role::Holding => (Role::Holding, BEAT, Step::Beat),
+            Role::Waiting => (Role::Probing, PROBE_WAIT, Step::Probe),
+            Role::Probing => (Role::Holding, ANNOUNCE_INTERVAL, Step::Claim),
+            Role::Holding => (Role::Holding, ANNOUNCE_INTERVAL, Step::Announce),
         };
         (self.role, self.next) = (role, now + pause);
         Some(step)
     }
 
-    pub(super) fn hear(&mut self, heard: &Heard, now: Instant) -> Option<Step> {
-        match (heard.kind, self.role) {
-            (Kind::Question(from), Role::Holding) => Some(Step::Answer((from, heard.by))),
-            (Kind::Beat, Role::Holding) if self.rank <= rank(self.address, heard.by) => {
-                // The neighbours believe who spoke last.
+    pub(super) fn receive(&mut self, received: &Packet, now: Instant) -> Option<Step> {
+        match (received.kind, self.role) {
+            (Kind::Request(from), Role::Holding) => Some(Step::Reply((from, received.sender_mac))),
+            (Kind::Announcement, Role::Holding) if self.rank <= rank(self.address, received.sender_mac) => {
+                // Neighbors use the most recent announcement, so announce again.
                 self.next = now;
                 None
             }
-            (Kind::Question(from), Role::Waiting)
-                if from.is_unspecified() && self.holder == Some(heard.by) =>
+            (Kind::Request(from), Role::Waiting)
+                if from.is_unspecified() && self.holder == Some(received.sender_mac) =>
             {
                 self.holder = None;
                 self.wait(now);
                 None
             }
-            (Kind::Question(from), role)
-                if from.is_unspecified() && rank(self.address, heard.by) < self.rank =>
+            (Kind::Request(from), role)
+                if from.is_unspecified() && rank(self.address, received.sender_mac) < self.rank =>
             {
-                if role == Role::Probing || self.next < now + ANSWER * 2 {
-                    self.wait(now + ANSWER * 2);
+                if role == Role::Probing || self.next < now + PROBE_WAIT * 2 {
+                    self.wait(now + PROBE_WAIT * 2);
                 }
                 None
             }
-            (Kind::Beat, role) => {
-                (self.answers, self.holder) = (0, Some(heard.by));
-                self.wait(now + SILENCE);
-                (role == Role::Holding).then_some(Step::Yield)
+            (Kind::Announcement, role) => {
+                (self.replies, self.holder) = (0, Some(received.sender_mac));
+                self.wait(now + HOLDER_TIMEOUT);
+                (role == Role::Holding).then_some(Step::Release)
             }
-            (Kind::Answer, Role::Probing) => {
-                self.answers = self.answers.saturating_add(1);
-                self.wait(now + if self.answers < STRANGER { ANSWER } else { SILENCE * 4 });
-                (self.answers == STRANGER).then_some(Step::Complain(heard.by))
+            (Kind::Reply, Role::Probing) => {
+                self.replies = self.replies.saturating_add(1);
+                self.wait(
+                    now + if self.replies < MAX_FOREIGN_REPLIES { PROBE_WAIT } else { HOLDER_TIMEOUT * 4 },
+                );
+                (self.replies == MAX_FOREIGN_REPLIES).then_some(Step::ReportConflict(received.sender_mac))
             }
             _ => None,
         }
@@ -129,63 +132,68 @@ mod tests {
 
     const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
 
-    /// Runs machines on one link for so many twentieths of a second; returns the holders.
-    fn run(machines: &mut [(Hardware, Election)], now: &mut Instant, ticks: u32) -> Vec<usize> {
+    /// Simulates hosts on one link for a number of 50 ms ticks, and returns the holders.
+    fn run(hosts: &mut [(MacAddress, Election)], now: &mut Instant, ticks: u32) -> Vec<usize> {
         for _ in 0..ticks {
             *now += Duration::from_millis(50);
-            let beats = machines
-                .iter_mut()
-                .filter_map(|(by, e)| matches!(e.tick(*now), Some(Step::Take | Step::Beat)).then_some(*by));
-            for by in beats.collect::<Vec<_>>() {
-                let heard = Heard { address: ADDRESS, by, kind: Kind::Beat };
-                machines.iter_mut().filter(|(own, _)| *own != by).for_each(|(_, e)| _ = e.hear(&heard, *now));
+            let announcements = hosts.iter_mut().filter_map(|(sender_mac, e)| {
+                matches!(e.tick(*now), Some(Step::Claim | Step::Announce)).then_some(*sender_mac)
+            });
+            for sender_mac in announcements.collect::<Vec<_>>() {
+                let received = Packet { address: ADDRESS, sender_mac, kind: Kind::Announcement };
+                hosts
+                    .iter_mut()
+                    .filter(|(own, _)| *own != sender_mac)
+                    .for_each(|(_, e)| _ = e.receive(&received, *now));
             }
         }
-        (0..machines.len()).filter(|at| machines[*at].1.holds()).collect()
+        (0..hosts.len()).filter(|at| hosts[*at].1.holds()).collect()
     }
 
     #[test]
-    fn an_address_that_is_given_up_is_taken_at_once() {
+    fn a_released_address_is_claimed_immediately() {
         let mut now = Instant::now();
-        let mut machines: Vec<_> = (0..3).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
-        let holder = run(&mut machines, &mut now, 60)[0];
-        let (by, _) = machines.remove(holder);
-        let kind = Kind::Question(std::net::Ipv4Addr::UNSPECIFIED.into());
-        machines.iter_mut().for_each(|(_, e)| _ = e.hear(&Heard { address: ADDRESS, by, kind }, now));
-        assert_eq!(run(&mut machines, &mut now, 12).len(), 1);
+        let mut hosts: Vec<_> = (0..3).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
+        let holder = run(&mut hosts, &mut now, 60)[0];
+        let (sender_mac, _) = hosts.remove(holder);
+        let kind = Kind::Request(std::net::Ipv4Addr::UNSPECIFIED.into());
+        hosts
+            .iter_mut()
+            .for_each(|(_, e)| _ = e.receive(&Packet { address: ADDRESS, sender_mac, kind }, now));
+        assert_eq!(run(&mut hosts, &mut now, 12).len(), 1);
     }
 
     #[test]
-    fn of_those_that_ask_at_once_one_takes_it() {
-        let (now, kind) = (Instant::now(), Kind::Question(std::net::Ipv4Addr::UNSPECIFIED.into()));
-        let mut machines: Vec<_> = (0..5).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
-        let now = now + ANSWER;
-        assert!(machines.iter_mut().all(|(_, e)| e.tick(now) == Some(Step::Probe)));
-        for by in (0..5).map(|n| [n; 6]) {
-            let others = machines.iter_mut().filter(|(own, _)| *own != by);
-            others.for_each(|(_, e)| _ = e.hear(&Heard { address: ADDRESS, by, kind }, now));
+    fn only_one_of_several_probing_hosts_claims_the_address() {
+        let (now, kind) = (Instant::now(), Kind::Request(std::net::Ipv4Addr::UNSPECIFIED.into()));
+        let mut hosts: Vec<_> = (0..5).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
+        let now = now + PROBE_WAIT;
+        assert!(hosts.iter_mut().all(|(_, e)| e.tick(now) == Some(Step::Probe)));
+        for sender_mac in (0..5).map(|n| [n; 6]) {
+            let others = hosts.iter_mut().filter(|(own, _)| *own != sender_mac);
+            others.for_each(|(_, e)| _ = e.receive(&Packet { address: ADDRESS, sender_mac, kind }, now));
         }
         assert_eq!(
-            machines.iter_mut().filter_map(|(_, e)| e.tick(now + ANSWER)).collect::<Vec<_>>(),
-            [Step::Take]
+            hosts.iter_mut().filter_map(|(_, e)| e.tick(now + PROBE_WAIT)).collect::<Vec<_>>(),
+            [Step::Claim]
         );
-        // Where that one has died meanwhile, another goes on.
-        machines.retain(|(_, e)| !e.holds());
-        assert_eq!(run(&mut machines, &mut (now + ANSWER), 20).len(), 1);
+        // If the winner dies, another host takes over.
+        hosts.retain(|(_, e)| !e.holds());
+        assert_eq!(run(&mut hosts, &mut (now + PROBE_WAIT), 20).len(), 1);
     }
 
     #[test]
-    fn one_holds_after_a_split_and_after_each_death() {
+    fn there_is_one_holder_after_a_partition_and_after_each_failure() {
         let mut now = Instant::now();
-        let mut machines: Vec<_> = (0..40).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
-        for half in machines.chunks_mut(20) {
+        let mut hosts: Vec<_> = (0..40).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
+        for half in hosts.chunks_mut(20) {
             assert_eq!(run(half, &mut now, 20).len(), 1);
         }
-        while !machines.is_empty() {
-            let holders = run(&mut machines, &mut now, 42);
+        while !hosts.is_empty() {
+            let holders = run(&mut hosts, &mut now, 42);
             assert_eq!(holders.len(), 1);
-            assert_eq!(run(&mut machines, &mut now, 100), holders, "it stays");
-            machines.remove(holders[0]);
+            assert_eq!(run(&mut hosts, &mut now, 100), holders, "it stays");
+            hosts.remove(holders[0]);
         }
     }
 }

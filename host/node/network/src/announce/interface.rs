@@ -1,6 +1,6 @@
-//! The socket for one family on one Ethernet.
+//! The ARP or NDP socket of one Ethernet interface.
 
-use super::packet::{self, Asker, Hardware, Heard};
+use super::packet::{self, MacAddress, Packet, Requester};
 use ipnet::IpNet;
 use nix::sys::socket::{LinkAddr, SockaddrIn6, SockaddrStorage, bind, recvfrom};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -12,14 +12,14 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-/// More packets than a socket keeps, so that a flood does not stop the election.
-const MAX_UNREAD: usize = 1024;
+/// More packets than a socket buffers. The limit keeps a flood from stalling the election.
+const MAX_PENDING_PACKETS: usize = 1024;
 
-/// An interface and a family.
+/// An interface and an IP family.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Placement {
     pub(super) index: u32,
-    pub(super) hardware: Hardware,
+    pub(super) mac: MacAddress,
     link: LinkAddr,
     is_ipv6: bool,
 }
@@ -29,8 +29,8 @@ fn ip(address: Option<SockaddrStorage>) -> Option<IpAddr> {
     address.as_sockaddr_in().map(|v4| v4.ip().into()).or_else(|| Some(address.as_sockaddr_in6()?.ip().into()))
 }
 
-/// Where each address belongs; those are missing for which there is no Ethernet.
-pub(super) fn places(node: IpAddr, addresses: &[IpAddr]) -> BTreeMap<IpAddr, Place> {
+/// Returns the interface for each address. Addresses without a suitable Ethernet interface are omitted.
+pub(super) fn placements(node: IpAddr, addresses: &[IpAddr]) -> BTreeMap<IpAddr, Placement> {
     let all: Vec<_> = nix::ifaddrs::getifaddrs().into_iter().flatten().collect();
     let networks: Vec<(IpNet, &str)> = all
         .iter()
@@ -41,7 +41,7 @@ pub(super) fn places(node: IpAddr, addresses: &[IpAddr]) -> BTreeMap<IpAddr, Pla
             ))
         })
         .collect();
-    let place = |address: &IpAddr| {
+    let placement = |address: &IpAddr| {
         let near = networks
             .iter()
             .filter(|(network, _)| network.contains(address))
@@ -51,16 +51,16 @@ pub(super) fn places(node: IpAddr, addresses: &[IpAddr]) -> BTreeMap<IpAddr, Pla
             .iter()
             .filter(|one| one.interface_name == *name)
             .find_map(|one| one.address?.as_link_addr().copied())?;
-        let hardware = link.addr().filter(|_| link.hatype() == nix::libc::ARPHRD_ETHER)?;
+        let mac = link.addr().filter(|_| link.hatype() == nix::libc::ARPHRD_ETHER)?;
         Some((
             *address,
-            Place { index: link.ifindex().try_into().ok()?, hardware, link, is_ipv6: address.is_ipv6() },
+            Placement { index: link.ifindex().try_into().ok()?, mac, link, is_ipv6: address.is_ipv6() },
         ))
     };
-    addresses.iter().filter_map(place).collect()
+    addresses.iter().filter_map(placement).collect()
 }
 
-/// The length of the prefix of the network of IPv4 that has the address on an interface of this machine.
+/// Returns the prefix length of the local IPv4 network that contains the address.
 pub(super) fn prefix(address: IpAddr) -> Option<u8> {
     let networks = nix::ifaddrs::getifaddrs()
         .ok()?
@@ -70,23 +70,23 @@ pub(super) fn prefix(address: IpAddr) -> Option<u8> {
     near.map(|network| network.prefix_len()).max()
 }
 
-/// The group in which an address is asked for.
+/// Returns the solicited-node multicast group of an address.
 fn solicited_nodes(address: Ipv6Addr) -> Ipv6Addr {
     Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00, 0) | Ipv6Addr::from_bits(address.to_bits() & 0xff_ffff)
 }
 
 pub(super) struct Interface {
-    pub(super) place: Place,
+    pub(super) placement: Placement,
     socket: AsyncFd<Socket>,
-    /// How many addresses need each group.
+    /// The number of addresses that need each multicast group.
     groups: BTreeMap<Ipv6Addr, usize>,
 }
 
 impl Interface {
-    pub(super) fn open(place: Place) -> io::Result<Self> {
-        let socket = if place.is_ipv6 {
+    pub(super) fn open(placement: Placement) -> io::Result<Self> {
+        let socket = if placement.is_ipv6 {
             let socket = Socket::new(Domain::IPV6, Type::RAW.nonblocking(), Some(Protocol::ICMPV6))?;
-            socket.bind_device_by_index_v6(std::num::NonZero::new(place.index))?;
+            socket.bind_device_by_index_v6(std::num::NonZero::new(placement.index))?;
             socket.set_unicast_hops_v6(255)?;
             socket.set_multicast_hops_v6(255)?;
             socket.set_multicast_loop_v6(false)?;
@@ -97,74 +97,77 @@ impl Interface {
                 Type::RAW.nonblocking(),
                 Some(i32::from(0x0806_u16.to_be()).into()),
             )?;
-            bind(socket.as_raw_fd(), &place.link)?;
+            bind(socket.as_raw_fd(), &placement.link)?;
             socket
         };
-        #[expect(deprecated, reason = "its successor is unsafe; a `Socket` owns its descriptor, as both ask")]
+        #[expect(
+            deprecated,
+            reason = "the replacement is unsafe; a `Socket` owns its descriptor, which both functions require"
+        )]
         let socket = AsyncFd::new(socket)?;
-        Ok(Self { place, socket, groups: BTreeMap::new() })
+        Ok(Self { placement, socket, groups: BTreeMap::new() })
     }
 
-    /// Begins or ends to hear questions about an address.
-    pub(super) fn subscribe(&mut self, address: IpAddr, hears: bool) {
+    /// Starts or stops receiving Neighbor Solicitations for an address.
+    pub(super) fn subscribe(&mut self, address: IpAddr, enable: bool) {
         let IpAddr::V6(v6) = address else { return };
         let (group, socket) = (solicited_nodes(v6), self.socket.get_ref());
         let before = self.groups.remove(&group).unwrap_or(0);
-        let done = match (hears, before) {
-            (true, 0) => socket.join_multicast_v6(&group, self.place.index),
-            (false, 0 | 1) => return drop(socket.leave_multicast_v6(&group, self.place.index)),
+        let done = match (enable, before) {
+            (true, 0) => socket.join_multicast_v6(&group, self.placement.index),
+            (false, 0 | 1) => return drop(socket.leave_multicast_v6(&group, self.placement.index)),
             _ => Ok(()),
         };
-        self.groups.insert(group, if hears { before + 1 } else { before - 1 });
+        self.groups.insert(group, if enable { before + 1 } else { before - 1 });
         if let Err(error) = done {
-            tracing::warn!(%address, %error, "questions about an address are not heard; raise net.core.optmem_max");
+            tracing::warn!(%address, %error, "failed to update the solicited-node multicast group of an address; raise net.core.optmem_max");
         }
     }
 
-    /// The next word of another machine. Cancel-safe.
-    pub(super) async fn hear(&self) -> Heard {
+    /// Receives the next packet from another host. Cancel-safe.
+    pub(super) async fn receive(&self) -> Packet {
         loop {
             tokio::task::consume_budget().await;
-            // An interface that goes down is one error.
-            if let Ok(Some(heard)) = self.socket.async_io(Interest::READABLE, |_| self.read()).await {
-                return heard;
+            // An interface that goes down reports a single error.
+            if let Ok(Some(received)) = self.socket.async_io(Interest::READABLE, |_| self.read()).await {
+                return received;
             }
         }
     }
 
-    /// The words that have come and were not heard yet.
-    pub(super) fn unread(&self) -> Vec<Heard> {
-        std::iter::from_fn(|| self.read().ok()).take(MAX_UNREAD).flatten().collect()
+    /// Returns the packets that are waiting in the socket.
+    pub(super) fn pending_packets(&self) -> Vec<Packet> {
+        std::iter::from_fn(|| self.read().ok()).take(MAX_PENDING_PACKETS).flatten().collect()
     }
 
-    /// Reads one packet, without waiting; `None` where it is no word of another machine.
-    fn read(&self) -> io::Result<Option<Heard>> {
+    /// Reads one packet without blocking. Returns `None` if it is irrelevant or was sent by this host.
+    fn read(&self) -> io::Result<Option<Packet>> {
         let mut bytes = [0; 64];
         let (length, from) = recvfrom::<SockaddrIn6>(self.socket.as_raw_fd(), &mut bytes)?;
         let bytes = bytes.get(..length).unwrap_or_default();
-        let heard = if self.place.is_ipv6 {
+        let received = if self.placement.is_ipv6 {
             from.and_then(|from| packet::read_ndp(bytes, from.ip()))
         } else {
             packet::read_arp(bytes)
         };
-        Ok(heard.filter(|heard| heard.by != self.place.hardware))
+        Ok(received.filter(|received| received.sender_mac != self.placement.mac))
     }
 
-    /// Asks who has an address.
-    pub(super) fn ask(&self, address: IpAddr) {
-        let own = self.place.hardware;
+    /// Sends a probe for an address.
+    pub(super) fn probe(&self, address: IpAddr) {
+        let own = self.placement.mac;
         match address {
             IpAddr::V4(v4) => self.send(&packet::arp(own, Ipv4Addr::UNSPECIFIED, v4, None), None),
             IpAddr::V6(v6) => self.send(&packet::solicitation(own, v6), Some(solicited_nodes(v6))),
         }
     }
 
-    /// Says that we have it: to who asked, or to all.
-    pub(super) fn claim(&self, address: IpAddr, asker: Option<Asker>) {
-        let own = self.place.hardware;
-        match (address, asker) {
-            (IpAddr::V4(v4), Some((IpAddr::V4(to), hardware))) => {
-                self.send(&packet::arp(own, v4, to, Some(hardware)), None)
+    /// Sends a reply to `requester`, or an announcement if that is `None`.
+    pub(super) fn claim(&self, address: IpAddr, requester: Option<Requester>) {
+        let own = self.placement.mac;
+        match (address, requester) {
+            (IpAddr::V4(v4), Some((IpAddr::V4(to), mac))) => {
+                self.send(&packet::arp(own, v4, to, Some(mac)), None)
             }
             (IpAddr::V4(v4), _) => self.send(&packet::arp(own, v4, v4, None), None),
             (IpAddr::V6(v6), Some((IpAddr::V6(to), _))) if !to.is_unspecified() => {
@@ -174,15 +177,15 @@ impl Interface {
         }
     }
 
-    /// What cannot be sent is as if it were lost on the link.
+    /// A failed send is treated like packet loss.
     fn send(&self, bytes: &[u8], to: Option<Ipv6Addr>) {
         let socket = self.socket.get_ref();
         let sent = match to {
-            Some(to) => socket.send_to(bytes, &SocketAddrV6::new(to, 0, 0, self.place.index).into()),
+            Some(to) => socket.send_to(bytes, &SocketAddrV6::new(to, 0, 0, self.placement.index).into()),
             None => socket.send(bytes),
         };
         if let Err(error) = sent {
-            tracing::debug!(%error, "a word about an address was not sent");
+            tracing::debug!(%error, "failed to send an ARP or NDP packet");
         }
     }
 }

@@ -1,32 +1,32 @@
-//! Netlink: what the bridge and the pods have of IPv6.
+//! Adds the IPv6 addresses and routes of the bridge and of pods over netlink.
 
 use super::{EEXIST, LinkError, code, netlink};
-use crate::{Cidr, Embedding};
+use crate::{Embedding, Ipv4Net};
 use ipnet::Ipv6Net;
 use rtnetlink::packet_route::address::AddressHeaderFlags;
 use rtnetlink::{Handle, RouteMessageBuilder};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// Gives an interface the twin of an address, for use at once: nobody else can have it.
+/// Adds the IPv6 counterpart of an address. It is usable immediately, because no other host can have it.
 pub(crate) async fn add_address(
     handle: &Handle,
     index: u32,
     prefix: Embedding,
     address: Ipv4Addr,
-    range: Cidr,
+    range: Ipv4Net,
 ) -> Result<(), LinkError> {
-    let mut request = handle.address().add(index, prefix.of(address).into(), 96 + range.prefix());
+    let mut request = handle.address().add(index, prefix.of(address).into(), 96 + range.prefix_len());
     request.message_mut().header.flags = AddressHeaderFlags::Nodad;
     match request.execute().await {
         Err(e) if code(&e) != EEXIST => Err(netlink(format!(
-            "give an interface the address {}; is IPv6 switched off?",
+            "add the address {} to an interface; check that IPv6 is enabled",
             prefix.of(address)
         ))(e)),
         _ => Ok(()),
     }
 }
 
-/// Routes a network through an interface; that may be so already.
+/// Routes a network through an interface, unless the route exists.
 pub(crate) async fn add_route(
     handle: &Handle,
     index: u32,
@@ -40,7 +40,7 @@ pub(crate) async fn add_route(
         route = route.gateway(gateway);
     }
     match handle.route().add(route.build()).execute().await {
-        Err(e) if code(&e) != EEXIST => Err(netlink(format!("route {to}"))(e)),
+        Err(e) if code(&e) != EEXIST => Err(netlink(format!("add a route to {to}"))(e)),
         _ => Ok(()),
     }
 }

@@ -1,11 +1,12 @@
 //! A pod's interface: a veth pair between the bridge and the pod's network namespace.
 
 use super::{
-    Bridge, EEXIST, LinkError, code, find, hardware, host_interface, index_of, ipv6, netlink, remove,
+    Bridge, EEXIST, LinkError, code, find, host_interface, index_of, ipv6, mac_address, netlink, remove,
     set_hairpin, system,
 };
-use crate::cidr::Cidr;
+use crate::cidr::PodAddresses;
 use futures::TryStreamExt;
+use ipnet::Ipv4Net;
 use nix::sched::{CloneFlags, setns};
 use orlop_apimachinery::ErrorChain;
 use rtnetlink::packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute};
@@ -21,10 +22,10 @@ pub(crate) const POD_INTERFACE: &str = "eth0";
 
 const LOOPBACK: u32 = 1;
 
-/// A netlink connection into the network namespace at `netns`.
+/// Opens a netlink connection in the network namespace at `netns`.
 ///
-/// A socket belongs to the namespace of the thread that makes it, so this thread goes there and
-/// comes back. It must be the network's own.
+/// A socket belongs to the namespace of the thread that creates it, so this thread enters the namespace and returns.
+/// Only the network thread may call this.
 fn connect_into(
     netns: &File,
     home: &File,
@@ -35,15 +36,15 @@ fn connect_into(
     let connection = new_connection();
     crate::sysctl::confine_ipv6(has_ipv6);
     if let Err(error) = setns(home, CloneFlags::CLONE_NEWNET) {
-        // Whatever this thread did next, it would do in the wrong place.
-        tracing::error!(error = %ErrorChain(&error), "cannot come back from a pod's network namespace, stopping");
+        // Any further work of this thread would happen in the wrong namespace.
+        tracing::error!(error = %ErrorChain(&error), "cannot return from a pod's network namespace; aborting");
         std::process::abort();
     }
     let (connection, handle, _) = connection.map_err(system("open a netlink socket in the pod"))?;
     Ok((connection, handle))
 }
 
-/// Gives a pod its interface. What a former attempt left is replaced.
+/// Creates a pod's interface, replacing leftovers of an earlier attempt.
 pub(crate) async fn attach(
     handle: &Handle,
     home: &File,
@@ -51,7 +52,7 @@ pub(crate) async fn attach(
     pod: &str,
     netns: &Path,
     address: Ipv4Addr,
-    cidr: Cidr,
+    cidr: Ipv4Net,
 ) -> Result<(), LinkError> {
     let target =
         File::open(netns).map_err(system(format!("open the network namespace {}", netns.display())))?;
@@ -61,7 +62,7 @@ pub(crate) async fn attach(
         let new_pair = || {
             let peer = LinkMessageBuilder::<LinkUnspec>::new()
                 .name(POD_INTERFACE.to_owned())
-                .address(hardware(address))
+                .address(mac_address(address))
                 .mtu(bridge.mtu)
                 .setns_by_fd(target.as_raw_fd())
                 .build();
@@ -75,7 +76,7 @@ pub(crate) async fn attach(
         };
         if let Err(error) = handle.link().add(new_pair()).execute().await {
             if code(&error) != EEXIST {
-                return Err(netlink(format!("make the veth pair {name}"))(error));
+                return Err(netlink(format!("create the veth pair {name}"))(error));
             }
             remove(handle, &name).await?;
             if find(&inside, POD_INTERFACE).await?.is_some() {
@@ -86,7 +87,7 @@ pub(crate) async fn attach(
                 .add(new_pair())
                 .execute()
                 .await
-                .map_err(netlink(format!("make the veth pair {name}")))?;
+                .map_err(netlink(format!("create the veth pair {name}")))?;
         }
         set_hairpin(handle, &name).await?;
         let up = |index| LinkUnspec::new_with_index(index).up().build();
@@ -97,8 +98,8 @@ pub(crate) async fn attach(
             .await
             .map_err(netlink("bring up the pod's loopback interface"))?;
         let index = index_of(&inside, POD_INTERFACE).await?;
-        let give = inside.address().add(index, IpAddr::V4(address), cidr.prefix());
-        give.execute().await.map_err(netlink(format!("give {address} to the pod")))?;
+        let give = inside.address().add(index, IpAddr::V4(address), cidr.prefix_len());
+        give.execute().await.map_err(netlink(format!("assign {address} to the pod")))?;
         inside.link().set(up(index)).execute().await.map_err(netlink("bring up the pod's interface"))?;
         if let Some(prefix) = bridge.ipv6 {
             ipv6::add_address(&inside, index, prefix, address, cidr).await?;
@@ -111,11 +112,11 @@ pub(crate) async fn attach(
     };
     tokio::select! {
         done = work => done,
-        () = connection => Err(system("talk to the kernel")(io::ErrorKind::ConnectionAborted.into())),
+        () = connection => Err(system("communicate over netlink")(io::ErrorKind::ConnectionAborted.into())),
     }
 }
 
-/// Whether the pod at `netns` has the address that it should have.
+/// Returns whether the pod at `netns` has its expected address.
 pub(crate) async fn is_attached(
     handle: &Handle,
     home: &File,
@@ -140,7 +141,7 @@ pub(crate) async fn is_attached(
             .set_address_filter(IpAddr::V4(address));
         let found = has.execute().try_next().await.map_err(netlink("read the pod's addresses"))?;
         let mut routes = inside.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-        // The route is set last: where it is, all is.
+        // The default route is added last, so its presence means that the setup is complete.
         while let Some(route) = routes.try_next().await.map_err(netlink("read the pod's routes"))? {
             if route.header.destination_prefix_length == 0 {
                 return Ok(found.is_some());
@@ -150,6 +151,6 @@ pub(crate) async fn is_attached(
     };
     tokio::select! {
         done = work => done,
-        () = connection => Err(system("talk to the kernel")(io::ErrorKind::ConnectionAborted.into())),
+        () = connection => Err(system("communicate over netlink")(io::ErrorKind::ConnectionAborted.into())),
     }
 }

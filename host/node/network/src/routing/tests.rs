@@ -1,6 +1,6 @@
 use super::*;
 
-fn cidr(text: &str) -> Cidr {
+fn cidr(text: &str) -> Ipv4Net {
     text.parse().unwrap()
 }
 
@@ -23,7 +23,7 @@ fn local(mode: Mode) -> Local {
 }
 
 #[test]
-fn ways_to_a_peer() {
+fn entries_for_a_peer() {
     let two = peer("two", ip(2), "10.244.2.0/24");
     let base = Ipv4Addr::new(10, 244, 2, 0);
     assert_eq!(
@@ -39,12 +39,12 @@ fn ways_to_a_peer() {
 }
 
 #[test]
-fn peers_that_would_lead_packets_astray_are_refused() {
+fn peers_that_would_misroute_packets_are_rejected() {
     let refused = |peer: Peer| entries(&local(Mode::Vxlan), &peer).unwrap_err().to_string();
     let outside = refused(peer("x", ip(2), "192.0.2.0/24"));
     assert_eq!(outside, "the podCIDR 192.0.2.0/24 of the node x is not in the cluster CIDR");
     let ours = refused(peer("x", ip(2), "10.244.1.128/25"));
-    assert!(ours.contains("overlaps with the one of this node, 10.244.1.0/24"), "{ours}");
+    assert!(ours.contains("overlaps with this node's podCIDR 10.244.1.0/24"), "{ours}");
     let old = refused(peer("x", ip(1), "10.244.2.0/24"));
     assert!(old.contains("the address 192.0.2.1, which is this node's"), "{old}");
 }
@@ -54,7 +54,7 @@ fn the_table_does_not_depend_on_the_order() {
     let nodes = [
         peer("a", ip(2), "10.244.2.0/24"),
         peer("b", ip(3), "10.244.3.0/24"),
-        // The same machine under another name, and one with a podCIDR that is taken.
+        // The same host under another name, and a node whose podCIDR is already in use.
         peer("c", ip(3), "10.244.4.0/24"),
         peer("d", ip(5), "10.244.2.0/24"),
     ];
@@ -74,7 +74,7 @@ fn the_table_does_not_depend_on_the_order() {
     assert_eq!(table.get(Entry::Neighbour(Ipv4Addr::new(10, 244, 2, 0))), Some(ip(2)), "the first by name");
     assert_eq!(table.claims(Entry::Route(cidr("10.244.2.0/24"))).len(), 2);
 
-    // What one has in common with another outlives it.
+    // An entry that two peers share survives the removal of one.
     let mut table = table;
     let touched = table.set("b", &[]);
     assert_eq!(touched.len(), 3);
@@ -88,7 +88,7 @@ fn the_table_does_not_depend_on_the_order() {
 }
 
 #[test]
-fn what_was_there_counts_until_all_peers_are_known() {
+fn existing_entries_are_kept_until_all_peers_are_known() {
     let (old, new) = (Entry::Route(cidr("10.244.2.0/24")), Entry::Route(cidr("10.244.3.0/24")));
     let mut table = Table::with_found(BTreeMap::from([(old, ip(2)), (new, ip(3))]));
     assert_eq!(table.get(old), Some(ip(2)));

@@ -1,10 +1,10 @@
-//! Chains as the input of `iptables-restore --noflush`.
+//! Renders chains as input for `iptables-restore --noflush`.
 
 use crate::model::{Family, Protocol};
 use crate::rule::{Chains, MASQUERADE, Match, Rule, Table, Target};
 use std::fmt::{self, Write as _};
 
-/// In this order a Service that gets its first endpoint is never without a rule.
+/// With this order, a Service that gets its first endpoint always has a rule.
 pub(super) const TABLES: [(Table, &str); 2] = [(Table::Nat, "nat"), (Table::Filter, "filter")];
 
 pub(super) const FIXED: [(&str, &str); 4] = [
@@ -14,10 +14,10 @@ pub(super) const FIXED: [(&str, &str); 4] = [
     ("nat", "KUBE-POSTROUTING"),
 ];
 
-/// Rules of the chains that do not depend on Services.
+/// Returns the rules of the chains that do not depend on Services.
 fn fixed(family: Family, table: &str, chain: &str) -> &'static str {
     match (table, chain) {
-        // Packets to 127.0.0.0/8 from elsewhere: route_localnet lets them in, see CVE-2020-8558.
+        // Drop external packets to 127.0.0.0/8, which `route_localnet` would otherwise admit (CVE-2020-8558).
         ("filter", "KUBE-FIREWALL") if family == Family::V4 => {
             "-A KUBE-FIREWALL -m comment --comment \"block incoming localnet connections\" -d 127.0.0.0/8 \
              ! -s 127.0.0.0/8 -m conntrack ! --ctstate RELATED,ESTABLISHED,DNAT -j DROP\n"
@@ -37,7 +37,7 @@ fn fixed(family: Family, table: &str, chain: &str) -> &'static str {
     }
 }
 
-/// The input that writes these chains; with `whole`, also those that no Service changes.
+/// Renders the input that writes these chains. With `whole`, it includes the chains that do not depend on Services.
 #[must_use]
 pub fn iptables_text(family: Family, chains: &Chains, whole: bool) -> String {
     let mut out = String::new();
@@ -48,7 +48,7 @@ pub fn iptables_text(family: Family, chains: &Chains, whole: bool) -> String {
             lines.push_str(fixed(family, called, name));
         }
         for ((_, name), rules) in chains.iter().filter(|((of, _), _)| *of == table) {
-            // A declared chain is empty, and only an empty one can go.
+            // Declaring a chain flushes it, and only an empty chain can be deleted.
             let _ = writeln!(declared, ":{name} - [0:0]");
             let _ = match rules {
                 Some(rules) => rules.iter().try_for_each(|rule| line(&mut lines, family, name, rule)),
@@ -71,8 +71,8 @@ fn line(out: &mut String, family: Family, chain: &str, rule: &Rule) -> fmt::Resu
         match one {
             Match::To(ip) => write!(out, " -d {ip}"),
             Match::Within(range) => write!(out, " -d {range} -m addrtype ! --dst-type LOCAL"),
-            Match::ToEnding(value, mask) => {
-                write!(out, " -d {}/{}", family.ending(*value), family.ending(*mask))
+            Match::ToLastByte(value, mask) => {
+                write!(out, " -d {}/{}", family.with_last_byte(*value), family.with_last_byte(*mask))
             }
             Match::ToLocal => write!(out, " -m addrtype --dst-type LOCAL"),
             Match::Protocol(protocol) => write!(out, " -p {}", protocol.lower()),
@@ -88,10 +88,10 @@ fn line(out: &mut String, family: Family, chain: &str, rule: &Rule) -> fmt::Resu
             Match::OneIn(n) => {
                 write!(out, " -m statistic --mode random --probability {:.10}", 1.0 / *n as f64)
             }
-            Match::Remembered(by, seconds) => {
+            Match::HasAffinity(by, seconds) => {
                 write!(out, " -m recent --name {by} --rcheck --seconds {seconds} --reap")
             }
-            Match::Remember(_) => write!(out, " -m recent --name {chain} --set"),
+            Match::RecordAffinity(_) => write!(out, " -m recent --name {chain} --set"),
         }?;
     }
     match &rule.target {

@@ -44,13 +44,13 @@ impl AuthUrl {
     }
 }
 
-/// A header that a tenant may set or copy: not one that delimits or addresses the message.
+/// Parses the name of a header that a tenant may set or copy, which excludes headers that frame or address the message.
 fn header_name(name: &str) -> Option<HeaderName> {
     let reserved = ["content-length", "transfer-encoding", "connection", "upgrade", "host"];
     name.parse::<HeaderName>().ok().filter(|name| !reserved.contains(&name.as_str()))
 }
 
-/// An `auth-snippet` of nothing but `proxy_set_header`, which is what Authelia and authentik document.
+/// Parses an `auth-snippet` that consists only of `proxy_set_header` directives, as Authelia and authentik document it.
 fn snippet(text: &str) -> Option<Vec<(HeaderName, Template)>> {
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
     let text = lines.join(" ");
@@ -91,7 +91,7 @@ impl Builder<'_> {
             let parse = |text| cidrs(text).ok().filter(|all| !all.is_empty());
             reader.critical(name, "a comma-separated list of IP addresses and CIDRs", parse)
         };
-        // The second name counts only without the first; otherwise it remains unread and closes the Ingress.
+        // The second name is used only if the first is absent. Otherwise it stays unread and closes the Ingress.
         let allow =
             read("allowlist-source-range").or_else(|| read("whitelist-source-range")).unwrap_or_default();
         let deny = read("denylist-source-range").unwrap_or_default();

@@ -1,8 +1,7 @@
-//! Runs iptables' programs and tells their failures apart.
+//! Runs the iptables commands and classifies their failures.
 //!
-//! A busy packet filter is not an absent rule: iptables ends with status 4 where it could not get
-//! at the rules (somebody else holds the xtables lock, or changes the rules at the same time), and
-//! with 1 where what it looked for is not there.
+//! A busy ruleset must not be mistaken for a missing rule. iptables exits with code 4 if another process holds the
+//! xtables lock or changes the rules concurrently, and with code 1 if the rule does not exist.
 
 use std::io::ErrorKind;
 use std::process::Stdio;
@@ -10,73 +9,72 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// Status of a program that could not get at the rules.
+/// The exit code of a command that could not access the rules.
 const RESOURCE_PROBLEM: i32 = 4;
 
-/// Pauses between the tries of a program that found the rules busy. Each try waits for the lock
-/// itself, see [`WAIT`].
-const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
+/// The delays before retrying a command that found the rules busy. Each attempt also waits for the lock; see [`WAIT`].
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
 
-/// Seconds that a program waits for the xtables lock.
+/// The arguments that make a command wait five seconds for the xtables lock.
 pub(crate) const WAIT: [&str; 2] = ["-w", "5"];
 
-/// Why a program of the packet filter did not do what it was told.
+/// Why an iptables or nftables command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NetfilterError {
-    /// The program is not installed. The operator must install it.
+    /// The command is not installed. The operator must install it.
     #[error("`{program}` was not found; install the package {}", if program == "nft" { "nftables" } else { "iptables" })]
     Missing {
-        /// The program.
+        /// The command's name.
         program: String,
     },
-    /// The program could not be started, or its output not be read. Retryable.
-    #[error("`{program}` could not be run")]
+    /// The command could not be started, or its output could not be read. Retryable.
+    #[error("failed to run `{program}`")]
     Start {
-        /// The program.
+        /// The command's name.
         program: String,
-        /// What the system said.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
-    /// Somebody else holds the packet filter; nothing is known about the rules. Retryable.
-    #[error("`{command}` could not get at the packet filter, which others use: {message}")]
+    /// Another process is using the rules, so their state is unknown. Retryable.
+    #[error("`{command}` failed because another process is changing the firewall rules: {message}")]
     Busy {
         /// The command line.
         command: String,
-        /// What it wrote to standard error.
+        /// The command's standard error output.
         message: String,
     },
-    /// The program failed. Retryable where the host changes.
+    /// The command failed. A retry may succeed after the host's configuration changes.
     #[error("`{command}` failed: {message}")]
     Failed {
         /// The command line.
         command: String,
-        /// What it ended with; `None` where a signal ended it.
+        /// The exit code, or `None` if a signal killed the command.
         status: Option<i32>,
-        /// What it wrote to standard error.
+        /// The command's standard error output.
         message: String,
     },
 }
 
 impl NetfilterError {
-    /// Whether the program looked for something that is not there: a rule (status 1), or a chain
-    /// that a rule would lead to (status 2).
-    pub(crate) const fn is_absence(&self) -> bool {
+    /// Returns whether the command failed because a rule (exit code 1) or a rule's target chain (exit code 2) does not
+    /// exist.
+    pub(crate) const fn is_not_found(&self) -> bool {
         matches!(self, Self::Failed { status: Some(1 | 2), .. })
     }
 }
 
-/// Runs a program, with `input` on its standard input; what it wrote to standard output. Where it
-/// finds the packet filter busy it is run again, three times in all.
+/// Runs a command with `input` on standard input and returns its standard output. If the rules are busy, it makes up to
+/// three attempts.
 ///
-/// Dropping the future kills the program: `iptables-restore` commits a table as a whole or not at
-/// all, so a table is never left half written.
+/// Dropping the future kills the command. `iptables-restore` commits each table atomically, so a table is never left
+/// half written.
 ///
 /// # Errors
 ///
 /// See [`NetfilterError`].
 pub async fn run(program: &str, args: &[&str], input: Option<&str>) -> Result<String, NetfilterError> {
-    let mut pauses = PAUSES.into_iter();
+    let mut pauses = RETRY_DELAYS.into_iter();
     loop {
         let done = run_once(program, args, input).await;
         match pauses.next() {
@@ -102,7 +100,7 @@ async fn run_once(program: &str, args: &[&str], input: Option<&str>) -> Result<S
         .spawn()
         .map_err(start)?;
     if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {
-        // Where the program ends early its status says why.
+        // If the command exits early, its exit code reports the cause.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
     let output = child.wait_with_output().await.map_err(start)?;
@@ -122,19 +120,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn failures_are_told_apart() {
+    async fn failures_are_classified() {
         assert_eq!(run("cat", &[], Some("*nat\nCOMMIT\n")).await.unwrap(), "*nat\nCOMMIT\n");
         let failed = run("sh", &["-c", "echo 'line 2 is bad' >&2; exit 1"], Some("x")).await.unwrap_err();
         assert_eq!(failed.to_string(), "`sh -c echo 'line 2 is bad' >&2; exit 1` failed: line 2 is bad");
-        assert!(failed.is_absence());
+        assert!(failed.is_not_found());
         let killed = run("sh", &["-c", "kill -9 $$"], None).await.unwrap_err();
-        assert!(!killed.is_absence(), "{killed}");
+        assert!(!killed.is_not_found(), "{killed}");
         let missing = run("iptables-of-nobody", &[], None).await.unwrap_err();
         assert_eq!(missing.to_string(), "`iptables-of-nobody` was not found; install the package iptables");
     }
 
     #[tokio::test]
-    async fn a_busy_packet_filter_is_tried_again() {
+    async fn a_busy_ruleset_is_retried() {
         let temp = tempfile::tempdir().unwrap();
         let count = temp.path().join("tries");
         let busy = |until: usize| {
@@ -147,7 +145,7 @@ mod tests {
         std::fs::remove_file(&count).unwrap();
         let error = run("sh", &["-c", &busy(9)], None).await.unwrap_err();
         assert!(matches!(&error, NetfilterError::Busy { message, .. } if message == "locked"), "{error}");
-        assert!(!error.is_absence());
+        assert!(!error.is_not_found());
         assert_eq!(std::fs::read_to_string(&count).unwrap().lines().count(), 3);
     }
 }

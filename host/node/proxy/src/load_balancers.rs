@@ -1,4 +1,4 @@
-//! What load balancers learn of this node: by health-check node ports, and by the addresses that it offers to answer for.
+//! This node's interface to load balancers: health check node ports, and the addresses that it offers to announce.
 
 use crate::health::{self, Health};
 use crate::model::{Service, ServiceKey, Slice};
@@ -10,29 +10,29 @@ use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-/// Addresses, each with its Service.
+/// The addresses to announce, each with its Service.
 pub type Announced = BTreeMap<IpAddr, ServiceKey>;
 
-/// A health-check node port, which is served for as long as this lives.
-struct Check {
+/// A health check node port, which is served until this value is dropped.
+struct HealthCheckPort {
     port: u16,
     endpoints: Arc<AtomicUsize>,
     _ends: DropGuard,
 }
 
-/// What one Service has here.
+/// One Service's health check port and addresses on this node.
 #[derive(Default)]
-struct Offer {
+struct ServiceExposure {
     port: u16,
     endpoints: usize,
     addresses: Vec<IpAddr>,
 }
 
-/// See the module.
-pub(crate) struct Outside {
-    /// Holds once the rules are applied.
-    pending: HashMap<ServiceKey, Offer>,
-    checks: HashMap<ServiceKey, Check>,
+/// The health check ports and announced addresses of all Services.
+pub(crate) struct LoadBalancers {
+    /// Changes that take effect once the rules are applied.
+    pending: HashMap<ServiceKey, ServiceExposure>,
+    checks: HashMap<ServiceKey, HealthCheckPort>,
     addresses: HashMap<ServiceKey, Vec<IpAddr>>,
     is_excluded: bool,
     health: Arc<Health>,
@@ -41,7 +41,7 @@ pub(crate) struct Outside {
     cancel: CancellationToken,
 }
 
-impl Outside {
+impl LoadBalancers {
     pub(crate) fn new(
         health: Arc<Health>,
         announced: watch::Sender<Announced>,
@@ -60,7 +60,7 @@ impl Outside {
         }
     }
 
-    /// Takes in a Service that has changed. Without `checks`, another proxy serves its health-check port.
+    /// Records a changed Service. If `checks` is false, another proxy serves its health check port.
     pub(crate) fn note<'a>(
         &mut self,
         key: &ServiceKey,
@@ -77,7 +77,7 @@ impl Outside {
                     .collect();
                 let count = |like: &IpAddr| local.iter().filter(|ip| ip.is_ipv4() == like.is_ipv4()).count();
                 let serves = |ip: &IpAddr| service.is_announced && (!service.external_local || count(ip) > 0);
-                Offer {
+                ServiceExposure {
                     port: if checks { service.health_check_port } else { 0 },
                     endpoints: service.cluster_ips.first().map_or(0, count),
                     addresses: service.load_balancer_ips.iter().copied().filter(serves).collect(),
@@ -86,10 +86,10 @@ impl Outside {
         self.pending.insert(key.clone(), offer.unwrap_or_default());
     }
 
-    /// The rules are as all that was noted wants them.
+    /// Activates the recorded changes. Call it after their rules are applied.
     pub(crate) fn publish(&mut self, is_excluded: bool) {
         let mut is_news = std::mem::replace(&mut self.is_excluded, is_excluded) != is_excluded;
-        for (key, Offer { port, endpoints, addresses }) in std::mem::take(&mut self.pending) {
+        for (key, ServiceExposure { port, endpoints, addresses }) in std::mem::take(&mut self.pending) {
             let kept = self.checks.remove(&key).filter(|check| check.port == port);
             if let Some(check) = kept.or_else(|| (port != 0).then(|| self.open(&key, port))) {
                 check.endpoints.store(endpoints, Ordering::Relaxed);
@@ -106,10 +106,10 @@ impl Outside {
         }
     }
 
-    fn open(&self, key: &ServiceKey, port: u16) -> Check {
+    fn open(&self, key: &ServiceKey, port: u16) -> HealthCheckPort {
         let (endpoints, cancel) = (Arc::new(AtomicUsize::new(0)), self.cancel.child_token());
-        let (key, count, told) = (key.clone(), endpoints.clone(), self.health.clone());
-        let answer = Arc::new(move |_: &str| told.of_service(&key, count.load(Ordering::Relaxed)));
+        let (key, count, health) = (key.clone(), endpoints.clone(), self.health.clone());
+        let answer = Arc::new(move |_: &str| health.of_service(&key, count.load(Ordering::Relaxed)));
         let serving = health::listen(
             move || orlop_serving::bind_everywhere(port),
             answer,
@@ -117,6 +117,6 @@ impl Outside {
             cancel.clone(),
         );
         self.tracker.spawn(cancel.clone().run_until_cancelled_owned(serving));
-        Check { port, endpoints, _ends: cancel.drop_guard() }
+        HealthCheckPort { port, endpoints, _ends: cancel.drop_guard() }
     }
 }

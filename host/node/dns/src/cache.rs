@@ -1,4 +1,4 @@
-//! Answers of other name servers, while they hold.
+//! A cache of the responses of upstream name servers.
 
 use crate::exchange::Question;
 use crate::wire::{Code, Message, Record, flag, kind};
@@ -6,38 +6,38 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// All answers together. What finds no room is asked again.
+/// The total size of the cache. A response that does not fit is not cached.
 const MAX_BYTES: usize = 2 << 20;
-/// Seconds for which an answer is kept at most, as the `cache` of kubeadm's CoreDNS has it.
-const LONGEST: u32 = 30;
+/// The maximum TTL in seconds, as in the `cache` setting of kubeadm's CoreDNS.
+const MAX_TTL: u32 = 30;
 
-struct Kept {
+struct CachedResponse {
     answer: Arc<Message>,
     since: Instant,
-    /// Seconds.
-    life: u32,
+    /// The TTL in seconds.
+    cache_ttl: u32,
     bytes: usize,
 }
 
-impl Kept {
+impl CachedResponse {
     fn is_fresh(&self) -> bool {
-        self.since.elapsed().as_secs() < self.life.into()
+        self.since.elapsed().as_secs() < self.cache_ttl.into()
     }
 }
 
-/// See the module.
+/// Cached responses by question.
 #[derive(Default)]
-pub(crate) struct Answers {
-    kept: HashMap<Question, Kept>,
+pub(crate) struct ResponseCache {
+    kept: HashMap<Question, CachedResponse>,
     bytes: usize,
 }
 
-/// For how many seconds an answer holds.
-fn life(answer: &Message) -> u32 {
-    let life = match Code::of(answer.flags) {
+/// Returns for how many seconds a response may be cached.
+fn cache_ttl(answer: &Message) -> u32 {
+    let cache_ttl = match Code::of(answer.flags) {
         _ if answer.flags & flag::TRUNCATED != 0 => None,
         Code::NoError if !answer.answers.is_empty() => answer.answers.iter().map(|record| record.ttl).min(),
-        // RFC 2308: the last number of the SOA record says for how long nothing stays nothing.
+        // RFC 2308: the last field of the SOA record is the TTL of negative responses.
         Code::NoError | Code::NameError => {
             let authority = answer.authority.iter().find(|record| record.kind == kind::SOA);
             let holds = |record: &Record| {
@@ -48,27 +48,27 @@ fn life(answer: &Message) -> u32 {
         }
         _ => None,
     };
-    life.unwrap_or(0).min(LONGEST)
+    cache_ttl.unwrap_or(0).min(MAX_TTL)
 }
 
-/// About what an answer takes in memory, with its place in the table.
+/// Estimates the memory of a response, including its table entry.
 fn size(answer: &Message) -> usize {
     let all = [&answer.answers, &answer.authority, &answer.additional].into_iter().flatten();
     let records = all.map(|record| size_of::<Record>() + record.name.wire().len() + record.data.len());
     512 + records.sum::<usize>()
 }
 
-impl Answers {
-    /// An answer that holds, and its age in seconds.
+impl ResponseCache {
+    /// Returns an unexpired response and its age in seconds.
     pub(crate) fn get(&self, question: &Question) -> Option<(Arc<Message>, u32)> {
         let kept = self.kept.get(question).filter(|kept| kept.is_fresh())?;
         Some((kept.answer.clone(), u32::try_from(kept.since.elapsed().as_secs()).unwrap_or(u32::MAX)))
     }
 
-    /// Keeps an answer, if it holds for a while and there is room.
+    /// Caches a response if its TTL is not zero and there is space.
     pub(crate) fn keep(&mut self, question: &Question, answer: &Arc<Message>) {
-        let (life, bytes) = (life(answer), size(answer));
-        if life == 0 {
+        let (cache_ttl, bytes) = (cache_ttl(answer), size(answer));
+        if cache_ttl == 0 {
             return;
         }
         if self.bytes + bytes > MAX_BYTES {
@@ -76,7 +76,7 @@ impl Answers {
             self.bytes = self.kept.values().map(|kept| kept.bytes).sum();
         }
         if self.bytes + bytes <= MAX_BYTES {
-            let new = Kept { answer: answer.clone(), since: Instant::now(), life, bytes };
+            let new = CachedResponse { answer: answer.clone(), since: Instant::now(), cache_ttl, bytes };
             let old = self.kept.insert(question.clone(), new);
             self.bytes = self.bytes + bytes - old.map_or(0, |old| old.bytes);
         }
@@ -102,25 +102,25 @@ mod tests {
     }
 
     #[test]
-    fn how_long_answers_hold() {
+    fn responses_are_cached_for_their_ttl() {
         let soa = |minimum: u32, ttl| {
             let data = [name("ns.org").wire(), &[0; 16], &minimum.to_be_bytes()].concat().into();
             Record { name: name("org"), kind: kind::SOA, class: IN, ttl, data }
         };
-        assert_eq!(life(&answer(Code::NoError, vec![address(60), address(7)], vec![])), 7);
-        assert_eq!(life(&answer(Code::NoError, vec![address(60)], vec![])), LONGEST);
-        assert_eq!(life(&answer(Code::NameError, vec![], vec![soa(9, 60)])), 9);
-        assert_eq!(life(&answer(Code::NoError, vec![], vec![soa(60, 8)])), 8);
-        assert_eq!(life(&answer(Code::NameError, vec![], vec![])), 0);
-        assert_eq!(life(&answer(Code::ServerFailure, vec![], vec![soa(9, 60)])), 0);
+        assert_eq!(cache_ttl(&answer(Code::NoError, vec![address(60), address(7)], vec![])), 7);
+        assert_eq!(cache_ttl(&answer(Code::NoError, vec![address(60)], vec![])), MAX_TTL);
+        assert_eq!(cache_ttl(&answer(Code::NameError, vec![], vec![soa(9, 60)])), 9);
+        assert_eq!(cache_ttl(&answer(Code::NoError, vec![], vec![soa(60, 8)])), 8);
+        assert_eq!(cache_ttl(&answer(Code::NameError, vec![], vec![])), 0);
+        assert_eq!(cache_ttl(&answer(Code::ServerFailure, vec![], vec![soa(9, 60)])), 0);
         let mut part = answer(Code::NoError, vec![address(60)], vec![]);
         part.flags |= flag::TRUNCATED;
-        assert_eq!(life(&part), 0);
+        assert_eq!(cache_ttl(&part), 0);
     }
 
     #[test]
-    fn there_is_an_end_to_what_is_kept() {
-        let mut answers = Answers::default();
+    fn the_cache_size_is_limited() {
+        let mut answers = ResponseCache::default();
         let large = Arc::new(answer(Code::NoError, vec![address(60); 1000], vec![]));
         let question =
             |n: usize| Question { name: name(&format!("{n}.org")), kind: 1, unchecked: false, dnssec: None };

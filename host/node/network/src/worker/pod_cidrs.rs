@@ -1,0 +1,54 @@
+//! Handles a podCIDR change while pods are running. New pods get addresses from the new CIDR, and running pods keep
+//! theirs.
+
+use super::{Worker, set_up_bridge};
+use crate::cidr::PodAddresses;
+use crate::links::{self, LinkError};
+use crate::{Ipv4Net, NetworkError, checkpoint, io};
+
+impl Worker {
+    /// Switches new pods to another CIDR. Running pods keep their addresses.
+    pub(crate) async fn move_to(&mut self, cidr: Ipv4Net) -> Result<(), NetworkError> {
+        if cidr == self.addresses.cidr() {
+            return Ok(());
+        }
+        tracing::warn!(was = %self.addresses.cidr(), now = %cidr, "this node's podCIDR changed");
+        self.ranges.retain(|range| *range != cidr);
+        self.ranges.insert(0, cidr);
+        self.bridge = set_up_bridge(&self.config, &self.handle, &self.ranges, self.mtu).await?;
+        checkpoint::save(&self.config.state, cidr).map_err(io(&self.config.state))?;
+        self.addresses.move_to(cidr);
+        self.retire_ranges().await?;
+        self.warn_of_moved_pods();
+        if let Some(router) = &mut self.router {
+            router.move_to(cidr).await;
+        }
+        Ok(self.write_rules().await?)
+    }
+
+    /// Drops previous CIDRs in which no pod has an address. Returns whether there were any.
+    pub(super) async fn retire_ranges(&mut self) -> Result<bool, LinkError> {
+        let cidr = self.addresses.cidr();
+        let is_used =
+            |range: &Ipv4Net| *range == cidr || self.addresses.moved().any(|(ip, _)| range.contains(&ip));
+        let (used, unused): (Vec<Ipv4Net>, Vec<Ipv4Net>) =
+            self.ranges.iter().partition(|range| is_used(range));
+        for range in &unused {
+            links::remove_address(&self.handle, self.bridge.index, (range.gateway(), range.prefix_len()))
+                .await?;
+        }
+        self.ranges = used;
+        Ok(!unused.is_empty())
+    }
+
+    pub(super) fn warn_of_moved_pods(&self) {
+        let pods: Vec<String> = self.addresses.moved().map(|(ip, pod)| format!("{pod} ({ip})")).collect();
+        if !pods.is_empty() {
+            tracing::warn!(
+                pods = pods.join(", "), pod_cidr = %self.addresses.cidr(),
+                "some pods still have addresses in this node's previous podCIDR, which other nodes no \
+                 longer route; delete these pods to recreate them"
+            );
+        }
+    }
+}
