@@ -1,4 +1,4 @@
-//! `admissionregistration.k8s.io/v1`: who is asked about writes, beside the plugins.
+//! `admissionregistration.k8s.io/v1`: admission webhooks and CEL admission policies.
 
 pub(crate) mod client_config;
 mod conditions;

@@ -1,4 +1,4 @@
-//! `apiextensions.k8s.io/v1`: definitions of custom types, and the rows that they bring.
+//! `apiextensions.k8s.io/v1`: CustomResourceDefinitions and the resources that they define.
 
 pub mod custom;
 mod customresourcedefinitions;
@@ -8,11 +8,11 @@ pub use custom::{Conversion, Custom, basis, defined, has_condition};
 
 use crate::row::{Resource, Subresource};
 
-/// Group of definitions.
+/// The API group of CRDs.
 pub const GROUP: &str = "apiextensions.k8s.io";
-/// Resource of definitions.
+/// The resource name of CRDs.
 pub const RESOURCE: &str = "customresourcedefinitions";
-/// Keeps a definition until its instances are gone.
+/// The finalizer that keeps a CRD until its custom resources are deleted.
 pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 pub(crate) fn rows() -> Vec<Resource> {

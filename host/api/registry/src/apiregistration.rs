@@ -1,4 +1,4 @@
-//! `apiregistration.k8s.io/v1`: which server answers for which group and version.
+//! `apiregistration.k8s.io/v1`: APIServices, which map a group and version to the server that serves it.
 //!
 //! Source: `kube-aggregator/pkg/registry/apiservice`.
 
@@ -30,7 +30,7 @@ pub(crate) fn rows() -> Vec<Resource> {
 #[derive(Clone, Copy, Debug)]
 struct ApiServices;
 
-/// The condition of an APIService that this server itself answers for.
+/// Returns the condition of an APIService that this server serves itself.
 #[must_use]
 pub fn local_condition(now: &str) -> Value {
     json!({"type": "Available", "status": "True", "reason": "Local",
@@ -122,24 +122,24 @@ fn errors(object: &Value) -> Vec<Cause> {
     let (group, version, name) = (field("group"), field("version"), text(object, &["metadata", "name"]));
     let expected = format!("{version}.{group}");
     if name != expected {
-        let why = format!("must be `spec.version+\".\"+spec.group`: {expected:?}");
-        out.push(invalid(&Path::new("metadata").child("name"), name, &why));
+        let reason = format!("must be `spec.version+\".\"+spec.group`: {expected:?}");
+        out.push(invalid(&Path::new("metadata").child("name"), name, &reason));
     }
     if group.is_empty() && version != "v1" {
-        let why = "only v1 may have an empty group and it better be legacy kube";
-        out.push(required(&path.child("group"), why));
+        let reason = "only v1 may have an empty group and it better be legacy kube";
+        out.push(required(&path.child("group"), reason));
     }
     if !group.is_empty() {
         let wrong = names::dns1123_subdomain(group);
-        out.extend(wrong.iter().map(|why| invalid(&path.child("group"), group, why)));
+        out.extend(wrong.iter().map(|reason| invalid(&path.child("group"), group, reason)));
     }
     let wrong = names::dns1035_label(version);
-    out.extend(wrong.iter().map(|why| invalid(&path.child("version"), version, why)));
-    for (key, most) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
+    out.extend(wrong.iter().map(|reason| invalid(&path.child("version"), version, reason)));
+    for (key, maximum) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
         let priority = at(object, &["spec", key]).and_then(Value::as_i64).unwrap_or(0);
-        if !(1..=most).contains(&priority) {
-            let why = format!("must be positive and less than {most}");
-            out.push(invalid(&path.child(key), priority, &why));
+        if !(1..=maximum).contains(&priority) {
+            let reason = format!("must be positive and less than {maximum}");
+            out.push(invalid(&path.child(key), priority, &reason));
         }
     }
     let bundle = field("caBundle");
@@ -147,10 +147,10 @@ fn errors(object: &Value) -> Vec<Cause> {
     let at_skip = path.child("insecureSkipTLSVerify");
     let Some(service) = at(object, &["spec", "service"]).filter(|service| !service.is_null()) else {
         if !bundle.is_empty() {
-            // As upstream, its size stands for it.
+            // As upstream, report the bundle's size instead of its content.
             let size = bundle.trim_end_matches('=').len() * 3 / 4;
-            let why = "local APIServices may not have a caBundle";
-            out.push(invalid(&path.child("caBundle"), format!("{size} bytes"), why));
+            let reason = "local APIServices may not have a caBundle";
+            out.push(invalid(&path.child("caBundle"), format!("{size} bytes"), reason));
         }
         if insecure {
             out.push(invalid(&at_skip, true, "local APIServices may not have insecureSkipTLSVerify"));
@@ -166,8 +166,8 @@ fn errors(object: &Value) -> Vec<Cause> {
     let port = at(service, &["port"]).and_then(Value::as_i64).unwrap_or(443);
     let wrong = names::port_number(port);
     if !wrong.is_empty() {
-        let why = format!("port is not valid: {}", wrong.join(", "));
-        out.push(invalid(&at_service.child("port"), port, &why));
+        let reason = format!("port is not valid: {}", wrong.join(", "));
+        out.push(invalid(&at_service.child("port"), port, &reason));
     }
     if insecure && !bundle.is_empty() {
         out.push(invalid(&at_skip, true, "may not be true if caBundle is present"));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn services_are_refused_in_upstreams_words() {
+    fn error_messages_match_upstream() {
         let good = json!({"group": "a.b", "version": "v1", "groupPriorityMinimum": 1000, "versionPriority": 15,
             "service": {"namespace": "n", "name": "s"}});
         assert_eq!(found("v1.a.b", good.clone()), [""; 0]);

@@ -1,4 +1,4 @@
-//! `authentication.k8s.io/v1`: who somebody is. Nothing is stored.
+//! `authentication.k8s.io/v1`: identity reviews. Nothing is stored.
 
 use crate::row::{Resource, Review};
 

@@ -1,4 +1,4 @@
-//! `authorization.k8s.io/v1`: what somebody may. Nothing is stored.
+//! `authorization.k8s.io/v1`: access reviews. Nothing is stored.
 
 use crate::row::{Resource, Review};
 

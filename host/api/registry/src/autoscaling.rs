@@ -7,7 +7,7 @@ pub use scales::SCALE;
 
 use crate::row::{Resource, Subresource};
 use crate::strategy::Strategy;
-use horizontalpodautoscalers::{Autoscalers, OldAutoscalers};
+use horizontalpodautoscalers::{Autoscalers, AutoscalersV1};
 use orlop_apimachinery::Gvr;
 
 pub(crate) fn rows() -> Vec<Resource> {
@@ -20,6 +20,6 @@ pub(crate) fn rows() -> Vec<Resource> {
     }
     vec![
         Resource { gvr: Gvr::new("autoscaling", "v2", NAME), ..row(Autoscalers) },
-        Resource { converts: true, ..row(OldAutoscalers) },
+        Resource { converts: true, ..row(AutoscalersV1) },
     ]
 }

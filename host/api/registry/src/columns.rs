@@ -1,4 +1,4 @@
-//! How objects are printed: the heads and cells of a server-side Table.
+//! The columns and cells of server-side Tables.
 
 use crate::json::at;
 use crate::strategy::Context;
@@ -14,7 +14,7 @@ pub struct Column {
     pub r#type: &'static str,
     /// `name` for the first column, else mostly empty.
     pub format: Cow<'static, str>,
-    /// Shown by `kubectl explain`-like tools.
+    /// A human-readable description for clients.
     pub description: Cow<'static, str>,
     /// 0 is always shown, 1 with `-o wide`.
     pub priority: i32,
@@ -33,14 +33,14 @@ impl Column {
         }
     }
 
-    /// The same with another type.
+    /// Sets the column's type.
     #[must_use]
     pub const fn typed(mut self, r#type: &'static str) -> Self {
         self.r#type = r#type;
         self
     }
 
-    /// The same, shown with `-o wide` only.
+    /// Shows the column only with `-o wide`.
     #[must_use]
     pub const fn wide(mut self) -> Self {
         self.priority = 1;
@@ -77,7 +77,7 @@ pub fn age_cell(cx: &Context<'_>, object: &Value) -> Value {
     Value::String(since(cx, at(object, &["metadata", "creationTimestamp"])))
 }
 
-/// How long ago an RFC 3339 timestamp was, as `kubectl` prints it; `<unknown>` where missing.
+/// Formats the time since an RFC 3339 timestamp as `kubectl` does, or `<unknown>` if it is missing.
 #[must_use]
 pub fn since(cx: &Context<'_>, timestamp: Option<&Value>) -> String {
     let parsed = timestamp.and_then(Value::as_str).and_then(|t| t.parse::<jiff::Timestamp>().ok());
@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_as_kubectl_prints_them() {
+    fn durations_are_formatted_like_kubectl() {
         let cases = [
             (0, "0s"),
             (119, "119s"),

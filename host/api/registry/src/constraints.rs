@@ -1,7 +1,7 @@
-//! What holds of a struct wherever it stands, declared by type and field. What depends on its place, or on the object before, is
-//! the concern of strategies.
+//! Declarative validation rules, by type and field, that apply wherever a struct occurs. Strategies handle the rules
+//! that depend on a struct's position or on the old object.
 //!
-//! Source of the rules and the words: the answers of Kubernetes' API server.
+//! Source of the rules and messages: the responses of kube-apiserver.
 
 mod devices;
 mod network;
@@ -19,24 +19,24 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-/// Types, some of their fields, and what holds of these; names are separated by blanks. With no field it holds of the struct, and
-/// with `[]` behind a field of each of its items.
+/// Rows of types, fields and the rules for those fields. Names are separated by spaces. An empty field list applies the
+/// rules to the struct, and `[]` after a field applies them to each of its items.
 type Table = &'static [(&'static str, &'static str, &'static [Rule])];
 
 const TABLES: [Table; 5] = [devices::TABLE, network::TABLE, others::TABLE, pods::TABLE, volumes::TABLE];
 
-/// Of a field that is absent, all hold but `Required`.
+/// A validation rule. An absent field satisfies every rule except `Required`.
 enum Rule {
-    /// It is there, and not empty.
+    /// The field must be present and non-empty.
     Required,
-    /// A text of which the function has nothing to say.
+    /// The function must return no errors for the string.
     Format(fn(&str) -> Vec<String>),
     OneOf(&'static [&'static str]),
     NotNegative,
     Between(i64, i64),
-    /// Bytes of a text.
+    /// The maximum length of a string in bytes.
     AtMost(usize),
-    /// Items of a list differ: in this field, or without one as texts.
+    /// List items must be unique by this field, or as strings if there is none.
     Unique(Option<&'static str>),
     With(fn(&Value, &Path, &mut Vec<Cause>)),
 }
@@ -44,13 +44,13 @@ enum Rule {
 const LABEL: Rule = Rule::Format(names::dns1123_label);
 const SUBDOMAIN: Rule = Rule::Format(names::dns1123_subdomain);
 const QUALIFIED: Rule = Rule::Format(names::qualified_name);
-/// The name of a driver of volumes or devices.
+/// The rules for the name of a volume or device driver.
 const DRIVER: &[Rule] =
     &[Rule::Required, Rule::AtMost(63), Rule::Format(|name| names::dns1123_subdomain(&name.to_lowercase()))];
 
-/// The answer of a [`Rule::Format`].
-fn unless(holds: bool, why: &str) -> Vec<String> {
-    if holds { Vec::new() } else { vec![why.to_owned()] }
+/// Builds the result of a [`Rule::Format`].
+fn unless(holds: bool, reason: &str) -> Vec<String> {
+    if holds { Vec::new() } else { vec![reason.to_owned()] }
 }
 
 /// The items of a list in a struct, with their paths.
@@ -68,15 +68,19 @@ impl Rule {
                 errors.push(required(path, ""))
             }
             _ if value.is_null() => {}
-            Self::Format(rule) => errors.extend(rule(said).iter().map(|why| invalid(path, said, why))),
+            Self::Format(rule) => errors.extend(rule(said).iter().map(|reason| invalid(path, said, reason))),
             Self::OneOf(known) if !known.contains(&said) => errors.push(not_supported(path, said, known)),
             Self::NotNegative if number < 0 => {
                 errors.push(invalid(path, number, "must be greater than or equal to 0"))
             }
-            Self::Between(least, most) if !(least..=most).contains(&&number) => {
-                errors.push(invalid(path, number, &format!("must be between {least} and {most}, inclusive")));
+            Self::Between(minimum, maximum) if !(minimum..=maximum).contains(&&number) => {
+                errors.push(invalid(
+                    path,
+                    number,
+                    &format!("must be between {minimum} and {maximum}, inclusive"),
+                ));
             }
-            Self::AtMost(most) if said.len() > *most => errors.push(too_long(path, *most)),
+            Self::AtMost(maximum) if said.len() > *maximum => errors.push(too_long(path, *maximum)),
             Self::Unique(key) => {
                 let mut seen = BTreeSet::new();
                 let all = items(value, &[]).iter().map(|item| text(item, key.as_slice())).enumerate();
@@ -90,7 +94,7 @@ impl Rule {
     }
 }
 
-/// The type of a name such as `apps.DeploymentStatus`; one of the core group needs no group.
+/// Looks up a type such as `apps.DeploymentStatus`. Types of the core group have no prefix.
 fn type_of(name: &str) -> Option<TypeId> {
     schemas().by_name(&match name.split_once('.').unwrap_or(("core", name)) {
         ("meta", name) => format!("apimachinery.pkg.apis.meta.v1.{name}"),
@@ -101,7 +105,7 @@ fn type_of(name: &str) -> Option<TypeId> {
 
 type OfType = Vec<(Path, bool, &'static [Rule])>;
 
-/// By type: field, whether its items are meant, rules.
+/// For each type: the field, whether the rules apply to its items, and the rules.
 static RULES: LazyLock<BTreeMap<TypeId, OfType>> = LazyLock::new(|| {
     let mut all = BTreeMap::<TypeId, OfType>::new();
     for (types, fields, rules) in TABLES.into_iter().flatten() {
@@ -115,7 +119,8 @@ static RULES: LazyLock<BTreeMap<TypeId, OfType>> = LazyLock::new(|| {
     all
 });
 
-/// Adds what is wrong with an object to `errors`: not about fields of which these speak already, nor what was wrong with `old`, too.
+/// Validates an object and appends to `errors`. Skips fields that already have an error, and errors that `old` also
+/// had.
 pub fn check(id: TypeId, new: &Value, old: Option<&Value>, errors: &mut Vec<Cause>) {
     let found = |object| {
         let mut found = Vec::new();
@@ -128,17 +133,17 @@ pub fn check(id: TypeId, new: &Value, old: Option<&Value>, errors: &mut Vec<Caus
         return;
     }
     let before: BTreeSet<_> =
-        old.into_iter().flat_map(found).map(|fault| (fault.field, fault.message)).collect();
-    let told: BTreeSet<&str> = errors.iter().map(|fault| fault.field.as_str()).collect();
-    more.retain(|fault| {
-        !told.contains(&*fault.field) && !before.contains(&(fault.field.clone(), fault.message.clone()))
+        old.into_iter().flat_map(found).map(|error| (error.field, error.message)).collect();
+    let told: BTreeSet<&str> = errors.iter().map(|error| error.field.as_str()).collect();
+    more.retain(|error| {
+        !told.contains(&*error.field) && !before.contains(&(error.field.clone(), error.message.clone()))
     });
     errors.extend(more);
 }
 
 fn of_struct(id: TypeId, value: &Value, counts: &dyn Fn(&str) -> bool, errors: &mut Vec<Cause>) {
     let (Some(one), Some(fields)) = (schemas().get(id), value.as_object()) else { return };
-    // The first rule that fails has said enough.
+    // Report only the first rule that fails.
     let mut apply = |rules: &[Rule], value, path: &Path| {
         let before = errors.len();
         for rule in rules {
@@ -166,7 +171,7 @@ fn of_struct(id: TypeId, value: &Value, counts: &dyn Fn(&str) -> bool, errors: &
     }
 }
 
-/// Paths grow on the way back, and only for faults.
+/// Validates a nested value. Paths are built while returning, and only for errors.
 fn below(shape: &Shape, value: &Value, step: &dyn Fn() -> String, errors: &mut Vec<Cause>) {
     let before = errors.len();
     match (schemas().resolve(shape), value) {
@@ -182,9 +187,9 @@ fn below(shape: &Shape, value: &Value, step: &dyn Fn() -> String, errors: &mut V
         }
         _ => {}
     }
-    for fault in errors.iter_mut().skip(before) {
-        let dot = if fault.field.is_empty() || fault.field.starts_with('[') { "" } else { "." };
-        fault.field = format!("{}{dot}{}", step(), fault.field);
+    for error in errors.iter_mut().skip(before) {
+        let dot = if error.field.is_empty() || error.field.starts_with('[') { "" } else { "." };
+        error.field = format!("{}{dot}{}", step(), error.field);
     }
 }
 

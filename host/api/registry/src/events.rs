@@ -1,4 +1,4 @@
-//! Events as `events.k8s.io/v1` has them: the same objects as those of `v1`, under other names.
+//! `events.k8s.io/v1` Events: the same objects as in `v1`, with other field names.
 //!
 //! Source: `pkg/apis/events/v1/conversion.go`, `ValidateEventCreate`.
 
@@ -19,9 +19,9 @@ pub(crate) fn rows() -> Vec<Resource> {
 #[derive(Debug)]
 pub(crate) struct Events;
 
-/// Longest action, reason and reporting instance of the new form.
+/// Maximum length of the action, reason and reporting instance in `events.k8s.io/v1`.
 const MAX_NAME: usize = 128;
-/// Longest note of the new form.
+/// Maximum length of the note in `events.k8s.io/v1`.
 const MAX_NOTE: usize = 1024;
 
 const NEW_FIELDS: &[SelectableField] = &[
@@ -58,7 +58,7 @@ fn rename<'a>(object: &mut Value, pairs: impl Iterator<Item = (&'a str, &'a str)
     map.insert("apiVersion".into(), api_version.into());
 }
 
-/// What the new form asks for beyond the old one. Source: `ValidateEventCreate`.
+/// Makes the checks that `events.k8s.io/v1` adds to those of `v1`. Source: `ValidateEventCreate`.
 fn strict_errors(event: &Value) -> Vec<Cause> {
     let mut errors = Vec::new();
     for (key, qualified) in
@@ -68,7 +68,7 @@ fn strict_errors(event: &Value) -> Vec<Cause> {
         if value.is_empty() {
             errors.push(required(&path, ""));
         } else if qualified {
-            errors.extend(names::qualified_name(value).iter().map(|why| invalid(&path, value, why)));
+            errors.extend(names::qualified_name(value).iter().map(|reason| invalid(&path, value, reason)));
         } else if value.len() > MAX_NAME {
             errors.push(invalid(&path, "", &format!("can have at most {MAX_NAME} characters")));
         }

@@ -1,4 +1,4 @@
-//! `flowcontrol.apiserver.k8s.io/v1`: how requests share a server.
+//! `flowcontrol.apiserver.k8s.io/v1`: API Priority and Fairness.
 //!
 //! Source: `pkg/apis/flowcontrol` and `pkg/registry/flowcontrol`.
 
@@ -29,7 +29,7 @@ pub(crate) fn rows() -> Vec<Resource> {
     [schemas, levels].into_iter().map(|row| row.cluster().with([Subresource::status()])).collect()
 }
 
-/// Faults of `status.conditions`.
+/// Validates `status.conditions`.
 fn condition_errors(object: &Value) -> Vec<Cause> {
     let path = Path::new("status").child("conditions");
     let mut seen = BTreeSet::new();

@@ -1,12 +1,9 @@
-//! Small steps over JSON objects.
+//! Helpers for reading and editing JSON objects.
 
 use serde_json::{Map, Value, json};
 
-/// The value at `path`, if every step is there.
-#[must_use]
-pub fn at<'a>(value: &'a Value, path: &[&str]) -> Option<&'a Value> {
-    path.iter().try_fold(value, |v, key| v.get(key))
-}
+pub use orlop_apimachinery::json::path::at;
+pub(crate) use orlop_apimachinery::json::path::{list as items, number, text};
 
 /// Sets `key` of `new` to what it is in `old`, or removes it.
 pub fn copy_field(new: &mut Value, old: &Value, key: &str) {
@@ -21,7 +18,7 @@ pub fn copy_field(new: &mut Value, old: &Value, key: &str) {
     }
 }
 
-/// Everything but `status` and `metadata` as in `old`.
+/// Resets all fields except `status` and `metadata` to their values in `old`.
 pub fn keep_only_status(new: &mut Value, old: &Value) {
     let (Value::Object(new), Value::Object(old)) = (new, old) else { return };
     new.retain(|key, _| matches!(key.as_str(), "status" | "metadata") || old.contains_key(key));
@@ -32,7 +29,8 @@ pub fn keep_only_status(new: &mut Value, old: &Value) {
     }
 }
 
-/// Everything but `status` as in `old`, for types of which `/status` changes no metadata. Source: `ResetObjectMetaForStatus`.
+/// Resets all fields except `status` to their values in `old`, for types whose `/status` may not change metadata.
+/// Source: `ResetObjectMetaForStatus`.
 pub fn keep_all_but_status(new: &mut Value, old: &Value) {
     keep_only_status(new, old);
     let Some(metadata) = new.get_mut("metadata") else { return };
@@ -41,13 +39,13 @@ pub fn keep_all_but_status(new: &mut Value, old: &Value) {
     }
 }
 
-/// The value at a path such as `spec.replicas`, if every step is there.
+/// Returns the value at a dotted path such as `spec.replicas`.
 #[must_use]
 pub fn at_dotted<'a>(value: &'a Value, path: &str) -> Option<&'a Value> {
     path.split('.').try_fold(value, |v, key| v.get(key))
 }
 
-/// Sets the value at a path such as `spec.replicas`; whatever lies on the way becomes an object.
+/// Sets the value at a dotted path such as `spec.replicas`. Intermediate values are replaced with objects if necessary.
 pub fn set_dotted(object: &mut Value, path: &str, value: Value) {
     let mut here = object;
     for key in path.split('.') {
@@ -60,7 +58,7 @@ pub fn set_dotted(object: &mut Value, path: &str, value: Value) {
     *here = value;
 }
 
-/// Sets one condition of a status, keeping its place.
+/// Adds a condition to the status, or replaces the one of the same type in place.
 pub fn set_condition(object: &mut Value, condition: Value) {
     let Some(map) = object.as_object_mut() else { return };
     let status = map.entry("status").or_insert_with(|| json!({}));
@@ -73,22 +71,22 @@ pub fn set_condition(object: &mut Value, condition: Value) {
     }
 }
 
-/// Sets `key` where it is missing or null.
+/// Sets `key` if it is missing or null.
 pub(crate) fn set_default(map: &mut Map<String, Value>, key: &str, value: impl Into<Value>) {
     if map.get(key).is_none_or(Value::is_null) {
         map.insert(key.to_owned(), value.into());
     }
 }
 
-/// Sets a string where it is missing or empty: Go's plain strings know no difference.
+/// Sets a string if it is missing or empty, which Go's non-pointer strings do not distinguish.
 pub(crate) fn set_text(map: &mut Map<String, Value>, key: &str, value: &str) {
     if map.get(key).is_none_or(|v| v.is_null() || v == "") {
         map.insert(key.to_owned(), value.into());
     }
 }
 
-/// The object at `key`; made where it is missing or null. `None` where it is something else, which
-/// validation then names.
+/// Returns the object at `key`, creating it if it is missing or null. Returns `None` for another type, which validation
+/// then reports.
 pub(crate) fn object<'a>(map: &'a mut Map<String, Value>, key: &str) -> Option<&'a mut Map<String, Value>> {
     set_default(map, key, Map::new());
     map.get_mut(key)?.as_object_mut()
@@ -102,29 +100,14 @@ pub(crate) fn objects<'a>(
     map.get_mut(key).and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
-/// The items of the list at `path`.
-pub(crate) fn items<'a>(value: &'a Value, path: &[&str]) -> &'a [Value] {
-    crate::at(value, path).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
-/// The string at `path`, empty where missing.
-pub(crate) fn text<'a>(value: &'a Value, path: &[&str]) -> &'a str {
-    crate::at(value, path).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// The whole number at `path`, 0 where missing.
-pub(crate) fn number(value: &Value, path: &[&str]) -> i64 {
-    crate::at(value, path).and_then(Value::as_i64).unwrap_or_default()
-}
-
 /// `<none>` for an empty list, as kubectl prints it.
 pub(crate) fn or_none(text: String) -> String {
     if text.is_empty() { "<none>".to_owned() } else { text }
 }
 
-/// Makes a field agree with the list that came for two IP families. The field wins, for old clients know only it. `key` is where
-/// an item of the list has its text, unless it is one.
-pub(crate) fn agree_with_list(object: &mut Value, one: &str, list: &str, key: Option<&str>) {
+/// Synchronizes a singular field with its dual-stack list. The singular field wins, because old clients know only that.
+/// `key` names the field that holds each item's value, or is `None` if the items are strings.
+pub(crate) fn sync_with_list(object: &mut Value, one: &str, list: &str, key: Option<&str>) {
     let first = items(object, &[list]).first().map_or("", |first| text(first, key.as_slice()));
     match text(object, &[one]) {
         same if same == first => {}

@@ -1,8 +1,8 @@
-//! The types of the Kubernetes API, as data and pure functions: no I/O, no clock, no server.
+//! The Kubernetes API types, as data and pure functions. This crate does no I/O and reads no clock.
 //!
-//! One folder per API group: a type is a row ([`Resource`]) in its group's table and a [`Strategy`] beside it. What a
-//! strategy needs beyond the object comes in a [`Context`]; who may write it, where it lies and who hears of it is the
-//! server's concern.
+//! Each API group has its own module. A type consists of a row ([`Resource`]) in its group's table and a [`Strategy`].
+//! A strategy gets everything other than the object from a [`Context`]. The API server handles authorization, storage
+//! and watches.
 #![forbid(unsafe_code)]
 
 mod columns;
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_row_of_a_prefix_shows_what_is_stored() {
+    fn only_the_first_row_of_a_prefix_is_the_stored_form() {
         for row in built_in().filter(|row| row.storage().is_some()) {
             let first = built_in().find(|other| other.storage() == row.storage());
             assert_eq!(first.is_some_and(|first| first.is(row)), !row.converts, "{row:?}");

@@ -37,7 +37,7 @@ fn max_items(field: &str) -> Option<usize> {
     }
 }
 
-/// Whether so much alone makes an object too large.
+/// Returns whether this extent alone exceeds the limits of an object.
 pub(crate) const fn is_exceeded(extent: &Extent) -> bool {
     extent.bytes > MAX_BYTES || extent.values > MAX_VALUES || extent.objects > MAX_OBJECTS
 }
@@ -77,8 +77,8 @@ fn excesses<'o>(row: &Resource, object: &'o Value) -> (usize, Excesses<'o>) {
         ("levels of nesting in metadata.managedFields", of_managed.depth, MAX_MANAGED_DEPTH),
     ] {
         if amount > limit {
-            let why = format!("the object has {amount} {unit}; the limit is {limit}");
-            found.insert(unit, Excess { amount, error: forbidden(&Path::new("<root>"), &why) });
+            let reason = format!("the object has {amount} {unit}; the limit is {limit}");
+            found.insert(unit, Excess { amount, error: forbidden(&Path::new("<root>"), &reason) });
         }
     }
     for (list, limit) in METADATA_LISTS {
@@ -90,7 +90,7 @@ fn excesses<'o>(row: &Resource, object: &'o Value) -> (usize, Excesses<'o>) {
             );
         }
     }
-    // The field names of custom resources, also in a CRD's defaults, mean something else.
+    // Field names have no fixed meaning in custom resources, or in the defaults inside a CRD.
     if row.custom.is_none() && row.gvr.group != apiextensions::GROUP {
         long_lists(object, &mut Vec::new(), &mut found);
     }

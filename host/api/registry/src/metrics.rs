@@ -1,4 +1,4 @@
-//! `metrics.k8s.io/v1beta1`: what nodes and pods use. Nothing of it is stored.
+//! `metrics.k8s.io/v1beta1`: the resource usage of nodes and pods. Nothing is stored.
 
 use crate::json::items;
 use crate::row::{Backing, Resource, Row};
@@ -14,20 +14,20 @@ pub(crate) fn rows() -> Vec<Resource> {
         gvr: Gvr::new(GROUP, "v1beta1", resource),
         verbs: &["get", "list"],
         backing: Backing::Usage,
-        // As discovery has it of the server that others install for this.
+        // This matches the discovery data of metrics-server.
         singular: "".into(),
         ..Resource::new(GROUP, resource, kind, Usage)
     };
     vec![row("nodes", "NodeMetrics").cluster(), row("pods", "PodMetrics")]
 }
 
-/// The row of what is measured: the nodes or pods themselves.
+/// Returns the row of the measured objects: nodes or pods.
 #[must_use]
 pub fn measured(row: &Resource) -> Option<&'static Row> {
     crate::find("", "v1", &row.gvr.resource)
 }
 
-/// Shows what is used in all.
+/// The strategy of both metrics types. Its table shows the total usage.
 #[derive(Debug)]
 struct Usage;
 
@@ -36,9 +36,9 @@ impl Strategy for Usage {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("CPU", "Processors in use, in thousandths."),
-                Column::new("Memory", "Working set."),
-                Column::new("Window", "How long was measured."),
+                Column::new("CPU", "CPU usage in millicores."),
+                Column::new("Memory", "Memory usage (working set)."),
+                Column::new("Window", "The interval over which the usage was measured."),
                 AGE_COLUMN,
             ]
         }

@@ -1,4 +1,4 @@
-//! `orlop.dev/v1`: plugins, their policies, addresses of load balancers, and machines of clouds
+//! `orlop.dev/v1`: plugins and their policies, load balancer address pools, and cloud machines.
 
 mod addresspools;
 mod instances;

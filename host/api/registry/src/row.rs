@@ -1,4 +1,4 @@
-//! One served type: where it is served and stored, its subresources, its strategy.
+//! Describes a served type: its URL, storage, subresources and strategy.
 
 use crate::apiextensions::Custom;
 use crate::strategy::{Generic, Strategy};
@@ -23,11 +23,11 @@ const EVERY_METHOD: &[&str] = &["create", "delete", "get", "patch", "update"];
 /// Where `scale` reads and writes: paths such as `spec.replicas`.
 #[derive(Clone, Debug)]
 pub struct ScalePaths {
-    /// Path of the wished count.
+    /// The path of the desired replica count.
     pub spec_replicas: Text,
-    /// Path of the observed count.
+    /// The path of the observed replica count.
     pub status_replicas: Text,
-    /// Path of the selector; empty where there is none.
+    /// The path of the selector, or empty if there is none.
     pub selector: Text,
     /// Whether the selector is a plain map of labels (replicationcontrollers) and not a
     /// `LabelSelector`.
@@ -37,9 +37,9 @@ pub struct ScalePaths {
 /// How a subresource behaves.
 #[derive(Clone, Debug)]
 pub enum SubresourceKind {
-    /// The object, of which only the status is written.
+    /// Reads the object and writes only its status.
     Status,
-    /// The object, of which only a part is written, which the `*_status_update` of this strategy say.
+    /// Reads the object and writes only the part that this strategy's `*_status_update` methods allow.
     Part(&'static dyn Strategy),
     /// `autoscaling/v1 Scale`
     Scale(ScalePaths),
@@ -53,22 +53,22 @@ pub enum SubresourceKind {
     Finalize,
     /// Proxied to the node of the pod.
     NodeStream(NodeStream),
-    /// Any path of the HTTP server that the object stands for.
+    /// Proxies any path to the HTTP server of the pod, Service or node.
     Proxy,
-    /// Answered by whoever runs the plugins.
+    /// Served by the component that runs the plugins.
     PluginStream(PluginStream),
 }
 
-/// What of a plugin is asked.
+/// The streams that a plugin offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PluginStream {
-    /// The lines that it logs.
+    /// The plugin's log.
     Log,
-    /// Its calls.
+    /// A recording of the plugin's calls.
     Recording,
 }
 
-/// What of a node's agent is asked.
+/// The streaming endpoints of the node agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeStream {
     /// `/containerLogs/…`
@@ -86,16 +86,16 @@ pub enum NodeStream {
 pub struct Subresource {
     /// Last segment of the path.
     pub name: &'static str,
-    /// What it does.
+    /// How it behaves.
     pub kind: SubresourceKind,
-    /// Of its body; `None` where that is the object itself.
+    /// The kind of its body; `None` if the body is the object itself.
     body: Option<Gvk>,
-    /// In discovery and authorization.
+    /// The verbs for discovery and authorization.
     pub verbs: &'static [&'static str],
 }
 
 impl Subresource {
-    /// One whose body is the object itself.
+    /// Creates a subresource whose body is the object itself.
     pub(crate) const fn new(
         name: &'static str,
         kind: SubresourceKind,
@@ -104,7 +104,7 @@ impl Subresource {
         Self { name, kind, body: None, verbs }
     }
 
-    /// The same with a body of another kind.
+    /// Sets a different kind for the body.
     pub(crate) fn of(self, group: &'static str, version: &'static str, kind: &'static str) -> Self {
         Self { body: Some(Gvk::new(group, version, kind)), ..self }
     }
@@ -114,12 +114,12 @@ impl Subresource {
         Self::new("status", SubresourceKind::Status, GET_PATCH_UPDATE)
     }
 
-    /// Reads and writes what this strategy says.
+    /// Creates a subresource that writes the part that this strategy allows.
     pub(crate) const fn part(name: &'static str, strategy: &'static dyn Strategy) -> Self {
         Self::new(name, SubresourceKind::Part(strategy), GET_PATCH_UPDATE)
     }
 
-    /// Any path of the HTTP server that the object stands for; `options` is what discovery names.
+    /// Creates the `proxy` subresource. `options` is the kind that discovery reports.
     pub(crate) fn proxy(options: &'static str) -> Self {
         Self::new("proxy", SubresourceKind::Proxy, EVERY_METHOD).of("", "v1", options)
     }
@@ -129,7 +129,7 @@ impl Subresource {
         Self::new(name, SubresourceKind::NodeStream(what), CONNECT).of("", "v1", options)
     }
 
-    /// `scale`, where the paths are as usual.
+    /// Creates the `scale` subresource with the standard paths.
     pub(crate) fn scale(selector_is_map: bool) -> Self {
         Self::scale_at(ScalePaths {
             spec_replicas: "spec.replicas".into(),
@@ -150,45 +150,45 @@ pub enum Backing {
     /// The store, under `/registry/<prefix>/`. Rows with one prefix serve the same objects; the
     /// first of them is the stored form.
     Stored(Text),
-    /// Nowhere: a create answers at once.
+    /// Nothing is stored: a create returns its result immediately.
     Review(Review),
-    /// Only creates, which act on another object: the namespace's `bindings`.
+    /// Create-only, acting on another object: the namespace's `bindings`.
     PodBinding,
-    /// The nodes, which are asked when somebody reads.
+    /// Metrics, which are fetched from the nodes on each read.
     Usage,
-    /// The parts of the masters, which are looked at when somebody reads.
+    /// Control plane components, which are checked on each read.
     Components,
 }
 
-/// What a virtual resource answers.
+/// The review that a virtual resource performs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Review {
-    /// Whose token is it?
+    /// TokenReview: authenticates a token.
     Token,
-    /// Who am I?
+    /// SelfSubjectReview: returns the caller's identity.
     SelfSubject,
-    /// May he?
+    /// SubjectAccessReview: checks a permission of any user.
     SubjectAccess,
-    /// May he, in this namespace?
+    /// LocalSubjectAccessReview: checks a permission of any user in one namespace.
     LocalSubjectAccess,
-    /// May I?
+    /// SelfSubjectAccessReview: checks a permission of the caller.
     SelfSubjectAccess,
-    /// What may I?
+    /// SelfSubjectRulesReview: lists the caller's permissions.
     SelfSubjectRules,
 }
 
-/// What is reserved beside the object when it is written.
+/// What the API server allocates when an object is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allocation {
     /// Nothing.
     None,
-    /// Cluster addresses and node ports of a Service.
+    /// The cluster IPs and node ports of a Service.
     Service,
 }
 
 /// One served type: a row of the table.
 pub struct Resource {
-    /// What the URL names.
+    /// The group, version and resource name in the URL.
     pub gvr: Gvr,
     /// Kind of an object.
     pub kind: Text,
@@ -200,24 +200,24 @@ pub struct Resource {
     pub categories: Vec<Text>,
     /// Whether objects live in namespaces.
     pub namespaced: bool,
-    /// In discovery and authorization.
+    /// The verbs for discovery and authorization.
     pub verbs: &'static [&'static str],
-    /// Where the objects are.
+    /// Where the objects come from.
     pub backing: Backing,
-    /// Whether objects are shown in another form than the stored one, or may lie there in an earlier one.
+    /// Whether the served form may differ from the stored one, which may also be an earlier version.
     pub converts: bool,
-    /// What is particular to the type.
+    /// The type-specific behaviour.
     pub strategy: Arc<dyn Strategy>,
     /// In discovery order.
     pub subresources: Vec<Subresource>,
-    /// What is reserved beside the object.
+    /// What is allocated when an object is written.
     pub allocation: Allocation,
-    /// What is known of a type that is defined at run time.
+    /// The schema and settings of a custom resource.
     pub custom: Option<Arc<Custom>>,
 }
 
 impl Resource {
-    /// A stored type of the version v1, in namespaces, without short names.
+    /// Creates a stored, namespaced type of version v1, without short names.
     pub(crate) fn new(
         group: &'static str,
         resource: &'static str,
@@ -241,7 +241,7 @@ impl Resource {
         }
     }
 
-    /// A type of which only creates are served, and answered at once.
+    /// Creates a create-only type that is not stored.
     pub(crate) fn review(
         group: &'static str,
         resource: &'static str,
@@ -251,27 +251,27 @@ impl Resource {
         Self { verbs: CREATE, backing: Backing::Review(review), ..Self::new(group, resource, kind, Generic) }
     }
 
-    /// The same for the whole cluster.
+    /// Makes the type cluster-scoped.
     pub(crate) fn cluster(self) -> Self {
         Self { namespaced: false, ..self }
     }
 
-    /// The same with short names.
+    /// Sets the short names.
     pub(crate) fn short(self, names: &[&'static str]) -> Self {
         Self { short_names: names.iter().map(|name| (*name).into()).collect(), ..self }
     }
 
-    /// The same in the category `all`.
+    /// Adds the type to the category `all`.
     pub(crate) fn in_all(self) -> Self {
         Self { categories: vec!["all".into()], ..self }
     }
 
-    /// The same stored below another prefix than its name.
+    /// Sets a storage prefix other than the resource name.
     pub(crate) fn stored_at(self, prefix: &'static str) -> Self {
         Self { backing: Backing::Stored(prefix.into()), ..self }
     }
 
-    /// The same with these subresources.
+    /// Sets the subresources.
     pub(crate) fn with(self, subresources: impl IntoIterator<Item = Subresource>) -> Self {
         Self { subresources: subresources.into_iter().collect(), ..self }
     }
@@ -316,12 +316,12 @@ impl std::fmt::Debug for Resource {
     }
 }
 
-/// A handle on a row: free of cost for those that are built in, shared for those that somebody defined.
+/// A handle to a row: a static reference for built-in types, and an `Arc` for custom resources.
 #[derive(Clone, Debug)]
 pub enum Row {
-    /// Served by every server, for ever.
+    /// A built-in type, which is always served.
     BuiltIn(&'static Resource),
-    /// Served where and as long as its definition says.
+    /// A custom resource, served according to its CRD.
     Defined(Arc<Resource>),
 }
 
@@ -343,7 +343,7 @@ impl From<&'static Resource> for Row {
 }
 
 impl Row {
-    /// Whether both are the same row, not just alike.
+    /// Returns whether both handles point to the same row.
     #[must_use]
     pub fn is(&self, other: &Self) -> bool {
         std::ptr::eq(&**self, &**other)

@@ -16,7 +16,7 @@ const STRUCTURE: &[&str] = data!("schema":
     "discovery_v1" "events_v1" "flowcontrol_v1" "meta_v1" "metrics_v1beta1" "networking_v1" "node_v1" "orlop.dev_v1" "policy_v1" "rbac_v1"
     "resource_v1" "scheduling_v1" "storage_v1");
 
-/// Descriptions of types and fields, one file per group and version. `tools/schemagen` says how they are written.
+/// Descriptions of types and fields, one file per group and version. `tools/schemagen` documents the format.
 pub const DOCS: &[&str] = data!("docs":
     "admissionregistration_v1" "apiextensions_v1" "apiregistration_v1" "apps_v1" "authentication_v1"
     "authorization_v1" "autoscaling_v1" "autoscaling_v2" "batch_v1" "certificates_v1" "coordination_v1" "core_v1"
@@ -25,7 +25,7 @@ pub const DOCS: &[&str] = data!("docs":
 
 static LOADED: LazyLock<Result<SchemaSet, LoadError>> = LazyLock::new(|| SchemaSet::load(STRUCTURE));
 
-/// Stands in where the data are broken; [`check`] keeps a server from starting on it.
+/// Falls back to an empty set if the data is invalid. [`check`] prevents a server from starting in that case.
 static SET: LazyLock<&SchemaSet> = LazyLock::new(|| match &*LOADED {
     Ok(set) => set,
     Err(_) => &EMPTY,
@@ -33,10 +33,10 @@ static SET: LazyLock<&SchemaSet> = LazyLock::new(|| match &*LOADED {
 
 static EMPTY: LazyLock<SchemaSet> = LazyLock::new(SchemaSet::default);
 
-/// Whether the embedded schemas can be used.
+/// Checks that the embedded schemas load.
 ///
 /// # Errors
-/// The line that cannot be read.
+/// Returns the invalid line.
 pub fn check() -> Result<(), &'static LoadError> {
     LOADED.as_ref().map(|_| ())
 }

@@ -9,25 +9,25 @@ use std::borrow::Cow;
 pub struct SelectableField {
     /// As written by clients, such as `spec.nodeName`.
     pub name: Cow<'static, str>,
-    /// The first path that leads to a non-empty scalar gives the value. Where there is none, the name is the path.
+    /// The first path with a non-empty scalar provides the value. If the list is empty, the name is the path.
     paths: &'static [&'static [&'static str]],
-    /// The value where no path leads to one; mostly empty.
+    /// The value if no path has one, usually empty.
     default: &'static str,
 }
 
 impl SelectableField {
-    /// A field read from one path, empty where missing.
+    /// Creates a field that is read from `paths` and is empty if missing.
     #[must_use]
     pub const fn new(name: &'static str, paths: &'static [&'static [&'static str]]) -> Self {
         Self { name: Cow::Borrowed(name), paths, default: "" }
     }
 
-    /// A field whose name says where it is.
+    /// Creates a field whose name is its path.
     pub(crate) const fn named(name: String) -> Self {
         Self { name: Cow::Owned(name), paths: &[], default: "" }
     }
 
-    /// The same with a value for objects that lack it.
+    /// Sets the value for objects that lack the field.
     #[must_use]
     pub const fn or(mut self, default: &'static str) -> Self {
         self.default = default;

@@ -1,4 +1,4 @@
-//! `storage.k8s.io/v1`: how volumes are made, and what their drivers say of themselves.
+//! `storage.k8s.io/v1`: StorageClasses, volume attachments and CSI drivers.
 
 mod attachments;
 mod csi;
@@ -10,6 +10,7 @@ use crate::strategy::Strategy;
 use attachments::{Attachments, AttributesClasses};
 use csi::{CsiDrivers, CsiNodes, CsiStorageCapacities};
 use orlop_apimachinery::field::{Path, invalid, required, too_long};
+use orlop_apimachinery::json::path::flag;
 use orlop_apimachinery::names;
 use orlop_apimachinery::status::Cause;
 use serde_json::Value;
@@ -31,15 +32,11 @@ pub(crate) fn rows() -> Vec<Resource> {
 
 const IMMUTABLE: &str = "field is immutable";
 
-/// What the parameters of a class may have together, in keys and values.
+/// Maximum total size of the keys and values of a class's parameters.
 const MAX_PARAMETER_BYTES: usize = 256 << 10;
 const MAX_PARAMETERS: usize = 512;
 
-fn flag(object: &Value, path: &[&str]) -> bool {
-    crate::at(object, path).and_then(Value::as_bool).unwrap_or(false)
-}
-
-/// The name of whoever makes the volumes of a class, at `key`.
+/// Validates the provisioner or driver name at `key`.
 fn provisioner(class: &Value, key: &str, errors: &mut Vec<Cause>) {
     let (name, path) = (text(class, &[key]), Path::new(key));
     if name.is_empty() {
@@ -47,10 +44,10 @@ fn provisioner(class: &Value, key: &str, errors: &mut Vec<Cause>) {
         return;
     }
     let found = names::qualified_name(&name.to_lowercase());
-    errors.extend(found.iter().map(|why| invalid(&path, name, why)));
+    errors.extend(found.iter().map(|reason| invalid(&path, name, reason)));
 }
 
-/// The `parameters` of a class.
+/// Validates the `parameters` of a class.
 fn parameters(class: &Value, errors: &mut Vec<Cause>) {
     let Some(parameters) = class.get("parameters").and_then(Value::as_object) else { return };
     let path = Path::new("parameters");
@@ -71,7 +68,7 @@ fn length(map: &serde_json::Map<String, Value>) -> usize {
     map.iter().map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len()).sum()
 }
 
-/// The name of a CSI driver, wherever one stands.
+/// Validates the name of a CSI driver.
 fn driver_name(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     if name.is_empty() {
         errors.push(required(path, ""));
@@ -79,7 +76,9 @@ fn driver_name(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     if name.len() > names::LABEL_MAX {
         errors.push(too_long(path, names::LABEL_MAX));
     }
-    errors.extend(names::dns1123_subdomain(&name.to_lowercase()).iter().map(|why| invalid(path, name, why)));
+    errors.extend(
+        names::dns1123_subdomain(&name.to_lowercase()).iter().map(|reason| invalid(path, name, reason)),
+    );
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
-//! What is particular to one type: the vocabulary and the [`Strategy`].
+//! The [`Strategy`] trait, which defines the behaviour of one type, and its supporting types.
 //!
-//! Strategies are pure functions over JSON: what they need beside the object (the time, the user, randomness) comes in a
-//! [`Context`].
+//! Strategies are pure functions over JSON. They get the time, the user and randomness from a [`Context`].
 //!
 //! Order of a write: decode and check against the schema (types, unknown fields), schema defaults,
-//! [`Strategy::default`], mutating admission, defaults again, `prepare_*`, `validate*`, validating
-//! admission, allocation, store.
+//! [`Strategy::default`], mutating admission, defaults again, `prepare_*`, `validate*`, validating admission,
+//! allocation, store.
 
 use crate::columns::{AGE_COLUMN, Column, NAME_COLUMN, age_cell, name_cell};
 use crate::json::{copy_field, keep_only_status};
@@ -14,19 +13,19 @@ use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::status::Cause;
 use serde_json::Value;
 
-/// What a strategy may know beside the object.
+/// The request data that a strategy may use besides the object.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// When the request came.
+    /// The time of the request.
     pub now: jiff::Timestamp,
-    /// Who asks.
+    /// The authenticated user.
     pub user: &'a UserInfo,
     /// Fresh random bits for each request.
     pub random: u64,
 }
 
 impl Context<'_> {
-    /// Now, as it is written into objects: in seconds, with `Z`.
+    /// Returns the request time as it is written into objects: in seconds, with `Z`.
     #[must_use]
     pub fn timestamp(&self) -> String {
         self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
@@ -44,56 +43,56 @@ pub enum NameRule {
     PathSegment,
 }
 
-/// Whether a write gives rights away, which its author must hold.
+/// The permissions that a write confers, which its author must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guard {
-    /// It gives none away.
+    /// The write confers no permissions.
     None,
     /// The object's `rules` and `aggregationRule`.
     Role,
     /// The rules of the role at `roleRef`.
     Binding,
-    /// What `spec.grants` give to the code and the configuration beside them.
+    /// The permissions that `spec.grants` gives to the module and configuration in the same spec.
     Grants,
-    /// The certificate that somebody approves or signs.
+    /// Approving or signing a certificate.
     CertificateRequest,
-    /// A claim, or its template, may ask for devices that others use.
+    /// Admin access to devices that others use, requested by a claim or its template.
     AdminAccess,
 }
 
-/// When `metadata.generation` grows.
+/// When `metadata.generation` is incremented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GenerationRule {
-    /// The type keeps none: configmaps, secrets, services' status-only kin.
+    /// The type has no generation, such as ConfigMaps, Secrets and Services.
     None,
     /// 1 at creation, +1 when anything outside `metadata` and `status` changes, and when deletion
     /// begins.
     Spec,
 }
 
-/// Whether a deletion waits for somebody.
+/// Whether a deletion has a grace period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grace {
-    /// Gone as soon as no finalizer holds it.
+    /// The object is removed as soon as it has no finalizers.
     Immediate,
-    /// `deletionTimestamp` is set so many seconds ahead; whoever runs the object deletes it with
-    /// grace 0 when it is stopped.
+    /// `deletionTimestamp` is set this many seconds ahead. The component that runs the object deletes it with grace
+    /// period 0 once it has stopped.
     Seconds(i64),
 }
 
-/// What becomes of the dependents of an object that is deleted.
+/// What happens to the dependents of a deleted object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GarbageCollectionPolicy {
-    /// They go too.
+    /// The dependents are deleted too.
     DeleteDependents,
-    /// They stay, without an owner: what v1 did before there was a garbage collector.
+    /// The dependents are orphaned, as in v1 before the garbage collector existed.
     OrphanDependents,
-    /// The type has none, whatever a delete asks for.
+    /// The type does not support garbage collection, regardless of the delete options.
     Unsupported,
 }
 
-/// What is particular to one type. Every method has the meaning of upstream's strategy of the
-/// same name; the defaults suit a type with nothing particular.
+/// The behaviour of one type. Each method corresponds to the method of the same name in upstream's strategies. The
+/// default implementations suit a type without special behaviour.
 ///
 /// All objects are complete JSON objects with `apiVersion`, `kind` and `metadata`.
 pub trait Strategy: Send + Sync + 'static {
@@ -102,7 +101,7 @@ pub trait Strategy: Send + Sync + 'static {
         NameRule::DnsSubdomain
     }
 
-    /// When `metadata.generation` grows.
+    /// When `metadata.generation` is incremented.
     fn generation_rule(&self) -> GenerationRule {
         GenerationRule::None
     }
@@ -111,33 +110,33 @@ pub trait Strategy: Send + Sync + 'static {
     /// update and patch, and again after mutating admission.
     fn default(&self, _object: &mut Value) {}
 
-    /// Clears what a creator may not set (status) and sets what the server sets. Runs once, when admission plugins have
-    /// had their say: what follows from the spec follows from the one that is stored.
+    /// Clears the fields that a client may not set, such as the status, and sets the server-managed fields. Runs once,
+    /// after mutating admission, so derived fields reflect the stored spec.
     fn prepare_for_create(&self, _cx: &Context<'_>, _object: &mut Value) {}
 
-    /// Takes from `old` what this endpoint may not change (the status). Runs again after admission plugins changed the
-    /// object, so it must be idempotent.
+    /// Copies from `old` the fields that this endpoint may not change, such as the status. Runs again after admission
+    /// plugins change the object, so it must be idempotent.
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         copy_field(new, old, "status");
     }
 
-    /// Takes from `old` what `/status` may not change: by default all but status and metadata. See
+    /// Copies from `old` the fields that `/status` may not change: by default, all but status and metadata. See
     /// [`keep_all_but_status`].
     fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         keep_only_status(new, old);
     }
 
-    /// Faults of a new object. Metadata is checked by the machine.
+    /// Validates a new object. The API server validates its metadata.
     fn validate(&self, _cx: &Context<'_>, _object: &Value) -> Vec<Cause> {
         Vec::new()
     }
 
-    /// Faults of a changed object, immutable fields included. By default those of [`Self::validate`].
+    /// Validates an update, including immutable fields. Defaults to [`Self::validate`].
     fn validate_update(&self, cx: &Context<'_>, new: &Value, _old: &Value) -> Vec<Cause> {
         self.validate(cx, new)
     }
 
-    /// Faults of a write to `/status`.
+    /// Validates a write to `/status`.
     fn validate_status_update(&self, _cx: &Context<'_>, _new: &Value, _old: &Value) -> Vec<Cause> {
         Vec::new()
     }
@@ -147,45 +146,44 @@ pub trait Strategy: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// PUT (and apply) of a missing object creates it. Apply creates in any case.
+    /// Whether a PUT of a missing object creates it. Server-side apply always does.
     fn allow_create_on_update(&self) -> bool {
         false
     }
 
-    /// PUT without a resourceVersion overwrites. Where not, it is refused with
+    /// Whether a PUT without a resourceVersion overwrites the object. If not, it is rejected with
     /// `metadata.resourceVersion: Invalid value: 0: must be specified for an update`.
     fn allow_unconditional_update(&self) -> bool {
         true
     }
 
-    /// Whether objects of equal bodies differ in generated name, uid and time alone: what is done here with a new one
-    /// depends on nothing but its body.
-    fn is_cast(&self) -> bool {
+    /// Whether the API server may cache and reuse the admitted form of a new object. This requires that the strategy
+    /// depends only on the request body, so that equal bodies differ only in generated name, uid and timestamps.
+    fn is_template_cacheable(&self) -> bool {
         false
     }
 
-    /// Annotations that do not count towards what all of an object's may have together: a request bounds them.
+    /// Annotations that are exempt from the total size limit. The request size limit still applies to them.
     fn large_annotations(&self) -> &'static [&'static str] {
         &[]
     }
 
-    /// What a writer must hold himself beyond the right to write.
+    /// The permissions that a writer needs in addition to the write permission.
     fn guard(&self) -> Guard {
         Guard::None
     }
 
-    /// Beyond `metadata.name` and `metadata.namespace`.
+    /// The selectable fields other than `metadata.name` and `metadata.namespace`.
     fn selectable_fields(&self) -> &[SelectableField] {
         &[]
     }
 
-    /// The name that a selectable field has in the stored form, where it differs. See
-    /// [`crate::Resource::storage`].
+    /// Returns a selectable field's name in the stored form, which may differ. See [`crate::Resource::storage`].
     fn stored_field<'n>(&self, name: &'n str) -> std::borrow::Cow<'n, str> {
         name.into()
     }
 
-    /// Heads of the Table.
+    /// The columns of the Table.
     fn columns(&self) -> &[Column] {
         const { &[NAME_COLUMN, AGE_COLUMN] }
     }
@@ -195,8 +193,8 @@ pub trait Strategy: Send + Sync + 'static {
         vec![name_cell(object), age_cell(cx, object)]
     }
 
-    /// How long a deletion takes; `requested` is `gracePeriodSeconds` (of a first or a shortening
-    /// request, never negative).
+    /// Returns the grace period of a deletion. `requested` is the non-negative `gracePeriodSeconds` of the first
+    /// request, or of one that shortens the period.
     fn grace(&self, _object: &Value, _requested: Option<i64>) -> Grace {
         Grace::Immediate
     }
@@ -207,16 +205,16 @@ pub trait Strategy: Send + Sync + 'static {
         false
     }
 
-    /// Called when `deletionTimestamp` is set on an object that stays for now: a namespace's
-    /// phase becomes Terminating.
+    /// Called when `deletionTimestamp` is set on an object that is not removed yet. A namespace's phase becomes
+    /// Terminating here.
     fn begin_deletion(&self, _cx: &Context<'_>, _object: &mut Value) {}
 
-    /// DELETE answers with the object instead of a `Status` when it is gone at once.
+    /// Whether an immediate DELETE returns the object instead of a `Status`.
     fn return_deleted_object(&self) -> bool {
         false
     }
 
-    /// What becomes of the dependents where a delete names no `propagationPolicy`.
+    /// The policy for dependents if a delete has no `propagationPolicy`.
     fn default_garbage_collection_policy(&self) -> GarbageCollectionPolicy {
         GarbageCollectionPolicy::DeleteDependents
     }
@@ -229,13 +227,12 @@ pub trait Strategy: Send + Sync + 'static {
     /// The opposite, before storing.
     fn to_storage(&self, _object: &mut Value) {}
 
-    /// Whether a cluster lives by these objects, so that they are written while the disk has little
-    /// room left.
+    /// Whether the cluster cannot run without these objects, so that they can be written even when disk space is low.
     fn is_vital(&self) -> bool {
         false
     }
 
-    /// Seconds after which an object vanishes by itself.
+    /// The number of seconds after which an object expires.
     fn ttl(&self) -> Option<u64> {
         None
     }
@@ -247,13 +244,13 @@ impl std::fmt::Debug for dyn Strategy {
     }
 }
 
-/// A type with nothing particular.
+/// The strategy of a type without special behaviour.
 #[derive(Clone, Copy, Debug)]
 pub struct Generic;
 
 impl Strategy for Generic {}
 
-/// A type with nothing particular but a spec and a status.
+/// Like [`Generic`], for a type with a spec and a status.
 #[derive(Clone, Copy, Debug)]
 pub struct GenericWithSpec;
 

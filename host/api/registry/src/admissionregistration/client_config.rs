@@ -1,4 +1,4 @@
-//! `WebhookClientConfig`: where a webhook is. Conversion webhooks have one, too.
+//! Validates `WebhookClientConfig`, the address of an admission or conversion webhook.
 //!
 //! Source: `apiserver/pkg/util/webhook/validation.go`.
 
@@ -22,23 +22,23 @@ pub(crate) fn errors(config: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// `https://host[:port][/path]` and nothing more.
+/// Validates a URL, which must have the form `https://host[:port][/path]`.
 fn url(url: &str, path: &Path, errors: &mut Vec<Cause>) {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     if !scheme.eq_ignore_ascii_case("https") {
-        let why = format!("'https' is the only allowed URL scheme{FORM}");
-        errors.push(invalid(path, scheme, &why));
+        let reason = format!("'https' is the only allowed URL scheme{FORM}");
+        errors.push(invalid(path, scheme, &reason));
         return;
     }
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, tail) = rest.split_at(end);
     let (user, host) =
         authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
-    let bad = |why: &str| required(path, &format!("url must be a valid URL: {why}{FORM}"));
+    let bad = |reason: &str| required(path, &format!("url must be a valid URL: {reason}{FORM}"));
     if url.contains(|c: char| c.is_control() || c == ' ') {
         errors.push(bad("net/url: invalid control character in URL"));
     }
-    // A colon inside of brackets belongs to an address.
+    // A colon inside brackets is part of an IPv6 address.
     let port = host.rsplit_once(':').filter(|(_, port)| !port.contains(']'));
     match port {
         Some((_, port)) if !port.is_empty() && port.parse::<u16>().is_err() => {
@@ -61,7 +61,7 @@ fn url(url: &str, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// A `ServiceReference`.
+/// Validates a `ServiceReference`.
 fn service(service: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for key in ["name", "namespace"] {
         if text(service, &[key]).is_empty() {
@@ -71,22 +71,22 @@ fn service(service: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let port = at(service, &["port"]).and_then(Value::as_i64).unwrap_or(443);
     let wrong = names::port_number(port);
     if !wrong.is_empty() {
-        let why = format!("port is not valid: {}", wrong.join(", "));
-        errors.push(invalid(&path.child("port"), port, &why));
+        let reason = format!("port is not valid: {}", wrong.join(", "));
+        errors.push(invalid(&path.child("port"), port, &reason));
     }
     let place = text(service, &["path"]);
     if matches!(place, "" | "/") {
         return;
     }
-    let mut fault = |why: &str| errors.push(invalid(&path.child("path"), place, why));
-    let Some(rest) = place.strip_prefix('/') else { return fault("must start with a '/'") };
+    let mut error = |reason: &str| errors.push(invalid(&path.child("path"), place, reason));
+    let Some(rest) = place.strip_prefix('/') else { return error("must start with a '/'") };
     for (i, segment) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
         if segment.is_empty() {
-            fault(&format!("segment[{i}] may not be empty"));
+            error(&format!("segment[{i}] may not be empty"));
             continue;
         }
-        for why in names::dns1123_subdomain(segment) {
-            fault(&format!("segment[{i}]: {why}"));
+        for reason in names::dns1123_subdomain(segment) {
+            error(&format!("segment[{i}]: {reason}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `matchConditions`: whether a request is meant at all.
+//! Validates `matchConditions`, which filter the requests that a webhook or policy sees.
 //!
 //! Source: `validateMatchConditions`.
 
@@ -11,21 +11,21 @@ use orlop_cel::{Env, Type};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-const MOST: usize = 64;
+const MAX_CONDITIONS: usize = 64;
 
-/// Faults of the conditions of a webhook.
+/// Validates the match conditions of a webhook.
 pub(super) fn of_webhook(hook: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if !items(hook, &["matchConditions"]).is_empty() {
         all(hook, &env(&Given { authorizer: true, ..Given::default() }), path, errors);
     }
 }
 
-/// Faults of all conditions of an object.
+/// Validates all match conditions of an object.
 pub(super) fn all(of: &Value, env: &Env, path: &Path, errors: &mut Vec<Cause>) {
     let conditions = items(of, &["matchConditions"]);
     let path = path.child("matchConditions");
-    if conditions.len() > MOST {
-        errors.push(too_many(&path, conditions.len(), MOST));
+    if conditions.len() > MAX_CONDITIONS {
+        errors.push(too_many(&path, conditions.len(), MAX_CONDITIONS));
     }
     let mut known = BTreeSet::new();
     for (i, condition) in conditions.iter().enumerate() {
@@ -33,15 +33,15 @@ pub(super) fn all(of: &Value, env: &Env, path: &Path, errors: &mut Vec<Cause>) {
         let source = text(condition, &["expression"]);
         if source.trim().is_empty() {
             errors.push(required(&path.child("expression"), ""));
-        } else if let Err(why) = compile(env, source, &[Type::Bool]) {
-            errors.push(invalid(&path.child("expression"), source, &why));
+        } else if let Err(reason) = compile(env, source, &[Type::Bool]) {
+            errors.push(invalid(&path.child("expression"), source, &reason.to_string()));
         }
         let here = path.child("name");
         if name.is_empty() {
             errors.push(required(&here, ""));
             continue;
         }
-        errors.extend(names::qualified_name(name).iter().map(|why| invalid(&here, name, why)));
+        errors.extend(names::qualified_name(name).iter().map(|reason| invalid(&here, name, reason)));
         if !known.insert(name) {
             errors.push(duplicate(&here, name));
         }

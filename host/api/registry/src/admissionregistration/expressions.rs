@@ -1,19 +1,19 @@
-//! Expressions about a request: what they may name, and what they must give.
+//! The CEL environment of admission expressions: their variables and result types.
 //!
-//! Conditions of webhooks, policies that check and policies that change speak of the same variables.
+//! Webhook match conditions, validating policies and mutating policies share the same variables.
 
 use orlop_cel::{Activation, Decl, Env, Program, Type, Value, Variable};
 
-/// Which variables there are beside those that always are.
+/// The optional variables of an environment.
 #[derive(Clone, Debug, Default)]
 pub struct Given {
-    /// Whether there is `params`.
+    /// Whether `params` is available.
     pub params: bool,
-    /// Whether there is `authorizer`.
+    /// Whether `authorizer` is available.
     pub authorizer: bool,
-    /// What is known of `object` and `oldObject`; nothing while requests are judged, since they may be of any type.
+    /// The type of `object` and `oldObject`. `None` when evaluating requests, which may be of any type.
     pub object: Option<Decl>,
-    /// What is known of `params`.
+    /// The type of `params`, if known.
     pub params_type: Option<Decl>,
 }
 
@@ -100,7 +100,7 @@ pub fn env(given: &Given) -> Env {
         variable("namespaceObject", namespace()),
         variable("request", request()),
     ];
-    // A place that no name leads to keeps those behind it where they are.
+    // An unnamed placeholder keeps the indexes of the later variables stable.
     let params = if given.params { "params" } else { "" };
     variables.push(variable(params, given.params_type.clone().unwrap_or_else(any)));
     if given.authorizer {
@@ -110,21 +110,21 @@ pub fn env(given: &Given) -> Env {
     Env::new(variables)
 }
 
-/// What a request is about, for all of its expressions.
+/// The data of a request, shared by all expressions that evaluate it.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// The object as it would be; null for deletions.
+    /// The new object; null for a delete.
     pub object: &'a serde_json::Value,
-    /// The object as it was; null for creations.
+    /// The existing object; null for a create.
     pub old_object: &'a serde_json::Value,
-    /// The namespace; null for objects that are in none.
+    /// The Namespace object; null for cluster-scoped objects.
     pub namespace: &'a serde_json::Value,
     /// The request as an `AdmissionRequest`, without the objects.
     pub request: &'a serde_json::Value,
 }
 
 impl<'a> Subject<'a> {
-    /// The values of the variables. `authorizer` and what it says of the request's own resource come last.
+    /// Binds the variables. `authorizer` and `authorizer.requestResource` come last.
     #[must_use]
     pub fn activation(
         &self,
@@ -143,19 +143,33 @@ impl<'a> Subject<'a> {
     }
 }
 
-/// An expression that must give a value of one of these types.
+/// The reason an admission expression cannot be compiled. The messages are upstream's.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CompileError {
+    /// The expression has syntax or type errors.
+    #[error("compilation failed: {0}")]
+    Invalid(orlop_cel::Issues),
+    /// The expression's result has none of the expected types.
+    #[error("must evaluate to {} but got {found}", one_of(expected))]
+    ResultType { expected: Vec<Type>, found: Type },
+}
+
+fn one_of(types: &[Type]) -> String {
+    let names: Vec<String> = types.iter().map(ToString::to_string).collect();
+    match names.as_slice() {
+        [one] => one.clone(),
+        many => format!("one of [{}]", many.join(" ")),
+    }
+}
+
+/// Compiles an expression whose result must have one of these types.
 ///
 /// # Errors
-/// Why it does not, in upstream's words.
-pub fn compile(env: &Env, source: &str, wanted: &[Type]) -> Result<Program, String> {
-    let program = env.compile(source).map_err(|issues| format!("compilation failed: {issues}"))?;
+/// [`CompileError`]
+pub fn compile(env: &Env, source: &str, wanted: &[Type]) -> Result<Program, CompileError> {
+    let program = env.compile(source).map_err(CompileError::Invalid)?;
     if wanted.contains(program.output()) {
         return Ok(program);
     }
-    let found = program.output();
-    let names: Vec<String> = wanted.iter().map(ToString::to_string).collect();
-    Err(match names.as_slice() {
-        [one] => format!("must evaluate to {one} but got {found}"),
-        many => format!("must evaluate to one of [{}] but got {found}", many.join(" ")),
-    })
+    Err(CompileError::ResultType { expected: wanted.to_vec(), found: program.output().clone() })
 }

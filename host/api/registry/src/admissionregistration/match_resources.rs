@@ -1,4 +1,4 @@
-//! `MatchResources`: which requests a policy or a binding is about.
+//! Validates `MatchResources`, which selects the requests that a policy or binding applies to.
 //!
 //! Source: `validateMatchResources`.
 
@@ -42,7 +42,7 @@ pub(super) fn errors(matched: &Value, path: &Path, errors: &mut Vec<Cause>) {
             let mut known = BTreeSet::new();
             for (j, name) in items(rule, &["resourceNames"]).iter().filter_map(Value::as_str).enumerate() {
                 let path = path.child("resourceNames").index(j);
-                errors.extend(names::path_segment(name).iter().map(|why| invalid(&path, name, why)));
+                errors.extend(names::path_segment(name).iter().map(|reason| invalid(&path, name, reason)));
                 if !known.insert(name) {
                     errors.push(duplicate(&path, name));
                 }

@@ -41,8 +41,8 @@ impl Strategy for MutatingAdmissionPolicies {
         }
         let mutations = items(spec, &["mutations"]);
         if mutations.is_empty() {
-            let why = "mutations must contain at least one item";
-            errors.push(required(&path.child("mutations"), why));
+            let reason = "mutations must contain at least one item";
+            errors.push(required(&path.child("mutations"), reason));
         }
         for (i, one) in mutations.iter().enumerate() {
             mutation(one, &path.child("mutations").index(i), &env, &mut errors);
@@ -83,7 +83,7 @@ impl Strategy for MutatingAdmissionPolicies {
     }
 }
 
-/// What the expression of a mutation must give.
+/// Returns the required result type of a mutation's expression.
 #[must_use]
 pub fn wanted(patch_type: &str) -> Type {
     match patch_type {
@@ -101,18 +101,18 @@ fn mutation(one: &Value, path: &Path, env: &Env, errors: &mut Vec<Cause>) {
         _ => return errors.push(not_supported(&path.child("patchType"), kind, &PATCH_TYPES)),
     };
     if one.get(other).is_some_and(|other| !other.is_null()) {
-        let why = format!("must not be specified when patchType is {kind}");
-        errors.push(forbidden(&path.child(other), &why));
+        let reason = format!("must not be specified when patchType is {kind}");
+        errors.push(forbidden(&path.child(other), &reason));
     }
     let here = path.child(own);
     if one.get(own).is_none_or(Value::is_null) {
-        let why = format!("must be specified when patchType is {kind}");
-        return errors.push(required(&here, &why));
+        let reason = format!("must be specified when patchType is {kind}");
+        return errors.push(required(&here, &reason));
     }
     let source = text(one, &[own, "expression"]);
     if source.trim().is_empty() {
         errors.push(required(&here.child("expression"), "expression is not specified"));
-    } else if let Err(why) = compile(env, source, &[wanted(kind)]) {
-        errors.push(invalid(&here.child("expression"), source, &why));
+    } else if let Err(reason) = compile(env, source, &[wanted(kind)]) {
+        errors.push(invalid(&here.child("expression"), source, &reason.to_string()));
     }
 }

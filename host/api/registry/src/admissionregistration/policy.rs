@@ -1,4 +1,4 @@
-//! What policies of both kinds have in common, and their bindings.
+//! Defaulting and validation shared by validating and mutating policies, and by their bindings.
 //!
 //! Source: `validateValidatingAdmissionPolicySpec`, `validateMutatingAdmissionPolicySpec`, `validateParamRef`.
 
@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
 const NOT_FOUND: [&str; 2] = ["Allow", "Deny"];
 
-/// The spec of an object, for its defaults.
+/// Returns the object's spec for defaulting.
 pub(super) fn spec(object: &mut Value) -> Option<&mut Map<String, Value>> {
     object.get_mut("spec")?.as_object_mut()
 }
@@ -38,15 +38,15 @@ pub(super) fn default_binding(spec: &mut Map<String, Value>) {
     }
 }
 
-/// The expressions of a policy, as far as they are compiled.
+/// The environments in which a policy's remaining expressions are compiled.
 pub(super) struct Checked {
-    /// With `authorizer`.
+    /// The environment with `authorizer`.
     pub(super) env: Env,
-    /// Without it: for texts about what was decided.
+    /// The environment without `authorizer`, for message expressions.
     pub(super) plain: Env,
 }
 
-/// Checks what policies of both kinds have. The variables can be named by what is checked afterwards.
+/// Validates the fields that both kinds of policy share. The returned environments include the policy's variables.
 pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) -> Checked {
     let failure = text(spec, &["failurePolicy"]);
     if !FAILURE_POLICIES.contains(&failure) {
@@ -81,9 +81,9 @@ fn param_kind(kind: &Value, path: &Path, errors: &mut Vec<Cause>) {
     } else {
         let (group, version) = version.rsplit_once('/').unwrap_or(("", version));
         if !group.is_empty() {
-            errors.extend(names::dns1123_subdomain(group).iter().map(|why| invalid(&here, group, why)));
+            errors.extend(names::dns1123_subdomain(group).iter().map(|reason| invalid(&here, group, reason)));
         }
-        errors.extend(names::dns1035_label(version).iter().map(|why| invalid(&here, version, why)));
+        errors.extend(names::dns1035_label(version).iter().map(|reason| invalid(&here, version, reason)));
     }
     let here = path.child("kind");
     if name.is_empty() {
@@ -92,8 +92,8 @@ fn param_kind(kind: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
     let wrong = names::dns1035_label(&name.to_lowercase());
     if !wrong.is_empty() {
-        let why = format!("may have mixed case, but should otherwise match: {}", wrong.join(","));
-        errors.push(invalid(&here, name, &why));
+        let reason = format!("may have mixed case, but should otherwise match: {}", wrong.join(","));
+        errors.push(invalid(&here, name, &reason));
     }
 }
 
@@ -123,8 +123,8 @@ fn variables(spec: &Value, path: &Path, checked: &mut Checked, errors: &mut Vec<
             match checked.env.compile(source) {
                 Ok(program) => program.output().clone(),
                 Err(issues) => {
-                    let why = format!("compilation failed: {issues}");
-                    errors.push(invalid(&path.child("expression"), source, &why));
+                    let reason = format!("compilation failed: {issues}");
+                    errors.push(invalid(&path.child("expression"), source, &reason));
                     Type::Dyn
                 }
             }
@@ -134,13 +134,13 @@ fn variables(spec: &Value, path: &Path, checked: &mut Checked, errors: &mut Vec<
     }
 }
 
-/// Checks what bindings of both kinds have.
+/// Validates the fields that both kinds of binding share.
 pub(super) fn binding_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let (name, here) = (text(spec, &["policyName"]), path.child("policyName"));
     if name.is_empty() {
         errors.push(required(&here, ""));
     } else {
-        errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&here, name, why)));
+        errors.extend(names::dns1123_subdomain(name).iter().map(|reason| invalid(&here, name, reason)));
     }
     if let Some(reference) = spec.get("paramRef").filter(|reference| !reference.is_null()) {
         param_ref(reference, &path.child("paramRef"), errors);
@@ -158,12 +158,12 @@ fn param_ref(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
         ("", Some(_)) => {}
         (name, None) => {
             let here = path.child("name");
-            errors.extend(names::path_segment(name).iter().map(|why| invalid(&here, name, why)));
+            errors.extend(names::path_segment(name).iter().map(|reason| invalid(&here, name, reason)));
         }
         (_, Some(_)) => {
-            let why = "name and selector are mutually exclusive";
-            errors.push(forbidden(&path.child("name"), why));
-            errors.push(forbidden(&path.child("selector"), why));
+            let reason = "name and selector are mutually exclusive";
+            errors.push(forbidden(&path.child("name"), reason));
+            errors.push(forbidden(&path.child("selector"), reason));
         }
     }
     if let Some(selector) = selector {

@@ -1,4 +1,4 @@
-//! Bindings of policies of both kinds: where a policy holds, with which parameters, and what follows.
+//! Bindings of validating and mutating policies: where a policy applies, its parameters and its actions.
 //!
 //! Source: `validateValidatingAdmissionPolicyBindingSpec`, `validateMutatingAdmissionPolicyBindingSpec`.
 
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// The strategy of validatingadmissionpolicybindings and of mutatingadmissionpolicybindings.
 #[derive(Debug)]
 pub(super) struct PolicyBindings {
-    /// Whether the policy checks: only then something else can follow than its change.
+    /// Whether the policy is a validating one. Only those bindings have `validationActions`.
     pub(super) validates: bool,
 }
 
@@ -88,7 +88,7 @@ fn actions(actions: &[Value], path: &Path, errors: &mut Vec<Cause>) {
         }
     }
     if known.contains("Deny") && known.contains("Warn") {
-        let why = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
-        errors.push(invalid(path, actions.to_vec(), why));
+        let reason = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
+        errors.push(invalid(path, actions.to_vec(), reason));
     }
 }

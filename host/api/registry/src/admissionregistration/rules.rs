@@ -1,4 +1,4 @@
-//! Rules: about which requests a webhook is asked.
+//! Validates the rules that select the requests for a webhook.
 
 use crate::json::{items, text};
 use orlop_apimachinery::field::{Path, invalid, not_supported, required};
@@ -21,8 +21,8 @@ pub(super) fn errors(rule: &Value, path: &Path, errors: &mut Vec<Cause>) {
             errors.push(required(&path, ""));
         }
         if found.len() > 1 && found.contains(&"*") {
-            let why = format!("if '*' is present, must not specify other {others}");
-            errors.push(invalid(&path, found.clone(), &why));
+            let reason = format!("if '*' is present, must not specify other {others}");
+            errors.push(invalid(&path, found.clone(), &reason));
         }
         (found, path)
     };
@@ -42,12 +42,12 @@ pub(super) fn errors(rule: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// A wildcard leaves no place beside it for what it covers.
+/// Rejects resources that a wildcard in the same list already covers.
 fn resources(resources: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if resources.is_empty() {
         errors.push(required(path, ""));
     }
-    // Resources of which all subresources are there, and subresources that are there of all resources.
+    // The resources of `resource/*` entries, and the subresources of `*/subresource` entries.
     let (mut whole, mut everywhere) = (BTreeSet::new(), BTreeSet::new());
     for (i, resource) in resources.iter().enumerate() {
         if resource.is_empty() {
@@ -58,8 +58,8 @@ fn resources(resources: &[&str], path: &Path, errors: &mut Vec<Cause>) {
             [(whole.contains(name), format!("{name}/*")), (everywhere.contains(sub), format!("*/{sub}"))]
         {
             if covered {
-                let why = format!("if '{by}' is present, must not specify {resource}");
-                errors.push(invalid(&path.index(i), *resource, &why));
+                let reason = format!("if '{by}' is present, must not specify {resource}");
+                errors.push(invalid(&path.index(i), *resource, &reason));
             }
         }
         if sub == "*" {
@@ -70,12 +70,12 @@ fn resources(resources: &[&str], path: &Path, errors: &mut Vec<Cause>) {
         }
     }
     if resources.len() > 1 && resources.contains(&"*/*") {
-        let why = "if '*/*' is present, must not specify other resources";
-        errors.push(invalid(path, resources.to_vec(), why));
+        let reason = "if '*/*' is present, must not specify other resources";
+        errors.push(invalid(path, resources.to_vec(), reason));
     }
     // Kubernetes looks only at the last one.
     if resources.contains(&"*") && resources.iter().rfind(|r| !r.contains('/')).is_some_and(|r| *r != "*") {
-        let why = "if '*' is present, must not specify other resources without subresources";
-        errors.push(invalid(path, resources.to_vec(), why));
+        let reason = "if '*' is present, must not specify other resources without subresources";
+        errors.push(invalid(path, resources.to_vec(), reason));
     }
 }

@@ -44,9 +44,9 @@ impl Strategy for ValidatingAdmissionPolicies {
         let checked = policy::errors(spec, &path, &mut errors);
         let (rules, annotations) = (items(spec, &["validations"]), items(spec, &["auditAnnotations"]));
         if rules.is_empty() && annotations.is_empty() {
-            let why = "validations or auditAnnotations must contain at least one item";
-            errors.push(required(&path.child("validations"), why));
-            errors.push(required(&path.child("auditAnnotations"), why));
+            let reason = "validations or auditAnnotations must contain at least one item";
+            errors.push(required(&path.child("validations"), reason));
+            errors.push(required(&path.child("auditAnnotations"), reason));
         }
         for (i, rule) in rules.iter().enumerate() {
             validation(rule, &path.child("validations").index(i), &checked, &mut errors);
@@ -105,8 +105,8 @@ fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cau
     let (source, message) = (text(rule, &["expression"]), text(rule, &["message"]));
     if source.trim().is_empty() {
         errors.push(required(&path.child("expression"), "expression is not specified"));
-    } else if let Err(why) = compile(&checked.env, source, &[Type::Bool]) {
-        errors.push(invalid(&path.child("expression"), source, &why));
+    } else if let Err(reason) = compile(&checked.env, source, &[Type::Bool]) {
+        errors.push(invalid(&path.child("expression"), source, &reason.to_string()));
     }
     let here = path.child("message");
     if !message.is_empty() && message.trim().is_empty() {
@@ -120,8 +120,8 @@ fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cau
     if !of_message.is_empty() {
         if of_message.trim().is_empty() {
             errors.push(invalid(&here, of_message, "must be non-empty if specified"));
-        } else if let Err(why) = compile(&checked.plain, of_message, &[Type::String]) {
-            errors.push(invalid(&here, of_message, &why));
+        } else if let Err(reason) = compile(&checked.plain, of_message, &[Type::String]) {
+            errors.push(invalid(&here, of_message, &reason.to_string()));
         }
     }
     let reason = text(rule, &["reason"]);
@@ -136,14 +136,14 @@ fn audit_annotation(one: &Value, policy: &str, path: &Path, checked: &Checked, e
         errors.push(required(&here, "key is not specified"));
     } else {
         let wrong = names::qualified_name(&format!("{policy}/{key}"));
-        errors.extend(wrong.iter().map(|why| invalid(&here, key, why)));
+        errors.extend(wrong.iter().map(|reason| invalid(&here, key, reason)));
     }
     let (source, here) = (text(one, &["valueExpression"]), path.child("valueExpression"));
     if source.trim().is_empty() {
         errors.push(required(&here, "valueExpression is not specified"));
     } else if source.trim().len() > MAX_VALUE {
         errors.push(too_long(&here, MAX_VALUE));
-    } else if let Err(why) = compile(&checked.env, source, &[Type::String, Type::Null]) {
-        errors.push(invalid(&here, source, &why));
+    } else if let Err(reason) = compile(&checked.env, source, &[Type::String, Type::Null]) {
+        errors.push(invalid(&here, source, &reason.to_string()));
     }
 }

@@ -1,4 +1,4 @@
-//! What webhooks of both kinds have in common.
+//! Defaulting and validation shared by validating and mutating webhooks.
 
 use super::{client_config, conditions, rules};
 use crate::at;
@@ -10,7 +10,7 @@ use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// What every AdmissionReview that a server of this version sends may be.
+/// The AdmissionReview versions that this server can send.
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 const SIDE_EFFECTS: [&str; 2] = ["None", "NoneOnDryRun"];
 const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
@@ -32,7 +32,7 @@ pub(super) fn default(hook: &mut Map<String, Value>) {
     }
 }
 
-/// The faults of all webhooks of a configuration; `further` adds those of its kind.
+/// Validates all webhooks of a configuration. `further` adds the checks that are specific to its kind.
 pub(super) fn all(configuration: &Value, further: impl Fn(&Value, &Path, &mut Vec<Cause>)) -> Vec<Cause> {
     let mut errors = Vec::new();
     let mut known = BTreeSet::new();
@@ -71,8 +71,8 @@ fn one(hook: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(timeout) = at(hook, &["timeoutSeconds"]).and_then(Value::as_i64)
         && !(1..=30).contains(&timeout)
     {
-        let why = "the timeout value must be between 1 and 30 seconds";
-        errors.push(invalid(&path.child("timeoutSeconds"), timeout, why));
+        let reason = "the timeout value must be between 1 and 30 seconds";
+        errors.push(invalid(&path.child("timeoutSeconds"), timeout, reason));
     }
     for key in ["namespaceSelector", "objectSelector"] {
         if let Some(selector) = hook.get(key) {
@@ -94,8 +94,8 @@ fn fully_qualified(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     } else if !wrong.is_empty() {
         errors.push(invalid(path, name, &wrong.join(",")));
     } else if name.split('.').count() < 3 {
-        let why = "should be a domain with at least three segments separated by dots";
-        errors.push(invalid(path, name, why));
+        let reason = "should be a domain with at least three segments separated by dots";
+        errors.push(invalid(path, name, reason));
     }
 }
 
@@ -112,7 +112,9 @@ fn review_versions(hook: &Value, path: &Path, errors: &mut Vec<Cause>) {
             errors.push(invalid(&path.index(i), version, "duplicate version"));
             continue;
         }
-        errors.extend(names::dns1035_label(version).iter().map(|why| invalid(&path.index(i), version, why)));
+        errors.extend(
+            names::dns1035_label(version).iter().map(|reason| invalid(&path.index(i), version, reason)),
+        );
     }
     if !REVIEW_VERSIONS.iter().any(|known| seen.contains(known)) {
         errors.push(invalid(path, versions.to_vec(), &format!("must include at least one of {one_of}")));

@@ -1,4 +1,4 @@
-//! Types that are defined at run time: one row per served version, like those that are built in.
+//! Resources defined by CRDs: one row per served version, like built-in resources.
 
 pub(crate) mod correlation;
 pub(crate) mod json_path;
@@ -19,34 +19,34 @@ use std::sync::Arc;
 
 const TERMINATING: &[&str] = &["delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
-/// What is known of one version of a custom type.
+/// The schema and settings of one version of a CRD.
 #[derive(Debug)]
 pub struct Custom {
-    /// `openAPIV3Schema` as it was written.
+    /// The unmodified `openAPIV3Schema`.
     pub schema: Value,
-    /// The same as types, for merging.
+    /// The schema converted to types, for server-side apply.
     pub types: SchemaSet,
-    /// Of an object, in `types`.
+    /// The type of the whole object in `types`.
     pub root: TypeId,
     patterns: Patterns,
-    /// Whether this is the form that is stored.
+    /// Whether this is the storage version.
     pub storage: bool,
     /// Whether clients may use this version.
     pub served: bool,
-    /// Who makes objects of one version of those of another; `None` where they differ in nothing but their `apiVersion`.
+    /// The conversion webhook; `None` if the versions differ only in `apiVersion`.
     pub conversion: Option<Arc<Conversion>>,
-    /// The definition is being deleted: nothing new is taken.
+    /// Whether the CRD is being deleted, in which case creates are rejected.
     pub terminating: bool,
-    /// What whoever uses a deprecated version is told.
+    /// The warning for clients of a deprecated version.
     pub deprecation: Option<String>,
 }
 
-/// `spec.conversion.webhook` of a definition, the same one for all its versions.
+/// A CRD's `spec.conversion.webhook`, shared by all its versions.
 #[derive(Debug)]
 pub struct Conversion {
-    /// Where the webhook is.
+    /// The webhook's address.
     pub client_config: Value,
-    /// The versions of `ConversionReview` that it knows, the best first.
+    /// The `ConversionReview` versions that the webhook supports, in order of preference.
     pub review_versions: Vec<String>,
 }
 
@@ -64,7 +64,7 @@ impl Conversion {
     }
 }
 
-/// Whether a condition of a definition's status is true.
+/// Returns whether a condition in a CRD's status is true.
 #[must_use]
 pub fn has_condition(definition: &Value, kind: &str) -> bool {
     let list = at(definition, &["status", "conditions"]).and_then(Value::as_array);
@@ -78,13 +78,13 @@ pub(crate) fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
     spec.get("versions").and_then(Value::as_array).into_iter().flatten()
 }
 
-/// The name of the version that is stored.
+/// Returns the name of the storage version.
 pub(crate) fn storage_version(spec: &Value) -> &str {
     let found = versions(spec).find(|v| v.get("storage").is_some_and(|s| *s == true));
     found.map_or("", |v| text(v, &["name"]))
 }
 
-/// All of a definition that its rows are made of, as text: where that is equal, the rows are.
+/// Returns a fingerprint of everything in a CRD that determines its rows. Equal fingerprints mean equal rows.
 #[must_use]
 pub fn basis(definition: &Value) -> String {
     let names = at(definition, &["status", "acceptedNames"]).unwrap_or(&Value::Null);
@@ -93,21 +93,21 @@ pub fn basis(definition: &Value) -> String {
     format!("{served} {terminating} {evolved} {names} {spec}")
 }
 
-/// Whether the type is served, is going, and may have been another one before.
+/// Returns whether the CRD is served, whether it is terminating, and whether its spec may have changed since creation.
 fn state(definition: &Value) -> (bool, bool, bool) {
     let terminating = at(definition, &["metadata", "deletionTimestamp"]).is_some_and(|t| !t.is_null());
     let generation = at(definition, &["metadata", "generation"]).and_then(Value::as_i64).unwrap_or(1);
     (has_condition(definition, "Established"), terminating, generation > 1)
 }
 
-/// The rows of a definition, the preferred version first; none where it is not established. The version that is stored is
-/// among them even where nobody is served it.
+/// Returns the rows of a CRD with the preferred version first, or none if the CRD is not established. The storage
+/// version is included even if it is not served.
 #[must_use]
 pub fn defined(definition: &Value) -> Vec<Resource> {
     let (served, terminating, evolved) = state(definition);
     let Some(spec) = definition.get("spec").filter(|_| served) else { return Vec::new() };
     let names = at(definition, &["status", "acceptedNames"]).unwrap_or(&Value::Null);
-    // What is stored may be of another version, or of an earlier schema.
+    // Stored objects may have another version or an earlier schema.
     let many = versions(spec).count() > 1;
     let mut used: Vec<&Value> = versions(spec).filter(|v| is(v, "served") || is(v, "storage")).collect();
     used.sort_by_key(|v| Reverse(priority(text(v, &["name"]))));
@@ -191,7 +191,7 @@ fn subresources(version: &Value) -> Vec<Subresource> {
     out
 }
 
-/// How versions are ordered: `v2` before `v1` before `v1beta1` before `v1alpha1` before the others.
+/// Returns the sort key of a version: `v2`, `v1`, `v1beta1`, `v1alpha1`, then all other names.
 fn priority(version: &str) -> (u8, u64, u64, Reverse<String>) {
     let other = (0, 0, 0, Reverse(version.to_owned()));
     let Some(rest) = version.strip_prefix('v') else { return other };

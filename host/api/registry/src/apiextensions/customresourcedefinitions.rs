@@ -1,4 +1,4 @@
-//! The strategy of definitions: what of them is refused, defaulted and kept.
+//! The strategy of CustomResourceDefinitions: defaulting and validation.
 
 mod conversion;
 mod formats;
@@ -113,12 +113,12 @@ impl Strategy for Definitions {
             let name = version.as_str().unwrap_or_default();
             if known.as_ref().is_some_and(|k| !k.contains(&name)) {
                 let here = Path::new("status").child("storedVersions").index(index);
-                let why = format!(
+                let reason = format!(
                     "missing from spec.versions; {name} was previously a storage version, and must remain in \
                      spec.versions until a storage migration ensures no data remains persisted in {name} and removes \
                      {name} from status.storedVersions"
                 );
-                out.push(field::invalid(&here, name, &why));
+                out.push(field::invalid(&here, name, &reason));
             }
         }
         out
@@ -149,7 +149,13 @@ impl Strategy for Definitions {
     }
 
     fn columns(&self) -> &'static [Column] {
-        const { &[NAME_COLUMN, Column::new("Created At", "When the definition was made.").typed("date")] }
+        const {
+            &[
+                NAME_COLUMN,
+                Column::new("Created At", "The time at which the CustomResourceDefinition was created.")
+                    .typed("date"),
+            ]
+        }
     }
 
     fn cells(&self, _cx: &Context<'_>, object: &Value) -> Vec<Value> {
@@ -172,11 +178,11 @@ fn label(out: &mut Vec<Cause>, path: &Path, value: &str) {
     if value.is_empty() {
         out.push(field::required(path, ""));
     } else {
-        out.extend(names::dns1035_label(value).iter().map(|why| field::invalid(path, value, why)));
+        out.extend(names::dns1035_label(value).iter().map(|reason| field::invalid(path, value, reason)));
     }
 }
 
-/// The versions are checked only with a `validation`.
+/// Validates a CRD. Its versions are validated only if `validation` is given.
 fn errors(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
     let mut out = Vec::new();
     let Some(spec) = object.get("spec") else { return vec![field::required(&Path::new("spec"), "")] };
@@ -187,7 +193,9 @@ fn errors(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
     if group.is_empty() {
         out.push(field::required(&at_group, ""));
     } else {
-        out.extend(names::dns1123_subdomain(group).iter().map(|why| field::invalid(&at_group, group, why)));
+        out.extend(
+            names::dns1123_subdomain(group).iter().map(|reason| field::invalid(&at_group, group, reason)),
+        );
         if !group.contains('.') {
             out.push(field::invalid(&at_group, group, "should be a domain with at least one dot"));
         }
@@ -246,8 +254,8 @@ fn errors(object: &Value, validation: Option<&Validation<'_>>) -> Vec<Cause> {
         version_errors(version, &here, validation, &mut out);
     }
     if stored != 1 {
-        let why = "must have exactly one version marked as storage version";
-        out.push(field::invalid(&at_versions, spec.get("versions").cloned().unwrap_or_default(), why));
+        let reason = "must have exactly one version marked as storage version";
+        out.push(field::invalid(&at_versions, spec.get("versions").cloned().unwrap_or_default(), reason));
     }
     out
 }
@@ -314,7 +322,7 @@ fn unsupported_columns(definition: &Value) -> impl Iterator<Item = String> {
     })
 }
 
-/// A path of fields alone, below `root`.
+/// Validates a JSON path that may contain only field names and must be under `root`.
 fn plain_path(out: &mut Vec<Cause>, path: &Path, value: &str, root: &str) {
     if value.is_empty() {
         out.push(field::required(path, ""));

@@ -1,7 +1,7 @@
-//! `x-kubernetes-validations`: rules in CEL that objects of a custom type must keep.
+//! `x-kubernetes-validations`: CEL rules that custom resources must satisfy.
 //!
-//! A rule stands at some place of a schema and is about the value there: `self`, and `oldSelf` where it has to do with
-//! changes. Rules are compiled once, when their definition changes.
+//! A rule is attached to a schema node and applies to the value there: `self`, and `oldSelf` for transition rules.
+//! Rules are compiled once after each change of their CRD.
 
 mod definition;
 mod field_path;
@@ -11,27 +11,27 @@ pub(super) use definition::errors;
 pub(super) use validator::Validator;
 
 use crate::json::{items, text};
-use orlop_cel::{Decl, Env, Program, Type, Variable};
+use orlop_cel::{Decl, Env, Issues, Program, Type, Variable};
 use serde_json::Value;
 
-/// What one expression may cost when it is run.
-const CALL: u64 = 1_000_000;
+/// The runtime cost limit of one expression.
+const CALL_COST_LIMIT: u64 = 1_000_000;
 
-/// Whether a schema or anything in it has rules. Junctors have none.
+/// Returns whether a schema or any nested schema has rules. `allOf`, `anyOf`, `oneOf` and `not` cannot have any.
 fn has_rules(schema: &Value) -> bool {
     !items(schema, &["x-kubernetes-validations"]).is_empty()
         || schema.get("properties").and_then(Value::as_object).is_some_and(|p| p.values().any(has_rules))
         || ["items", "additionalProperties"].iter().any(|key| schema.get(*key).is_some_and(has_rules))
 }
 
-/// A rule that can be run.
+/// A compiled rule.
 #[derive(Debug)]
 struct Rule {
-    /// What is wrong with it, in place of a program.
-    program: Result<Program, String>,
-    message_program: Option<Result<Program, String>>,
+    /// The program, or its compile error.
+    program: Result<Program, RuleError>,
+    message_program: Option<Result<Program, RuleError>>,
     uses_old: bool,
-    /// Whether `oldSelf` is an optional, so that the rule holds for new values, too.
+    /// Whether `oldSelf` is optional, so that the rule also applies to new values.
     optional_old: bool,
     source: String,
     message: String,
@@ -39,7 +39,7 @@ struct Rule {
     field_path: Option<String>,
 }
 
-/// The variables of rules about values of this type.
+/// Returns the environment for rules on values of this type.
 fn env(decl: &Decl, optional_old: bool) -> Env {
     let old = Decl {
         of: if optional_old { Type::optional(decl.of.clone()) } else { decl.of.clone() },
@@ -48,13 +48,27 @@ fn env(decl: &Decl, optional_old: bool) -> Env {
     Env::new(vec![Variable { name: "self", decl: decl.clone() }, Variable { name: "oldSelf", decl: old }])
 }
 
-/// An expression that must give a value of some type.
-fn compile(env: &Env, source: &str, wanted: &Type, failed: &str, mistyped: &str) -> Result<Program, String> {
-    let program = env.compile(source).map_err(|issues| format!("{failed}: {issues}"))?;
-    if program.output() != wanted {
-        return Err(mistyped.to_owned());
-    }
-    Ok(program)
+/// The reason a rule cannot be compiled. The messages are upstream's and include the compiler's issues.
+#[derive(Debug, thiserror::Error)]
+enum RuleError {
+    #[error("compilation failed: {0}")]
+    Rule(Issues),
+    #[error("cel expression must evaluate to a bool")]
+    RuleType,
+    #[error("messageExpression compilation failed: {0}")]
+    Message(Issues),
+    #[error("messageExpression must evaluate to a string")]
+    MessageType,
+}
+
+fn compile_rule(env: &Env, source: &str) -> Result<Program, RuleError> {
+    let program = env.compile(source).map_err(RuleError::Rule)?;
+    if *program.output() == Type::Bool { Ok(program) } else { Err(RuleError::RuleType) }
+}
+
+fn compile_message(env: &Env, source: &str) -> Result<Program, RuleError> {
+    let program = env.compile(source).map_err(RuleError::Message)?;
+    if *program.output() == Type::String { Ok(program) } else { Err(RuleError::MessageType) }
 }
 
 impl Rule {
@@ -63,14 +77,11 @@ impl Rule {
         let (source, message) = (text(rule, &["rule"]).trim(), text(rule, &["message"]).trim());
         let optional_old = rule.get("optionalOldSelf").is_some_and(|optional| *optional == true);
         let env = env(decl, optional_old);
-        let must = "cel expression must evaluate to a bool";
-        let program = compile(&env, text(rule, &["rule"]), &Type::Bool, "compilation failed", must);
+        let program = compile_rule(&env, text(rule, &["rule"]));
         let uses_old = program.as_ref().is_ok_and(|program| program.uses("oldSelf"));
         let of_message = text(rule, &["messageExpression"]);
-        let message_program = (program.is_ok() && !of_message.is_empty()).then(|| {
-            let failed = "messageExpression compilation failed";
-            compile(&env, of_message, &Type::String, failed, "messageExpression must evaluate to a string")
-        });
+        let message_program =
+            (program.is_ok() && !of_message.is_empty()).then(|| compile_message(&env, of_message));
         Self {
             program,
             message_program,
@@ -85,7 +96,7 @@ impl Rule {
         }
     }
 
-    /// What a fault calls it.
+    /// Returns the text that identifies the rule in error messages.
     fn name(&self) -> &str {
         if self.message.is_empty() { &self.source } else { &self.message }
     }

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 pub(crate) struct DaemonSets;
 
 const STRATEGIES: [&str; 2] = ["OnDelete", "RollingUpdate"];
-/// Number of the template, which every version of the type but the first has as an annotation.
+/// The annotation for the template generation, which only the first API version had as a field.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 const COUNTS: [&str; 5] = [
     "desiredNumberScheduled",
@@ -162,10 +162,10 @@ fn rolling(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             int_or_percent(value, &path.child(key), errors);
         }
     }
-    let most = || rolling.get("maxUnavailable").cloned().unwrap_or_default();
+    let maximum = || rolling.get("maxUnavailable").cloned().unwrap_or_default();
     match (is_zero("maxUnavailable"), is_zero("maxSurge")) {
         (true, true) => {
-            errors.push(invalid(&path.child("maxUnavailable"), most(), "cannot be 0 when maxSurge is 0"));
+            errors.push(invalid(&path.child("maxUnavailable"), maximum(), "cannot be 0 when maxSurge is 0"));
         }
         (false, false) => {
             let value = rolling.get("maxSurge").cloned().unwrap_or_default();
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_after_the_other_is_the_default() {
+    fn the_default_update_is_one_node_at_a_time() {
         let set = set();
         assert_eq!(
             set["spec"]["updateStrategy"],
@@ -224,25 +224,25 @@ mod tests {
     }
 
     #[test]
-    fn surging_and_taking_away_exclude_each_other() {
+    fn max_surge_and_max_unavailable_exclude_each_other() {
         let mut set = set();
-        let mut fault = |rolling: Value| {
+        let mut error = |rolling: Value| {
             set["spec"]["updateStrategy"]["rollingUpdate"] = rolling;
             let found = with(|cx| DaemonSets.validate(cx, &set));
             found.iter().map(|f| format!("{}: {}", f.field, f.message)).collect::<Vec<_>>()
         };
         assert_eq!(
-            fault(json!({"maxUnavailable": 0, "maxSurge": 0})),
+            error(json!({"maxUnavailable": 0, "maxSurge": 0})),
             [
                 "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: 0: cannot be 0 when maxSurge is 0"
             ]
         );
         assert_eq!(
-            fault(json!({"maxUnavailable": 1, "maxSurge": "10%"})),
+            error(json!({"maxUnavailable": 1, "maxSurge": "10%"})),
             [
                 "spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: \"10%\": may not be set when maxUnavailable is non-zero"
             ]
         );
-        assert_eq!(fault(json!({"maxUnavailable": 0, "maxSurge": 1})), [""; 0]);
+        assert_eq!(error(json!({"maxUnavailable": 0, "maxSurge": 1})), [""; 0]);
     }
 }

@@ -25,8 +25,8 @@ pub(crate) struct Revisions;
 const POLICIES: [&str; 2] = ["OrderedReady", "Parallel"];
 const STRATEGIES: [&str; 2] = ["OnDelete", "RollingUpdate"];
 const RETENTION: [&str; 2] = ["Delete", "Retain"];
-/// What may change.
-const FREE: [&str; 7] = [
+/// The mutable fields of the spec.
+const MUTABLE_FIELDS: [&str; 7] = [
     "replicas",
     "ordinals",
     "template",
@@ -48,7 +48,7 @@ impl Strategy for StatefulSets {
     fn default(&self, set: &mut Value) {
         default_template(set);
         let Some(spec) = set.get_mut("spec").and_then(Value::as_object_mut) else { return };
-        // Go writes it where it is empty, too, and it may not change.
+        // Go encodes this field even if it is empty, and it is immutable.
         set_default(spec, "serviceName", "");
         set_default(spec, "replicas", 1);
         set_default(spec, "revisionHistoryLimit", 10);
@@ -117,7 +117,7 @@ impl Strategy for StatefulSets {
         let mut errors = self.validate(cx, new);
         let mut allowed = old.get("spec").cloned().unwrap_or_default();
         let spec = new.get("spec").unwrap_or(&Value::Null);
-        for key in FREE {
+        for key in MUTABLE_FIELDS {
             copy_field(&mut allowed, spec, key);
         }
         if &allowed != spec {
@@ -143,8 +143,8 @@ impl Strategy for StatefulSets {
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
         let mut found = template_warnings(new, old);
         if number(new, &["spec", "revisionHistoryLimit"]) < 0 {
-            let why = "a negative value retains all historical revisions; a value >= 0 is recommended";
-            found.push(format!("spec.revisionHistoryLimit: {why}"));
+            let reason = "a negative value retains all historical revisions; a value >= 0 is recommended";
+            found.push(format!("spec.revisionHistoryLimit: {reason}"));
         }
         found
     }
@@ -184,11 +184,11 @@ fn update_strategy(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             let path = path.child("rollingUpdate");
             let rolling = rolling.unwrap_or(&Value::Null);
             not_negative(rolling, &["partition"], &path, errors);
-            if let Some(most) = rolling.get("maxUnavailable").filter(|m| !m.is_null()) {
+            if let Some(maximum) = rolling.get("maxUnavailable").filter(|m| !m.is_null()) {
                 let at = path.child("maxUnavailable");
-                crate::policy::poddisruptionbudgets::int_or_percent(most, &at, errors);
-                if most == 0 || most == "0%" {
-                    errors.push(invalid(&at, most.clone(), "cannot be 0"));
+                crate::policy::poddisruptionbudgets::int_or_percent(maximum, &at, errors);
+                if maximum == 0 || maximum == "0%" {
+                    errors.push(invalid(&at, maximum.clone(), "cannot be 0"));
                 }
             }
         }
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_upstreams() {
+    fn defaults_match_upstream() {
         let set = set();
         let spec = &set["spec"];
         assert!(spec["serviceName"].is_string());
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn containers_mount_the_claims_of_the_set_and_nothing_unknown() {
+    fn containers_may_mount_claim_templates_but_not_unknown_volumes() {
         let mut set = set();
         set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"] = json!("other");
         let unknown = "spec.template.spec.containers[0].volumeMounts[0].name: Not found: \"data\"";
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_shows_whose_it_is() {
+    fn a_revision_shows_its_controller() {
         let revision = json!({"metadata": {"name": "db-1", "ownerReferences": [
             {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "controller": true}]}, "revision": 4, "data": {}});
         let cells = with(|cx| Revisions.cells(cx, &revision));

@@ -1,6 +1,6 @@
-//! HorizontalPodAutoscalers: how many replicas a workload has, by what its pods use.
+//! HorizontalPodAutoscalers, which scale a workload according to metrics.
 //!
-//! They are stored as `autoscaling/v2` has them. Source: `pkg/registry/autoscaling/horizontalpodautoscaler`,
+//! They are stored as `autoscaling/v2`. Source: `pkg/registry/autoscaling/horizontalpodautoscaler`,
 //! `pkg/apis/autoscaling/{v1,v2}/defaults.go`.
 
 mod metrics;
@@ -18,11 +18,11 @@ use serde_json::{Map, Value, json};
 #[derive(Debug)]
 pub(crate) struct Autoscalers;
 
-/// The strategy of `autoscaling/v1`, which keeps in annotations what it has no fields for.
+/// The strategy of `autoscaling/v1`, which keeps the fields of v2 in annotations.
 #[derive(Debug)]
-pub(crate) struct OldAutoscalers;
+pub(crate) struct AutoscalersV1;
 
-/// Percentage of the requested CPU that is aimed at where no metric is given.
+/// The default target CPU utilization, in percent of the request.
 const DEFAULT_UTILIZATION: i64 = 80;
 
 impl Strategy for Autoscalers {
@@ -36,7 +36,7 @@ impl Strategy for Autoscalers {
             let percent = json!({"type": "Percent", "value": 100, "periodSeconds": 15});
             let pods = json!({"type": "Pods", "value": 4, "periodSeconds": 15});
             fill_in_rules(behavior, "scaleUp", Some(0), json!([pods, percent]));
-            // How long a scale-down waits is the controller's to say.
+            // The controller decides the default scale-down stabilization window.
             fill_in_rules(behavior, "scaleDown", None, json!([percent]));
         }
     }
@@ -77,14 +77,14 @@ impl Strategy for Autoscalers {
     }
 }
 
-/// As `autoscaling/v2` sees them: upstream has one strategy for all versions.
+/// Converts to `autoscaling/v2`, because upstream uses one strategy for all versions.
 fn converted(autoscaler: &Value) -> Value {
     let mut converted = autoscaler.clone();
     v1::to_v2(&mut converted);
     converted
 }
 
-impl Strategy for OldAutoscalers {
+impl Strategy for AutoscalersV1 {
     fn default(&self, autoscaler: &mut Value) {
         let has_metrics = v1::has_other_metrics(autoscaler);
         let Some(spec) = autoscaler.as_object_mut().and_then(|a| object(a, "spec")) else { return };
@@ -96,7 +96,7 @@ impl Strategy for OldAutoscalers {
 
     fn prepare_for_create(&self, _cx: &Context<'_>, autoscaler: &mut Value) {
         autoscaler["status"] = json!({ "currentReplicas": 0, "desiredReplicas": 0 });
-        v1::forget_status(autoscaler);
+        v1::clear_status(autoscaler);
     }
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
@@ -135,12 +135,12 @@ impl Strategy for OldAutoscalers {
 
     fn to_storage(&self, autoscaler: &mut Value) {
         v1::to_v2(autoscaler);
-        // Behavior that came in an annotation is filled in like any other.
+        // A `behavior` that came from an annotation is defaulted like any other.
         Autoscalers.default(autoscaler);
     }
 }
 
-/// The metric of a wished utilization of the requested CPU.
+/// Returns the metric for a target CPU utilization.
 fn utilization(percent: Value) -> Value {
     json!({"type": "Resource", "resource": {
         "name": "cpu", "target": {"type": "Utilization", "averageUtilization": percent},

@@ -1,4 +1,4 @@
-//! How `autoscaling/v1 Scale` objects are shown; they are stored in the objects that they scale.
+//! The table columns of `autoscaling/v1 Scale`. Scales are not stored separately from the objects that they scale.
 //!
 //! Source: `printScale`.
 
@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 #[derive(Debug)]
 struct Scales;
 
-/// The row of Scales, which are served below other rows only.
+/// The row of Scale, which is served only as a subresource.
 pub static SCALE: LazyLock<Resource> =
     LazyLock::new(|| Resource { verbs: &[], ..Resource::new("autoscaling", "scales", "Scale", Scales) });
 

@@ -129,9 +129,9 @@ fn spec_errors(cron: &Value, old: Option<&Value>) -> Vec<Cause> {
     let zone = given(spec, "timeZone").and_then(Value::as_str);
     let before = old.and_then(|old| at(old, &["spec", "timeZone"])).and_then(Value::as_str);
     if let Some(name) = zone.filter(|_| old.is_none() || zone != before)
-        && let Some(why) = zone_error(name)
+        && let Some(reason) = zone_error(name)
     {
-        errors.push(invalid(&path.child("timeZone"), name, &why));
+        errors.push(invalid(&path.child("timeZone"), name, &reason));
     }
     match text(spec, &["concurrencyPolicy"]) {
         "" => errors.push(required(&path.child("concurrencyPolicy"), "")),
@@ -164,7 +164,7 @@ fn schedule(spec: &Value, old: Option<&Value>, path: &Path, errors: &mut Vec<Cau
     if !schedule.contains("TZ") {
         return;
     }
-    // A CronJob that has its time zone there from of old may keep it.
+    // An existing CronJob may keep a time zone that its schedule already has.
     let had = old.is_some_and(|old| text(old, &["spec", "schedule"]).contains("TZ"));
     if !had {
         let detail = "cannot use TZ or CRON_TZ in schedule, use timeZone field instead";

@@ -1,15 +1,30 @@
-//! Sets of completion indexes in their notation: `1,3-5,7`.
+//! Parses sets of completion indexes, such as `1,3-5,7`.
 
-/// How many indexes a text names, which must grow and be less than `completions`.
+/// The reason a list of indexes is invalid. The messages are upstream's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum IndexError {
+    #[error("cannot convert string to integer for index: {index:?}")]
+    NotANumber { index: String },
+    #[error("too large index: {index:?}")]
+    TooLarge { index: String },
+    #[error("non-increasing order, previous: {previous}, current: {current}")]
+    NotIncreasing { previous: i64, current: i64 },
+    #[error(
+        "the fragment {fragment:?} violates the requirement that an index interval can have at most two parts separated by '-'"
+    )]
+    TooManyParts { fragment: String },
+}
+
+/// Counts the indexes, which must be increasing and less than `completions`.
 ///
 /// # Errors
-/// Upstream's words.
-pub(super) fn count(text: &str, completions: i64) -> Result<i64, String> {
+/// [`IndexError`]
+pub(super) fn count(text: &str, completions: i64) -> Result<i64, IndexError> {
     let (mut last, mut total) = (None, 0);
     for part in text.split(',').filter(|_| !text.is_empty()) {
         let (from, to) = interval(part, completions)?;
         if let Some(last) = last.filter(|last| *last >= from) {
-            return Err(not_increasing(last, from));
+            return Err(IndexError::NotIncreasing { previous: last, current: from });
         }
         total += to - from + 1;
         last = Some(to);
@@ -17,7 +32,7 @@ pub(super) fn count(text: &str, completions: i64) -> Result<i64, String> {
     Ok(total)
 }
 
-/// The first index that both texts name. Parts that cannot be read are passed over.
+/// Returns the first index that is in both sets. Invalid parts are skipped.
 pub(super) fn overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let parse = |text: &str| -> Vec<(i64, i64)> {
         text.split(',').filter_map(|part| interval(part, completions).ok()).collect()
@@ -37,26 +52,24 @@ pub(super) fn overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     None
 }
 
-fn interval(part: &str, completions: i64) -> Result<(i64, i64), String> {
+fn interval(part: &str, completions: i64) -> Result<(i64, i64), IndexError> {
     let index = |text: &str| {
         let number = text.parse::<i64>();
-        let number = number.map_err(|_| format!("cannot convert string to integer for index: {text:?}"))?;
-        if number < completions { Ok(number) } else { Err(format!("too large index: {text:?}")) }
+        let number = number.map_err(|_| IndexError::NotANumber { index: text.to_owned() })?;
+        if number < completions { Ok(number) } else { Err(IndexError::TooLarge { index: text.to_owned() }) }
     };
     match part.split('-').collect::<Vec<_>>().as_slice() {
         [only] => index(only).map(|only| (only, only)),
         [from, to] => {
             let (from, to) = (index(from)?, index(to)?);
-            if from < to { Ok((from, to)) } else { Err(not_increasing(from, to)) }
+            if from < to {
+                Ok((from, to))
+            } else {
+                Err(IndexError::NotIncreasing { previous: from, current: to })
+            }
         }
-        _ => Err(format!(
-            "the fragment {part:?} violates the requirement that an index interval can have at most two parts separated by '-'"
-        )),
+        _ => Err(IndexError::TooManyParts { fragment: part.to_owned() }),
     }
-}
-
-fn not_increasing(previous: i64, current: i64) -> String {
-    format!("non-increasing order, previous: {previous}, current: {current}")
 }
 
 #[cfg(test)]
@@ -64,10 +77,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn indexes_are_counted_and_grow() {
+    fn indexes_are_counted_and_must_increase() {
         assert_eq!(count("", 5), Ok(0));
         assert_eq!(count("1,3-5,7", 8), Ok(5));
-        for (text, why) in [
+        for (text, reason) in [
             ("1,1", "non-increasing order, previous: 1, current: 1"),
             ("3-2", "non-increasing order, previous: 3, current: 2"),
             ("1,9", "too large index: \"9\""),
@@ -77,7 +90,7 @@ mod tests {
                 "the fragment \"1-2-3\" violates the requirement that an index interval can have at most two parts separated by '-'",
             ),
         ] {
-            assert_eq!(count(text, 8), Err(why.to_owned()));
+            assert_eq!(count(text, 8).unwrap_err().to_string(), reason);
         }
     }
 

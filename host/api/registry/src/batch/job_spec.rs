@@ -1,9 +1,9 @@
-//! Faults of the spec of a Job, also within a CronJob.
+//! Validates the spec of a Job, including one in a CronJob.
 //!
-//! Source of the rules and of their words: `pkg/apis/batch/validation`.
+//! Source of the rules and messages: `pkg/apis/batch/validation`.
 
 use super::policies::{pod_failure_policy, success_policy};
-use crate::core::podtemplates::{errors_of_template, not_negative};
+use crate::core::podtemplates::{not_negative, terminating_template_errors};
 use crate::json::{number, text};
 use orlop_apimachinery::field::{Path, invalid, not_supported, required, too_long};
 use orlop_apimachinery::names;
@@ -11,19 +11,19 @@ use orlop_apimachinery::status::Cause;
 use serde_json::Value;
 
 pub(super) const INDEXED: &str = "Indexed";
-/// Of an indexed Job: most parallelism, and most failed indexes.
-const MOST: i64 = 100_000;
-/// From so many completions on, less is allowed of the rest.
-const MANY: i64 = 100_000;
-const MAX_OF_MANY: i64 = 10_000;
+/// Maximum parallelism and maximum failed indexes of an indexed Job.
+const MAX_INDEXED: i64 = 100_000;
+/// Above this number of completions, stricter limits apply to the other fields.
+const LARGE_JOB_COMPLETIONS: i64 = 100_000;
+const MAX_FOR_LARGE_JOBS: i64 = 10_000;
 const MANAGED_BY_MAX: usize = 63;
 
-/// A field that is there.
+/// Returns a field if it is set.
 pub(super) fn given<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
     value.get(key).filter(|v| !v.is_null())
 }
 
-/// Faults of a spec, but for what its selector has to be.
+/// Validates a Job's spec, except for its selector.
 pub(super) fn job_spec(spec: &Value, path: &Path) -> Vec<Cause> {
     let mut errors = Vec::new();
     let counts = [
@@ -87,20 +87,24 @@ fn indexed(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if completions.is_none() {
         errors.push(required(&path.child("completions"), "when completion mode is Indexed"));
     }
-    let mut at_most = |key: &str, most: i64, detail: &str| {
-        if let Some(count) = count(key).filter(|count| *count > most) {
+    let mut at_most = |key: &str, maximum: i64, detail: &str| {
+        if let Some(count) = count(key).filter(|count| *count > maximum) {
             errors.push(invalid(&path.child(key), count, detail));
         }
     };
-    at_most("parallelism", MOST, "must be less than or equal to 100000 when completion mode is Indexed");
+    at_most(
+        "parallelism",
+        MAX_INDEXED,
+        "must be less than or equal to 100000 when completion mode is Indexed",
+    );
     if let Some(completions) = completions {
         at_most("maxFailedIndexes", completions, "must be less than or equal to completions");
     }
-    at_most("maxFailedIndexes", MOST, "must be less than or equal to 100000");
-    if completions.is_some_and(|c| c > MANY) && count("backoffLimitPerIndex").is_some() {
+    at_most("maxFailedIndexes", MAX_INDEXED, "must be less than or equal to 100000");
+    if completions.is_some_and(|c| c > LARGE_JOB_COMPLETIONS) && count("backoffLimitPerIndex").is_some() {
         let detail = "must be less than or equal to 10000 when completions are above 100000 and used with backoff limit per index";
-        at_most("parallelism", MAX_OF_MANY, detail);
-        at_most("maxFailedIndexes", MAX_OF_MANY, detail);
+        at_most("parallelism", MAX_FOR_LARGE_JOBS, detail);
+        at_most("maxFailedIndexes", MAX_FOR_LARGE_JOBS, detail);
         if count("maxFailedIndexes").is_none() {
             let detail = "must be specified when completions is above 100000";
             errors.push(required(&path.child("maxFailedIndexes"), detail));
@@ -108,13 +112,13 @@ fn indexed(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// `acme.io/foo`
+/// Validates `managedBy`, such as `acme.io/foo`.
 fn managed_by(manager: &str, path: &Path, errors: &mut Vec<Cause>) {
     let is_http = |c: u8| c.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&c);
     match manager.split_once('/') {
         _ if manager.is_empty() => errors.push(required(path, "")),
         Some((host, rest)) if !host.is_empty() && !rest.is_empty() => {
-            errors.extend(names::dns1123_subdomain(host).iter().map(|why| invalid(path, host, why)));
+            errors.extend(names::dns1123_subdomain(host).iter().map(|reason| invalid(path, host, reason)));
             if !rest.bytes().all(is_http) {
                 let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
                 errors.push(invalid(path, rest, detail));
@@ -132,10 +136,10 @@ fn managed_by(manager: &str, path: &Path, errors: &mut Vec<Cause>) {
 
 fn template(spec: &Value, with_failure_policy: bool, path: &Path, errors: &mut Vec<Cause>) {
     let template = spec.get("template").unwrap_or(&Value::Null);
-    errors.extend(errors_of_template(template, path));
+    errors.extend(terminating_template_errors(template, path));
     let at = path.child("spec").child("restartPolicy");
     match text(template, &["spec", "restartPolicy"]) {
-        // The default of a pod is none that a Job can have.
+        // A pod's default restart policy is not valid for a Job.
         "" | "Always" => errors.push(required(&at, "valid values: \"OnFailure\", \"Never\"")),
         "Never" => {}
         "OnFailure" => {

@@ -1,6 +1,6 @@
-//! Faults of a Job's status: whoever manages a Job keeps what its readers rely on.
+//! Validates a Job's status, so that every Job controller keeps the guarantees that readers rely on.
 //!
-//! What a write leaves as it was is not looked at, so that a fault of old hinders nobody.
+//! Unchanged fields are not validated, so that an existing error does not block updates.
 //!
 //! Source: `validateJobStatus`, `ValidateJobStatusUpdate`, `getStatusValidationOptions`.
 
@@ -29,7 +29,7 @@ fn is_finished(job: &Value) -> bool {
     is(job, "Complete") || is(job, "Failed")
 }
 
-/// Both states of a Job, and the faults found so far.
+/// The old and new Job, and the errors found so far.
 struct Check<'a> {
     new: &'a Value,
     old: &'a Value,
@@ -55,7 +55,7 @@ impl Check<'_> {
         conditions.iter().any(|condition| is(self.new, condition) != is(self.old, condition))
     }
 
-    /// A field of the status has a value that it may not have.
+    /// Reports an invalid value in a status field.
     fn field(&mut self, key: &str, detail: &str) {
         let value = self.status().get(key).cloned().unwrap_or_default();
         self.errors.push(invalid(&self.path.child(key), value, detail));
@@ -68,7 +68,7 @@ impl Check<'_> {
     }
 }
 
-/// Faults of a write to `/status`.
+/// Validates a write to `/status`.
 pub(super) fn errors(new: &Value, old: &Value) -> Vec<Cause> {
     let mut check = Check { new, old, path: Path::new("status"), errors: Vec::new() };
     let counts = ["active", "succeeded", "failed", "ready", "terminating"];
@@ -85,7 +85,7 @@ pub(super) fn errors(new: &Value, old: &Value) -> Vec<Cause> {
     if check.count("failed") < number(old, &["status", "failed"]) {
         check.field("failed", "cannot decrease the failed counter");
     }
-    // An indexed Job that is made smaller loses indexes that had succeeded.
+    // Scaling down an indexed Job can remove indexes that had succeeded.
     let size = |key: &str| at(new, &["spec", key]);
     let is_elastic = is_indexed(new) && size("completions") == size("parallelism");
     if !is_elastic && check.count("succeeded") < number(old, &["status", "succeeded"]) {
@@ -222,8 +222,8 @@ fn completion_indexes(check: &mut Check<'_>) {
     let (done_changed, failed_changed) =
         (check.changed(&["completedIndexes"]), check.changed(&["failedIndexes"]));
     if done_changed {
-        if let Some(Err(why)) = completions.map(|most| indexes::count(done, most)) {
-            check.field("completedIndexes", &format!("error parsing completedIndexes: {why}"));
+        if let Some(Err(reason)) = completions.map(|maximum| indexes::count(done, maximum)) {
+            check.field("completedIndexes", &format!("error parsing completedIndexes: {reason}"));
         }
         if !done.is_empty() && !is_indexed(new) {
             let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
@@ -235,12 +235,12 @@ fn completion_indexes(check: &mut Check<'_>) {
         if !by_index {
             let detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
             check.field("failedIndexes", detail);
-        } else if let Some(Err(why)) = completions.map(|most| indexes::count(failed_text, most)) {
-            check.field("failedIndexes", &format!("error parsing failedIndexes: {why}"));
+        } else if let Some(Err(reason)) = completions.map(|maximum| indexes::count(failed_text, maximum)) {
+            check.field("failedIndexes", &format!("error parsing failedIndexes: {reason}"));
         }
     }
     if (done_changed || failed_changed)
-        && let Some(both) = completions.and_then(|most| indexes::overlap(done, failed_text, most))
+        && let Some(both) = completions.and_then(|maximum| indexes::overlap(done, failed_text, maximum))
     {
         let detail = format!("failedIndexes and completedIndexes overlap at index: {both}");
         check.field("failedIndexes", &detail);

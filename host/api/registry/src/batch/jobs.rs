@@ -26,7 +26,7 @@ pub(crate) struct Jobs;
 
 const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
-/// Labels that the pods of a Job get, in their order, and whether each names its uid.
+/// The labels added to a Job's pods, in order, and whether each holds the Job's uid.
 const GENERATED: [(&str, bool); 4] =
     [("controller-uid", true), ("job-name", false), (CONTROLLER_UID, true), (JOB_NAME, false)];
 pub(super) const SELECTOR: Column = Column::new(
@@ -195,7 +195,7 @@ fn duration(cx: &Context<'_>, job: &Value) -> String {
     }
 }
 
-/// The defaults of a failure policy, in a CronJob too.
+/// Defaults a pod failure policy, including one in a CronJob.
 pub(super) fn default_pod_failure_policy(spec: &mut Map<String, Value>) {
     let Some(policy) = spec.get_mut("podFailurePolicy").and_then(Value::as_object_mut) else { return };
     for rule in objects(policy, "rules") {
@@ -205,8 +205,8 @@ pub(super) fn default_pod_failure_policy(spec: &mut Map<String, Value>) {
     }
 }
 
-/// Labels that no other Job's pods have, and a selector of them. What the user wrote there himself stays, for validation
-/// to refuse.
+/// Generates unique pod labels and a selector for them. Values that the user set are kept, so that validation can
+/// reject them.
 fn generate_selector(job: &mut Value) {
     let (name, uid) = (at(job, &["metadata", "name"]).cloned(), at(job, &["metadata", "uid"]).cloned());
     let (name, uid) = (name.unwrap_or_default(), uid.unwrap_or_default());
@@ -224,7 +224,7 @@ fn generate_selector(job: &mut Value) {
     }
 }
 
-/// A Job without labels has those of its pods.
+/// Gives a Job without labels the labels of its pod template.
 fn take_labels(job: &mut Value) {
     let labels = at(job, &["spec", "template", "metadata", "labels"]).cloned();
     let Some(Value::Object(labels)) = labels else { return };
@@ -285,7 +285,7 @@ fn spec_and_name(job: &Value, spec: &Value, errors: &mut Vec<Cause>) {
     }
 }
 
-/// The template stays as it is, but where its pods may go and what they ask for, as long as none of them runs.
+/// Validates a template update. Only placement and resources may change, and only while no pod is running.
 fn template_update(spec: &Value, old: &Value, errors: &mut Vec<Cause>) {
     let mut allowed = at(old, &["spec", "template"]).cloned().unwrap_or_default();
     let template = spec.get("template").unwrap_or(&Value::Null);
@@ -328,7 +328,7 @@ fn template_update(spec: &Value, old: &Value, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Warnings about the spec of a Job at `path`, where it is new.
+/// Returns warnings about the Job spec at `path`, if it is new or changed.
 pub(super) fn spec_warnings(spec: &Value, old: Option<&Value>, path: &str) -> Vec<String> {
     let mut found = Vec::new();
     if old == Some(spec) {

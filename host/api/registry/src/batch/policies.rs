@@ -1,4 +1,4 @@
-//! Faults of what a Job says about failed pods, and about when it has succeeded.
+//! Validates a Job's pod failure policy and success policy.
 
 use super::indexes;
 use super::job_spec::given;
@@ -18,12 +18,12 @@ const ACTIONS: [&str; 4] = ["Count", "FailIndex", "FailJob", "Ignore"];
 const OPERATORS: [&str; 2] = ["In", "NotIn"];
 const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
 
-/// A fault that lies in no single value: `Invalid value: detail`.
+/// Returns an error that does not quote a value: `Invalid value: detail`.
 pub(super) fn wrong(path: &Path, detail: &str) -> Cause {
     Cause { message: format!("Invalid value: {detail}"), ..invalid(path, Value::Null, "") }
 }
 
-/// A choice that must be made: what it may be is listed as Go prints a list.
+/// Validates a required enum field. The valid values are formatted as Go prints a slice.
 fn choice(value: &str, supported: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if value.is_empty() {
         let listed: Vec<String> = supported.iter().map(|s| format!("{s:?}")).collect();
@@ -33,7 +33,7 @@ fn choice(value: &str, supported: &[&str], path: &Path, errors: &mut Vec<Cause>)
     }
 }
 
-/// Faults of `spec.podFailurePolicy`.
+/// Validates `spec.podFailurePolicy`.
 pub(super) fn pod_failure_policy(policy: &Value, spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("rules");
     let rules = items(policy, &["rules"]);
@@ -105,12 +105,14 @@ fn on_pod_conditions(patterns: &[Value], path: &Path, errors: &mut Vec<Cause>) {
     }
     for (i, pattern) in patterns.iter().enumerate() {
         let (at, kind) = (path.index(i), text(pattern, &["type"]));
-        errors.extend(names::qualified_name(kind).iter().map(|why| invalid(&at.child("type"), kind, why)));
+        errors.extend(
+            names::qualified_name(kind).iter().map(|reason| invalid(&at.child("type"), kind, reason)),
+        );
         choice(text(pattern, &["status"]), &STATUSES, &at.child("status"), errors);
     }
 }
 
-/// Faults of `spec.successPolicy` of an indexed Job.
+/// Validates `spec.successPolicy` of an indexed Job.
 pub(super) fn success_policy(policy: &Value, completions: i64, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("rules");
     let rules = items(policy, &["rules"]);
@@ -141,8 +143,8 @@ fn success_rule(rule: &Value, completions: i64, path: &Path, errors: &mut Vec<Ca
         }
         match indexes::count(wanted, completions) {
             Ok(count) => total = count,
-            Err(why) => {
-                errors.push(invalid(&at, wanted, &format!("error parsing succeededIndexes: {why}")));
+            Err(reason) => {
+                errors.push(invalid(&at, wanted, &format!("error parsing succeededIndexes: {reason}")));
             }
         }
     }

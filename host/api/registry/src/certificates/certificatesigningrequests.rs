@@ -1,7 +1,7 @@
 //! CertificateSigningRequests.
 //!
-//! Source: `pkg/registry/certificates`, `pkg/apis/certificates/validation`. Whether `spec.request` is signed by its own
-//! key, and who may approve and sign, is the server's concern: see `Guard::CertificateRequest`.
+//! Source: `pkg/registry/certificates`, `pkg/apis/certificates/validation`. The API server verifies the signature of
+//! `spec.request` and authorizes approval and signing: see `Guard::CertificateRequest`.
 
 use crate::json::{items, or_none, text};
 use crate::{
@@ -28,7 +28,7 @@ const FAILED: &str = "Failed";
 const LEGACY_UNKNOWN: &str = "kubernetes.io/legacy-unknown";
 const MIN_LIFE: i64 = 600;
 const MAX_DOMAIN: usize = 253;
-/// Of a domain, `/`, a namespace, `.` and the name of an object.
+/// Maximum length of a signer name: a domain, `/`, a namespace, `.` and an object name.
 const MAX_SIGNER: usize = MAX_DOMAIN + 1 + 63 + 1 + 253;
 
 const USAGES: [&str; 23] = [
@@ -114,7 +114,7 @@ impl Strategy for CertificateSigningRequests {
 
     fn prepare_for_status_update(&self, cx: &Context<'_>, new: &mut Value, old: &Value) {
         copy_field(new, old, "spec");
-        // Times of these may be missing in what a signer sends; anything else that differs is a fault.
+        // A signer may omit the timestamps of these conditions. Any other difference is an error.
         for kind in [APPROVED, DENIED] {
             let kept: Vec<&Value> = conditions(old, kind).collect();
             if kept.len() == conditions(new, kind).count() {
@@ -213,7 +213,7 @@ fn conditions<'a>(request: &'a Value, kind: &'a str) -> impl Iterator<Item = &'a
     items(request, &["status", "conditions"]).iter().filter(move |c| text(c, &["type"]) == kind)
 }
 
-/// Says when a condition was written and when it became what it is, where its author does not.
+/// Defaults the update and transition times of conditions.
 fn set_times(cx: &Context<'_>, new: &mut Value, old: &Value) {
     let now = cx.timestamp();
     let conditions = new.pointer_mut("/status/conditions").and_then(Value::as_array_mut);
@@ -233,12 +233,12 @@ fn set_times(cx: &Context<'_>, new: &mut Value, old: &Value) {
     }
 }
 
-/// Faults that a write to `status` or `approval` brings. What was wrong before does not keep the rest from changing.
+/// Returns the errors that a write to `status` or `approval` introduces. Existing errors do not block other changes.
 fn changed_errors(new: &Value, old: &Value) -> Vec<Cause> {
     let mut errors = errors(new);
     if !errors.is_empty() {
         let before = self::errors(old);
-        errors.retain(|fault| !before.contains(fault));
+        errors.retain(|error| !before.contains(error));
     }
     for kind in [APPROVED, DENIED, FAILED] {
         if conditions(new, kind).count() < conditions(old, kind).count() {
@@ -269,14 +269,14 @@ fn errors(request: &Value) -> Vec<Cause> {
     if let Some(life) = at(request, &["spec", "expirationSeconds"]).and_then(Value::as_i64)
         && life < MIN_LIFE
     {
-        let why = "may not specify a duration less than 600 seconds (10 minutes)";
-        errors.push(invalid(&path.child("expirationSeconds"), life, why));
+        let reason = "may not specify a duration less than 600 seconds (10 minutes)";
+        errors.push(invalid(&path.child("expirationSeconds"), life, reason));
     }
     condition_errors(items(request, &["status", "conditions"]), &mut errors);
     errors
 }
 
-/// `example.com/signer-name`
+/// Validates a signer name such as `example.com/signer-name`.
 fn signer_errors(signer: &str, path: &Path, errors: &mut Vec<Cause>) {
     if signer.is_empty() {
         errors.push(required(path, "signerName must be provided"));
@@ -288,8 +288,8 @@ fn signer_errors(signer: &str, path: &Path, errors: &mut Vec<Cause>) {
     }
     let parts = signer.split_once('/').filter(|(_, name)| !name.contains('/'));
     let Some((domain, name)) = parts else {
-        let why = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
-        errors.push(invalid(path, signer, why));
+        let reason = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
+        errors.push(invalid(path, signer, reason));
         return;
     };
     if domain.len() > MAX_DOMAIN {
@@ -299,14 +299,14 @@ fn signer_errors(signer: &str, path: &Path, errors: &mut Vec<Cause>) {
         let wrong = part.split('.').map(|label| (label, rule(label))).find(|(_, found)| !found.is_empty());
         let (label, found) = wrong.unwrap_or_default();
         errors.extend(
-            found.iter().map(|why| invalid(path, part, &format!("validating label {label:?}: {why}"))),
+            found.iter().map(|reason| invalid(path, part, &format!("validating label {label:?}: {reason}"))),
         );
     };
     check(domain, names::dns1123_label);
     check(name, names::dns1123_subdomain);
     if !domain.contains('.') {
-        let why = "should be a domain with at least two segments separated by dots";
-        errors.push(invalid(path, domain, why));
+        let reason = "should be a domain with at least two segments separated by dots";
+        errors.push(invalid(path, domain, reason));
     }
     if signer.len() > MAX_SIGNER {
         errors.push(too_long(path, MAX_SIGNER));
@@ -322,7 +322,7 @@ fn condition_errors(conditions: &[Value], errors: &mut Vec<Cause>) {
         if kind_here.is_empty() {
             errors.push(required(&path.child("type"), ""));
         }
-        // Nobody takes a decision back.
+        // These conditions are final, so their status must be true.
         let allowed: &[&str] = if [APPROVED, DENIED, FAILED].contains(&kind_here) {
             &["True"]
         } else {
@@ -339,8 +339,8 @@ fn condition_errors(conditions: &[Value], errors: &mut Vec<Cause>) {
             _ => "",
         };
         if !opposite.is_empty() && before.iter().any(|c| kind(c) == opposite) {
-            let why = "Approved and Denied conditions are mutually exclusive";
-            errors.push(invalid(&path.child("type"), kind_here, why));
+            let reason = "Approved and Denied conditions are mutually exclusive";
+            errors.push(invalid(&path.child("type"), kind_here, reason));
         }
         if before.iter().any(|c| kind(c) == kind_here) {
             errors.push(duplicate(&path.child("type"), kind_here));

@@ -1,4 +1,4 @@
-//! Of devices, and of claims to them.
+//! Constraints on devices and resource claims.
 
 use super::Rule::{AtMost, Format, NotNegative, OneOf, Required, Unique, With};
 use super::{DRIVER, LABEL, QUALIFIED, SUBDOMAIN, Table, each, unless};
@@ -66,7 +66,7 @@ fn pool(name: &Value, path: &Path, errors: &mut Vec<Cause>) {
     text(name, &[]).split('/').for_each(|part| SUBDOMAIN.check(&part.into(), path, errors));
 }
 
-/// A driver reports once on each device that the claim has.
+/// Checks that each status entry refers to a device that is allocated to the claim.
 fn allocated(status: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let id = |device| ["driver", "pool", "device", "shareID"].map(|key| text(device, &[key]));
     let mut left: BTreeSet<_> = items(status, &["allocation", "devices", "results"]).iter().map(id).collect();

@@ -1,4 +1,4 @@
-//! Of Services and their endpoints.
+//! Constraints on Services and their endpoints.
 
 use super::Rule::{Between, Format, OneOf, Required, Unique, With};
 use super::{LABEL, QUALIFIED, SUBDOMAIN, Table, each, unless};
@@ -34,7 +34,7 @@ pub(super) const TABLE: Table = &[
     ("discovery.ForZone", "name", &[Format(names::label_value)]),
 ];
 
-/// Whoever could name such an address would get what a node sends to itself.
+/// Rejects special addresses, which would let an endpoint receive a node's local traffic.
 fn not_special(address: &str) -> Vec<String> {
     const LINK: &str = "may not be in the link-local range (169.254.0.0/16, fe80::/10)";
     match address.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
@@ -64,9 +64,9 @@ fn one_range_of_each_family(ranges: &Value, path: &Path, errors: &mut Vec<Cause>
 }
 
 fn fields_of_other_types(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
-    let mut refuse = |keys: [&str; 3], why| {
+    let mut refuse = |keys: [&str; 3], reason| {
         errors.extend(
-            keys.iter().filter(|key| spec.get(key).is_some()).map(|key| forbidden(&path.child(key), why)),
+            keys.iter().filter(|key| spec.get(key).is_some()).map(|key| forbidden(&path.child(key), reason)),
         );
     };
     let balances = spec["type"] == "LoadBalancer";
@@ -82,8 +82,8 @@ fn fields_of_other_types(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(port) =
         spec.get("healthCheckNodePort").filter(|_| !balances || spec["externalTrafficPolicy"] != "Local")
     {
-        let why = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
-        errors.push(invalid(&path.child("healthCheckNodePort"), port.clone(), why));
+        let reason = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
+        errors.push(invalid(&path.child("healthCheckNodePort"), port.clone(), reason));
     }
 }
 

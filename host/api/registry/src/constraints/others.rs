@@ -1,10 +1,11 @@
-//! Of workloads, conditions, namespaces, nodes and definitions of types.
+//! Constraints on workloads, conditions, namespaces, nodes and CRDs.
 
 use super::Rule::{AtMost, Between, Format, NotNegative, OneOf, Required, Unique, With};
 use super::{LABEL, QUALIFIED, Table, each, unless};
 use crate::json::{items, number, text};
 use orlop_apimachinery::field::{Path, forbidden, invalid};
 use orlop_apimachinery::names;
+use orlop_apimachinery::resources::{is_hugepages, is_native};
 use orlop_apimachinery::status::Cause;
 use serde_json::Value;
 
@@ -66,7 +67,7 @@ fn named_as_a_volume(claim: &Value, path: &Path, errors: &mut Vec<Cause>) {
     rule.check(name, &path.child("metadata.name"), errors);
 }
 
-/// Other types have the same struct, and take whatever it says.
+/// Validates conditions. This is attached per field, because other types use the same struct without validating it.
 fn conditions(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     Unique(Some("type")).check(list, path, errors);
     let rules = [
@@ -90,9 +91,9 @@ fn reason(word: &str) -> Vec<String> {
     let is_one = !word.starts_with(|c: char| !c.is_ascii_alphabetic())
         && !word.ends_with([',', ':'])
         && word.chars().all(|c| c.is_ascii_alphanumeric() || "_,:".contains(c));
-    let why = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric \
+    let reason = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric \
                characters or '_,:', and must end with an alphanumeric character or '_'";
-    unless(is_one, why)
+    unless(is_one, reason)
 }
 
 fn phase(namespace: &Value, path: &Path, errors: &mut Vec<Cause>) {
@@ -117,7 +118,7 @@ fn finalizer(name: &str) -> Vec<String> {
 fn amounts(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (name, amount) in list.as_object().into_iter().flatten() {
         let amount = text(amount, &[]);
-        let is_counted = name == "pods" || name.contains('/') && !name.contains("kubernetes.io/");
+        let is_counted = name == "pods" || !is_native(name);
         if amount.starts_with('-') {
             errors.push(invalid(&path.child(name), amount, "must be greater than or equal to 0"));
         } else if is_counted && amount.ends_with(['m', 'u', 'n']) {
@@ -139,9 +140,7 @@ fn limited(item: &Value, path: &Path, errors: &mut Vec<Cause>) {
         }
     }
     let is_known = |name: &str| {
-        name.contains('/')
-            || name.starts_with("hugepages-")
-            || ["cpu", "memory", "ephemeral-storage"].contains(&name)
+        name.contains('/') || is_hugepages(name) || ["cpu", "memory", "ephemeral-storage"].contains(&name)
     };
     for (bound, amounts) in item.as_object().into_iter().flatten() {
         for (name, _) in amounts.as_object().into_iter().flatten().filter(|(name, _)| !is_known(name)) {

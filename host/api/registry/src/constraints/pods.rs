@@ -1,4 +1,4 @@
-//! Of pods and their containers.
+//! Constraints on pods and their containers.
 
 use super::Rule::{Format, NotNegative, OneOf, Required, Unique, With};
 use super::{LABEL, QUALIFIED, SUBDOMAIN, Table, each};
@@ -84,13 +84,13 @@ fn recursive_read_only(mounts: &Value, path: &Path, errors: &mut Vec<Cause>) {
             &path.child("recursiveReadOnly"),
             errors,
         );
-        let why = match mount["mountPropagation"].as_str() {
+        let reason = match mount["mountPropagation"].as_str() {
             _ if mount["recursiveReadOnly"] == "Disabled" => continue,
             _ if mount["readOnly"] != true => "may only be specified when readOnly is true",
             None | Some("None") => continue,
             Some(_) => "may only be specified when mountPropagation is None or not specified",
         };
-        errors.push(forbidden(&path.child("recursiveReadOnly"), why));
+        errors.push(forbidden(&path.child("recursiveReadOnly"), reason));
     }
 }
 
@@ -114,20 +114,20 @@ fn node_names(requirement: &Value, path: &Path, errors: &mut Vec<Cause>) {
 
 fn field_version(selector: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(version) = selector["apiVersion"].as_str().filter(|version| *version != "v1") {
-        let why = format!("error converting fieldPath: unsupported pod version: {version}");
-        errors.push(invalid(&path.child("fieldPath"), text(selector, &["fieldPath"]), &why));
+        let reason = format!("error converting fieldPath: unsupported pod version: {version}");
+        errors.push(invalid(&path.child("fieldPath"), text(selector, &["fieldPath"]), &reason));
     }
 }
 
 fn source_of_claim(claim: &Value, path: &Path, errors: &mut Vec<Cause>) {
-    let why = match (claim.get("resourceClaimName"), claim.get("resourceClaimTemplateName")) {
+    let reason = match (claim.get("resourceClaimName"), claim.get("resourceClaimTemplateName")) {
         (None, None) => "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`",
         (Some(_), Some(_)) => {
             "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified"
         }
         _ => return,
     };
-    errors.push(invalid(path, claim.clone(), why));
+    errors.push(invalid(path, claim.clone(), reason));
 }
 
 fn containers_in_their_pod(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
@@ -144,9 +144,9 @@ fn containers_in_their_pod(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
                     errors.push(duplicate(&path, name))
                 }
                 name if !claims.contains(name) => {
-                    let mut fault = not_found(&path, name);
-                    fault.message.push_str(": must be one of the names in pod.spec.resourceClaims");
-                    errors.push(fault);
+                    let mut error = not_found(&path, name);
+                    error.message.push_str(": must be one of the names in pod.spec.resourceClaims");
+                    errors.push(error);
                 }
                 _ => {}
             }
@@ -154,9 +154,9 @@ fn containers_in_their_pod(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
         for hook in ["postStart", "preStop"] {
             let seconds = container["lifecycle"][hook]["sleep"]["seconds"].as_i64();
             if let Some(seconds) = seconds.filter(|seconds| !(0..=grace).contains(seconds)) {
-                let why =
+                let reason =
                     format!("must be non-negative and less than terminationGracePeriodSeconds ({grace})");
-                errors.push(invalid(&path.child("lifecycle").child(hook).child("sleep"), seconds, &why));
+                errors.push(invalid(&path.child("lifecycle").child(hook).child("sleep"), seconds, &reason));
             }
         }
         if container["securityContext"]["procMount"] == "Unmasked" && spec["hostUsers"] != false {
@@ -175,7 +175,8 @@ fn containers_in_their_pod(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Not how many of a family there are: a patch that merges a new address into the list leaves the old one behind it.
+/// Does not limit the number of addresses per family, because a patch that merges a new address into the list keeps the
+/// old one after it.
 fn addresses(list: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, one) in items(list, &[]).iter().enumerate() {
         Format(names::ip).check(&text(one, &["ip"]).into(), &path.index(i), errors);
@@ -192,8 +193,8 @@ fn divisor(selector: &Value, path: &Path, errors: &mut Vec<Cause>) {
         _ => (BYTES, "hugepages"),
     };
     if !matches!(divisor, "" | "0") && !known.split([' ', ',']).any(|one| one == divisor) {
-        let why = format!("only divisor's values {known} are supported with the {of} resource");
-        errors.push(invalid(&path.child("divisor"), resource, &why));
+        let reason = format!("only divisor's values {known} are supported with the {of} resource");
+        errors.push(invalid(&path.child("divisor"), resource, &reason));
     }
 }
 

@@ -4,11 +4,11 @@ use serde_json::json;
 fn places(name: &str, new: &Value, old: Option<&Value>) -> String {
     let mut errors = Vec::new();
     check(type_of(name).unwrap(), new, old, &mut errors);
-    errors.iter().map(|fault| fault.field.as_str()).collect::<Vec<_>>().join(" ")
+    errors.iter().map(|error| error.field.as_str()).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn the_tables_name_what_there_is() {
+fn the_tables_name_existing_types_and_fields() {
     for (types, fields, _) in TABLES.into_iter().flatten() {
         for name in types.split(' ') {
             let one = schemas().get(type_of(name).expect(name)).unwrap();
@@ -20,7 +20,7 @@ fn the_tables_name_what_there_is() {
 }
 
 #[test]
-fn errors_are_found_where_they_are() {
+fn errors_have_the_right_paths() {
     for (name, value, expected) in [
         (
             "Container",
@@ -119,7 +119,7 @@ fn errors_are_found_where_they_are() {
 }
 
 #[test]
-fn what_was_stored_under_milder_rules_can_still_be_changed() {
+fn objects_stored_under_older_rules_can_be_updated() {
     let pod =
         |os: &str, seconds: i64| json!({"spec": {"os": {"name": os}, "activeDeadlineSeconds": seconds}});
     assert_eq!(places("Pod", &pod("dos", 1), Some(&pod("dos", 2))), "");

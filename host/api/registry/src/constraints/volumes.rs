@@ -1,4 +1,4 @@
-//! Of the sources of volumes, in pods and in PersistentVolumes.
+//! Constraints on volume sources in pods and PersistentVolumes.
 
 use super::Rule::{Between, Format, OneOf, Required, Unique, With};
 use super::{DRIVER, LABEL, SUBDOMAIN, Table, unless};
@@ -64,7 +64,7 @@ pub(super) const TABLE: Table = &[
 ];
 
 pub(super) fn relative(target: &Value, path: &Path, errors: &mut Vec<Cause>) {
-    crate::core::pod_spec::surroundings::relative_path(text(target, &[]), path, errors);
+    crate::core::pod_spec::environment::relative_path(text(target, &[]), path, errors);
 }
 
 fn secret(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {

@@ -1,4 +1,4 @@
-//! ComponentStatuses: how the parts of the masters do. Nothing of it is stored.
+//! ComponentStatuses: the health of control plane components. Nothing is stored.
 //!
 //! Source: `printComponentStatus`.
 

@@ -1,4 +1,4 @@
-//! ConfigMaps, and what Secrets have in common with them.
+//! ConfigMaps, and the validation that Secrets share with them.
 //!
 //! Source: `ValidateConfigMap`.
 
@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 #[derive(Debug)]
 pub(crate) struct ConfigMaps;
 
-/// Bytes of all values together.
+/// Maximum total size of all values in bytes.
 pub(crate) const MAX_SIZE: usize = 1024 * 1024;
 
 const SIZED: &[Column] = &[NAME_COLUMN, Column::new("Data", "Number of entries").typed("string"), AGE_COLUMN];
@@ -25,7 +25,7 @@ pub(crate) fn count(object: &Value, keys: &[&str]) -> usize {
     keys.iter().map(|key| object.get(*key).and_then(Value::as_object).map_or(0, Map::len)).sum()
 }
 
-/// What `immutable: true` fixed must stay as it is.
+/// Rejects changes to an object with `immutable: true`.
 pub(crate) fn frozen(new: &Value, old: &Value, keys: &[&str], errors: &mut Vec<Cause>) {
     if old.get("immutable").and_then(Value::as_bool) != Some(true) {
         return;
@@ -47,7 +47,9 @@ impl Strategy for ConfigMaps {
         for key in ["data", "binaryData"] {
             for (name, value) in entries(object, key) {
                 let at = Path::new(key).key(name);
-                errors.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+                errors.extend(
+                    names::config_map_key(name).iter().map(|reason| invalid(&at, name.as_str(), reason)),
+                );
                 let text = value.as_str().unwrap_or_default();
                 size += if key == "data" { text.len() } else { text.trim_end_matches('=').len() * 3 / 4 };
                 if key == "binaryData" && object.get("data").is_some_and(|d| d.get(name).is_some()) {

@@ -13,7 +13,7 @@ use serde_json::Value;
 #[derive(Debug)]
 pub(crate) struct Endpoints;
 
-/// So many addresses are printed in a cell.
+/// Maximum number of addresses shown in a cell.
 const SHOWN: usize = 3;
 
 const PROTOCOLS: &[&str] = &["SCTP", "TCP", "UDP"];
@@ -39,7 +39,7 @@ impl Strategy for Endpoints {
                 for (j, address) in items(subset, &[key]).iter().enumerate() {
                     let ip = text(address, &["ip"]);
                     let at = path.child(key).index(j).child("ip");
-                    errors.extend(names::ip(ip).iter().map(|why| invalid(&at, ip, why)));
+                    errors.extend(names::ip(ip).iter().map(|reason| invalid(&at, ip, reason)));
                 }
             }
             let ports = items(subset, &["ports"]);
@@ -83,10 +83,14 @@ pub(crate) fn port_errors(port: &Value, needs_name: bool, path: &Path, errors: &
             errors.push(required(&path.child("name"), ""));
         }
     } else {
-        errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&path.child("name"), name, why)));
+        errors.extend(
+            names::dns1123_label(name).iter().map(|reason| invalid(&path.child("name"), name, reason)),
+        );
     }
     if let Some(value) = at(port, &["port"]).and_then(Value::as_i64) {
-        errors.extend(names::port_number(value).iter().map(|why| invalid(&path.child("port"), value, why)));
+        errors.extend(
+            names::port_number(value).iter().map(|reason| invalid(&path.child("port"), value, reason)),
+        );
     }
     let protocol = text(port, &["protocol"]);
     if !PROTOCOLS.contains(&protocol) {

@@ -1,4 +1,4 @@
-//! Events, as they are stored.
+//! Events in their stored form, `v1`.
 //!
 //! Source: `printEvent`.
 

@@ -36,8 +36,8 @@ impl Strategy for LimitRanges {
         for (i, limit) in items(object, &["spec", "limits"]).iter().enumerate() {
             let path = Path::new("spec").child("limits").index(i);
             let kind = text(limit, &["type"]);
-            for why in names::qualified_name(kind) {
-                errors.push(invalid(&path.child("type"), kind, &why));
+            for reason in names::qualified_name(kind) {
+                errors.push(invalid(&path.child("type"), kind, &reason));
             }
             if !kinds.insert(kind) {
                 errors.push(duplicate(&path.child("type"), kind));
@@ -61,7 +61,7 @@ impl Strategy for LimitRanges {
     }
 }
 
-/// Adds to one map what the first of the others says.
+/// Fills the missing entries of one map from the first of the other maps that has them.
 fn fill(limit: &mut Map<String, Value>, key: &str, from: &[&str]) {
     let mut filled = limit.get(key).and_then(Value::as_object).cloned().unwrap_or_default();
     for source in from {
@@ -89,8 +89,8 @@ fn limit_errors(limit: &Value, kind: &str, path: &Path, errors: &mut Vec<Cause>)
         for (name, value) in limit.get(key).and_then(Value::as_object).into_iter().flatten() {
             resources.insert(name.as_str());
             let at = path.child(key).key(name);
-            for why in names::qualified_name(name) {
-                errors.push(invalid(&at, name.as_str(), &why));
+            for reason in names::qualified_name(name) {
+                errors.push(invalid(&at, name.as_str(), &reason));
             }
             if let Some(quantity) = value.as_str().and_then(|t| Quantity::parse(t).ok()) {
                 map.insert(name, quantity);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_contradict_each_other_are_named() {
+    fn contradictory_limits_are_rejected() {
         assert_eq!(
             check(json!({"type": "Container", "min": {"cpu": "1"}, "max": {"cpu": "2"}})),
             Vec::<String>::new()

@@ -44,7 +44,7 @@ impl Strategy for Namespaces {
     }
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
-        // Finalizers go by /finalize only.
+        // Finalizers can be changed only through `/finalize`.
         copy_field(new, old, "spec");
         copy_field(new, old, "status");
     }

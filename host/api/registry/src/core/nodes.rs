@@ -2,7 +2,7 @@
 //!
 //! Source: `pkg/registry/core/node/strategy.go`, `printNode`.
 
-use crate::json::{agree_with_list, items, or_none, text};
+use crate::json::{items, or_none, sync_with_list, text};
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, SelectableField, Strategy, age_cell, at, name_cell};
 use orlop_apimachinery::field::{Path, duplicate, forbidden, invalid, not_supported};
 use orlop_apimachinery::names;
@@ -20,8 +20,8 @@ const COLUMNS: &[Column] = &[
     Column::new("Roles", "The roles of the node"),
     AGE_COLUMN,
     Column::new("Version", "Kubelet Version reported by the node."),
-    Column::new("Internal-IP", "Address by which the cluster reaches the node.").wide(),
-    Column::new("External-IP", "Address by which the world reaches the node.").wide(),
+    Column::new("Internal-IP", "The internal IP address of the node.").wide(),
+    Column::new("External-IP", "The external IP address of the node.").wide(),
     Column::new("OS-Image", "OS Image reported by the node.").wide(),
     Column::new("Kernel-Version", "Kernel Version reported by the node.").wide(),
     Column::new("Container-Runtime", "ContainerRuntime Version reported by the node.").wide(),
@@ -40,9 +40,9 @@ impl Strategy for Nodes {
 
     fn default(&self, node: &mut Value) {
         if let Some(spec) = node.get_mut("spec") {
-            agree_with_list(spec, "podCIDR", "podCIDRs", None);
+            sync_with_list(spec, "podCIDR", "podCIDRs", None);
         }
-        // SetDefaults_NodeStatus: what a node can allocate is what it has, where nobody said less.
+        // SetDefaults_NodeStatus: `allocatable` defaults to `capacity`.
         let Some(status) = node.get_mut("status").and_then(Value::as_object_mut) else { return };
         if status.get("allocatable").and_then(Value::as_object).is_none_or(Map::is_empty)
             && let Some(capacity) = status.get("capacity").cloned()
@@ -51,7 +51,7 @@ impl Strategy for Nodes {
         }
     }
 
-    /// The admission plugin `TaintNodesByCondition`: no pod goes to a new node before the node
+    /// Implements the admission plugin `TaintNodesByCondition`: no pod is scheduled to a new node until the node
     /// lifecycle controller has seen that it is ready.
     fn prepare_for_create(&self, _cx: &Context<'_>, node: &mut Value) {
         let taints = items(node, &["spec", "taints"]);
@@ -73,10 +73,13 @@ impl Strategy for Nodes {
         for (i, taint) in items(node, &["spec", "taints"]).iter().enumerate() {
             let at = path.index(i);
             let (key, effect) = (text(taint, &["key"]), text(taint, &["effect"]));
-            errors.extend(names::qualified_name(key).iter().map(|why| invalid(&at.child("key"), key, why)));
+            errors.extend(
+                names::qualified_name(key).iter().map(|reason| invalid(&at.child("key"), key, reason)),
+            );
             let value = text(taint, &["value"]);
-            errors
-                .extend(names::label_value(value).iter().map(|why| invalid(&at.child("value"), value, why)));
+            errors.extend(
+                names::label_value(value).iter().map(|reason| invalid(&at.child("value"), value, reason)),
+            );
             let effects = ["NoExecute", "NoSchedule", "PreferNoSchedule"];
             if !effects.contains(&effect) {
                 errors.push(not_supported(&at.child("effect"), effect, &effects));
@@ -88,7 +91,7 @@ impl Strategy for Nodes {
         for (i, range) in items(node, &["spec", "podCIDRs"]).iter().enumerate() {
             let range = range.as_str().unwrap_or_default();
             let at = Path::new("spec").child("podCIDRs").index(i);
-            errors.extend(names::cidr(range).iter().map(|why| invalid(&at, range, why)));
+            errors.extend(names::cidr(range).iter().map(|reason| invalid(&at, range, reason)));
         }
         errors
     }

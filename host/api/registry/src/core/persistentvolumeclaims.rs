@@ -34,11 +34,11 @@ const COLUMNS: &[Column] = &[
 
 const STORAGE: &[&str] = &["resources", "requests", "storage"];
 
-/// What a claim and the template of one have by default.
+/// Defaults a PVC or a PVC template.
 pub(crate) fn default_claim(claim: &mut Map<String, Value>) {
     if let Some(spec) = claim.get_mut("spec").and_then(Value::as_object_mut) {
         set_text(spec, "volumeMode", "Filesystem");
-        // The old way to name what a volume is filled from is kept equal to the new one.
+        // Keep `dataSource` and the newer `dataSourceRef` in sync.
         match (spec.get("dataSource").cloned(), spec.get("dataSourceRef").cloned()) {
             (Some(old), None | Some(Value::Null)) if old.is_object() => {
                 spec.insert("dataSourceRef".to_owned(), old);
@@ -51,7 +51,7 @@ pub(crate) fn default_claim(claim: &mut Map<String, Value>) {
     }
 }
 
-/// Faults of the spec of a claim.
+/// Validates the spec of a PVC.
 pub(crate) fn claim_spec(spec: &Value, path: &Path) -> Vec<Cause> {
     let mut errors = Vec::new();
     if items(spec, &["accessModes"]).is_empty() {
@@ -132,7 +132,7 @@ impl Strategy for Claims {
         if volume.is_empty() {
             free.push("volumeName");
         }
-        // A class that was left open may be filled in once.
+        // An unset StorageClass may be set once.
         if before.get("storageClassName").is_none_or(Value::is_null) {
             free.push("storageClassName");
         }
@@ -150,11 +150,11 @@ impl Strategy for Claims {
         {
             let at_size = path.child("resources").child("requests").child("storage");
             let actual = text(old, &["status", "capacity", "storage"]);
-            let least = Quantity::parse(actual).unwrap_or(old_size);
+            let minimum = Quantity::parse(actual).unwrap_or(old_size);
             if !bound {
                 let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
                 errors.push(forbidden(&path, detail));
-            } else if new_size.nanos() < least.nanos() {
+            } else if new_size.nanos() < minimum.nanos() {
                 errors.push(forbidden(&at_size, "field can not be less than status.capacity"));
             }
         }
@@ -167,7 +167,9 @@ impl Strategy for Claims {
         let status = new.get("status").unwrap_or(&Value::Null);
         for (name, size) in status.get("capacity").and_then(Value::as_object).into_iter().flatten() {
             let path = path.child("capacity").key(name);
-            errors.extend(names::qualified_name(name).iter().map(|why| invalid(&path, name.as_str(), why)));
+            errors.extend(
+                names::qualified_name(name).iter().map(|reason| invalid(&path, name.as_str(), reason)),
+            );
             let size = size.as_str().unwrap_or_default();
             if Quantity::parse(size).is_ok_and(|q| q.signum() < 0) {
                 errors.push(invalid(&path, size, "must be greater than or equal to 0"));
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_says_how_much_and_how_it_is_used() {
+    fn a_claim_needs_a_size_and_access_modes() {
         let found = with(|cx| Claims.validate(cx, &claim(json!({}), "")));
         assert_eq!(
             words(&found),
@@ -264,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn binding_and_growing_are_the_changes_that_are_let_through() {
+    fn only_binding_and_expansion_may_change_a_claim() {
         let open = claim(good("1Gi"), "Pending");
         let mut bound = open.clone();
         bound["spec"]["volumeName"] = json!("v");

@@ -1,4 +1,4 @@
-//! PersistentVolumes, and what claims share with them.
+//! PersistentVolumes, and the validation that PVCs share with them.
 //!
 //! Source: `pkg/registry/core/persistentvolume`, `ValidatePersistentVolume`.
 
@@ -74,13 +74,13 @@ pub(crate) fn storage_class(spec: &Value, path: &Path, errors: &mut Vec<Cause>) 
     for key in ["storageClassName", "volumeAttributesClassName"] {
         let class = text(spec, &[key]);
         if !class.is_empty() {
-            let why = names::dns1123_subdomain(class);
-            errors.extend(why.iter().map(|why| invalid(&path.child(key), class, why)));
+            let reason = names::dns1123_subdomain(class);
+            errors.extend(reason.iter().map(|reason| invalid(&path.child(key), class, reason)));
         }
     }
 }
 
-/// The text at `key`, where there is one, must be among `allowed`.
+/// Checks that the string at `key`, if set, is one of `allowed`.
 pub(crate) fn one_of(spec: &Value, key: &str, allowed: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     let value = text(spec, &[key]);
     if !value.is_empty() && !allowed.contains(&value) {
@@ -88,20 +88,20 @@ pub(crate) fn one_of(spec: &Value, key: &str, allowed: &[&str], path: &Path, err
     }
 }
 
-/// A quantity above zero.
+/// Checks that a quantity is positive.
 pub(crate) fn positive(value: &str, path: &Path, errors: &mut Vec<Cause>) {
     if Quantity::parse(value).is_ok_and(|q| q.signum() <= 0) {
         errors.push(invalid(path, value, "must be greater than zero"));
     }
 }
 
-/// Names of the fields that say where the volume is.
+/// Returns the names of the volume source fields that are set.
 fn sources(spec: &Value) -> Vec<&str> {
     let fields = spec.as_object().into_iter().flatten().filter(|(_, v)| !v.is_null());
     fields.map(|(key, _)| key.as_str()).filter(|key| !NO_SOURCES.contains(key)).collect()
 }
 
-/// Faults of a volume's spec; `inline` is the spec inside a VolumeAttachment.
+/// Validates a volume's spec. `inline` is set for the spec inside a VolumeAttachment.
 pub(crate) fn volume_spec(spec: &Value, inline: bool, path: &Path) -> Vec<Cause> {
     let mut errors = Vec::new();
     if items(spec, &["accessModes"]).is_empty() {
@@ -151,7 +151,7 @@ pub(crate) fn volume_spec(spec: &Value, inline: bool, path: &Path) -> Vec<Cause>
     errors
 }
 
-/// The sources that this cluster can mount are looked at closely.
+/// Validates the volume sources that Orlop can mount.
 fn source_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let mut needs = |source: &str, keys: &[&str]| {
         if spec.get(source).is_none_or(Value::is_null) {
@@ -276,7 +276,7 @@ impl Strategy for Volumes {
     }
 }
 
-/// Whole numbers that may not be below zero.
+/// Checks that integer fields are not negative.
 pub(crate) fn not_negative(object: &Value, keys: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     for key in keys {
         let value = number(object, &[key]);

@@ -1,14 +1,14 @@
-//! What pods and pod templates share: the defaults of a pod spec.
+//! Defaults a pod spec, for pods and pod templates.
 //!
 //! Source: `pkg/apis/core/v1/defaults.go`.
 
 mod downward;
+pub(crate) mod environment;
 pub(crate) mod mounts;
 pub(crate) mod placement;
 mod probes;
 pub(crate) mod resources;
 mod restart;
-pub(crate) mod surroundings;
 pub(crate) mod validation;
 pub(crate) mod warnings;
 
@@ -20,14 +20,14 @@ use serde_json::{Map, Value, json};
 /// 0644
 const DEFAULT_MODE: i64 = 0o644;
 
-/// `SetDefaults_PodSpec` and all below it.
+/// Applies `SetDefaults_PodSpec` and the defaults of all nested types.
 pub(crate) fn default_pod_spec(spec: &mut Map<String, Value>) {
     set_text(spec, "dnsPolicy", "ClusterFirst");
     set_text(spec, "restartPolicy", "Always");
     set_default(spec, "terminationGracePeriodSeconds", 30);
     set_text(spec, "schedulerName", "default-scheduler");
     set_default(spec, "securityContext", Map::new());
-    // The old name of the field is kept equal to the new one.
+    // Keep the deprecated `serviceAccount` in sync with `serviceAccountName`.
     match (
         spec.get("serviceAccountName").and_then(Value::as_str),
         spec.get("serviceAccount").and_then(Value::as_str),
@@ -54,7 +54,7 @@ pub(crate) fn default_pod_spec(spec: &mut Map<String, Value>) {
     }
 }
 
-/// What a pod has beyond a template: `SetDefaults_Pod`.
+/// Applies the defaults for pods that templates do not get: `SetDefaults_Pod`.
 pub(crate) fn default_pod_only(spec: &mut Map<String, Value>) {
     set_default(spec, "enableServiceLinks", true);
     if let Some(seconds) =
@@ -68,15 +68,15 @@ pub(crate) fn default_pod_only(spec: &mut Map<String, Value>) {
         for container in objects(spec, list) {
             limits_become_requests(container);
             if host_network {
-                ports_are_the_hosts(container);
+                default_host_ports(container);
             }
         }
     }
     resources::default_pod_level(spec);
 }
 
-/// On the host's network every port of a container is one of the host.
-fn ports_are_the_hosts(container: &mut Map<String, Value>) {
+/// Defaults `hostPort` to `containerPort`, for pods on the host network.
+fn default_host_ports(container: &mut Map<String, Value>) {
     for port in objects(container, "ports") {
         if let Some(number) = port.get("containerPort").cloned() {
             set_default(port, "hostPort", number);
@@ -114,11 +114,11 @@ fn default_container(container: &mut Map<String, Value>) {
     canonical(container);
 }
 
-/// `latest`, whether written or implied, is pulled at every start.
+/// Returns whether the image's tag is `latest`, explicitly or by default, so that it is pulled on every start.
 fn pulls_always(image: &str) -> bool {
     let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
     let last = name.rsplit('/').next().unwrap_or(name);
-    // A placeholder that is no image reference has no tag.
+    // A placeholder that is not a valid image reference has no tag.
     let is_reference =
         !last.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:[]".contains(c));
     match last.split_once(':') {
@@ -131,7 +131,7 @@ fn default_probe(probe: &mut Map<String, Value>) {
     for (name, value) in
         [("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)]
     {
-        // Zero means "not said" here, as in upstream's Go.
+        // Zero means unset here, as in upstream's Go types.
         if probe.get(name).and_then(Value::as_i64) == Some(0) {
             probe.remove(name);
         }

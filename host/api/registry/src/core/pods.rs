@@ -15,10 +15,10 @@ pub(crate) use ephemeral::EphemeralContainers;
 pub(crate) use resize::Resize;
 
 use crate::core::pod_spec::resources::qos_class;
-use crate::core::pod_spec::validation::{Of, pod_spec};
+use crate::core::pod_spec::validation::{SpecOwner, pod_spec};
 use crate::core::pod_spec::warnings::{name_warning, warnings};
 use crate::core::pod_spec::{default_pod_only, default_pod_spec};
-use crate::json::{agree_with_list, items, number, or_none, text};
+use crate::json::{items, number, or_none, sync_with_list, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, Grace, NAME_COLUMN, SelectableField, Strategy};
 use crate::{age_cell, at, copy_field, name_cell, since};
 use orlop_apimachinery::field::{Path, forbidden};
@@ -71,7 +71,7 @@ impl Strategy for Pods {
             default_pod_only(spec);
         }
         if let Some(status) = object.get_mut("status") {
-            agree_with_list(status, "podIP", "podIPs", Some("ip"));
+            sync_with_list(status, "podIP", "podIPs", Some("ip"));
         }
     }
 
@@ -88,18 +88,18 @@ impl Strategy for Pods {
             }]);
         }
         object["status"] = status;
-        label_keys::settle(object);
-        app_armor::settle(object);
+        label_keys::merge_into_spec(object);
+        app_armor::merge_into_spec(object);
     }
 
     fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         crate::keep_only_status(new, old);
-        // What these say is not for the node to change.
+        // The node may not change these fields.
         if let Some(metadata) = new.get_mut("metadata") {
             let before = old.get("metadata").unwrap_or(&Value::Null);
             copy_field(metadata, before, "ownerReferences");
         }
-        // It follows from the spec, whoever sends the status and whatever is stored.
+        // The class is always derived from the spec, regardless of the submitted or stored status.
         let class = qos_class(new.get("spec").unwrap_or(&Value::Null));
         if let Some(status) = new.get_mut("status").and_then(Value::as_object_mut) {
             status.insert("qosClass".into(), class.into());
@@ -112,14 +112,14 @@ impl Strategy for Pods {
         errors
     }
 
-    fn is_cast(&self) -> bool {
+    fn is_template_cacheable(&self) -> bool {
         true
     }
 
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("spec");
         let spec = object.get("spec").unwrap_or(&Value::Null);
-        let mut errors = pod_spec(spec, Of::Pod, &path);
+        let mut errors = pod_spec(spec, SpecOwner::Pod, &path);
         if !items(spec, &["ephemeralContainers"]).is_empty() {
             errors.push(forbidden(&path.child("ephemeralContainers"), "cannot be set on create"));
         }
@@ -137,13 +137,14 @@ impl Strategy for Pods {
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
         let mut errors = annotations::update_errors(new, old);
-        // A spec that was valid once stays so when the rules get stricter: labels and finalizers can still be changed.
+        // An unchanged spec is not validated again, so that labels and finalizers can be changed even if the rules
+        // have become stricter.
         if new.get("spec") == old.get("spec") {
             return errors;
         }
         let spec = |pod: &'_ Value| pod.get("spec").cloned().unwrap_or_default();
         let (new, old) = (spec(new), spec(old));
-        errors.extend(pod_spec(&new, Of::Pod, &Path::new("spec")));
+        errors.extend(pod_spec(&new, SpecOwner::Pod, &Path::new("spec")));
         errors.extend(updates::errors(&new, &old));
         errors
     }
@@ -179,7 +180,7 @@ impl Strategy for Pods {
             .or_else(|| at(object, &["spec", "terminationGracePeriodSeconds"]).and_then(Value::as_i64))
             .unwrap_or(30);
         let finished = matches!(text(object, &["status", "phase"]), "Failed" | "Succeeded");
-        // A pod that no node has, or that has ended, has nothing to stop.
+        // An unscheduled or finished pod has nothing to stop.
         if text(object, &["spec", "nodeName"]).is_empty() || finished || seconds == 0 {
             return Grace::Immediate;
         }
@@ -195,7 +196,7 @@ fn condition<'a>(pod: &'a Value, kind: &str) -> &'a str {
         .map_or("", |c| text(c, &["status"]))
 }
 
-/// What `kubectl get pods` says of a pod.
+/// The values that `kubectl get pods` shows for a pod.
 struct Summary {
     ready: usize,
     total: usize,

@@ -1,10 +1,10 @@
-//! PodTemplates, and the templates of pods in other types.
+//! PodTemplates, and the pod templates in other types.
 //!
-//! Source: `ValidatePodTemplateSpecForReplicaSet` and its kin.
+//! Source: `ValidatePodTemplateSpecForReplicaSet` and related functions.
 
 use super::pod_spec::default_pod_spec;
 use super::pod_spec::placement::label_selector;
-use super::pod_spec::validation::{Of, pod_spec};
+use super::pod_spec::validation::{SpecOwner, pod_spec};
 use super::pod_spec::warnings::{name_warning, warnings};
 use crate::json::{items, number, text};
 use crate::{Column, Context, GenerationRule, NAME_COLUMN, Strategy, at, name_cell};
@@ -45,7 +45,7 @@ impl Strategy for PodTemplates {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let path = Path::new("template");
         let Some(template) = object.get("template") else { return vec![required(&path, "")] };
-        errors_of_template(template, &path)
+        terminating_template_errors(template, &path)
     }
 
     fn warnings(&self, _cx: &Context<'_>, new: &Value, old: Option<&Value>) -> Vec<String> {
@@ -143,18 +143,18 @@ pub(crate) fn template_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>
     let pod = template.get("spec").unwrap_or(&Value::Null);
     let at_spec = at_template.child("spec");
     let claims = items(spec, &["volumeClaimTemplates"]);
-    errors.extend(pod_spec(pod, Of::KeptTemplate(claims), &at_spec));
+    errors.extend(pod_spec(pod, SpecOwner::RestartingTemplate(claims), &at_spec));
     if pod.get("activeDeadlineSeconds").is_some_and(|d| !d.is_null()) {
         let detail = "activeDeadlineSeconds in ReplicaSet is not Supported";
         errors.push(forbidden(&at_spec.child("activeDeadlineSeconds"), detail));
     }
 }
 
-/// Faults of a template whose pods may end.
-pub(crate) fn errors_of_template(template: &Value, path: &Path) -> Vec<Cause> {
+/// Validates a template of pods that may terminate.
+pub(crate) fn terminating_template_errors(template: &Value, path: &Path) -> Vec<Cause> {
     let mut errors = metadata_errors(template, path);
     let pod = template.get("spec").unwrap_or(&Value::Null);
-    errors.extend(pod_spec(pod, Of::Template, &path.child("spec")));
+    errors.extend(pod_spec(pod, SpecOwner::Template, &path.child("spec")));
     errors
 }
 
@@ -166,9 +166,9 @@ fn metadata_errors(template: &Value, path: &Path) -> Vec<Cause> {
     }
     if let Some(annotations) = at(template, &["metadata", "annotations"]).and_then(Value::as_object) {
         names::check_annotations(annotations, &path.child("annotations"), &mut errors);
-        errors.extend(super::pods::app_armor::errors(template).into_iter().map(|fault| {
-            let field = fault.field.replacen("metadata", path.as_str(), 1);
-            Cause { field, ..fault }
+        errors.extend(super::pods::app_armor::errors(template).into_iter().map(|error| {
+            let field = error.field.replacen("metadata", path.as_str(), 1);
+            Cause { field, ..error }
         }));
     }
     errors

@@ -1,4 +1,4 @@
-//! ReplicationControllers, and what ReplicaSets have in common with them.
+//! ReplicationControllers, and the code that ReplicaSets share with them.
 
 use super::podtemplates::{
     CONTAINERS, IMAGES, SELECTOR, default_template, not_negative, template_cells, template_errors,

@@ -1,7 +1,7 @@
-//! ResourceQuotas: how much of what the objects of a namespace may take together.
+//! ResourceQuotas, which limit the total resource usage of a namespace.
 //!
-//! The type is here, and all that is to be decided about it: what an object takes ([`Footprint`]), whom a quota counts, and
-//! whether a write exceeds one ([`charge`]). The server does the rest in the transaction of the write.
+//! This module has the type and all quota logic: an object's usage ([`Footprint`]), which objects a quota counts, and
+//! whether a write exceeds it ([`charge`]). The API server applies the result in the transaction of the write.
 //!
 //! Source: `ValidateResourceQuota`, `pkg/quota/v1`, `apiserver/pkg/admission/plugin/resourcequota`.
 
@@ -10,7 +10,7 @@ mod footprint;
 mod pods;
 mod scopes;
 
-pub use charge::{Consumption, charge, count, demand, is_settled, tracked};
+pub use charge::{Consumption, QuotaError, charge, count, demand, is_settled, tracked};
 pub use footprint::Footprint;
 
 use crate::json::{items, text};
@@ -18,6 +18,7 @@ use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, Strategy, age_cell, at, na
 use orlop_apimachinery::field::{Path, invalid};
 use orlop_apimachinery::names;
 use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::resources::{is_extended, is_hugepages};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug)]
 pub(crate) struct ResourceQuotas;
 
-/// Amounts by the name that quotas have for them.
+/// Amounts by quota resource name.
 type Amounts = BTreeMap<String, Quantity>;
 
 /// Resources that have a name without a domain.
@@ -53,10 +54,10 @@ const STANDARD: [&str; 19] = [
 ];
 
 fn is_standard(name: &str) -> bool {
-    STANDARD.contains(&name) || name.starts_with("hugepages-") || name.starts_with("requests.hugepages-")
+    STANDARD.contains(&name) || is_hugepages(name) || name.starts_with("requests.hugepages-")
 }
 
-/// Whether there are no halves of it.
+/// Returns whether the resource must be an integer.
 fn is_whole(name: &str) -> bool {
     const WHOLE: [&str; 9] = [
         "configmaps",
@@ -69,7 +70,7 @@ fn is_whole(name: &str) -> bool {
         "services.loadbalancers",
         "services.nodeports",
     ];
-    WHOLE.contains(&name) || footprint::is_extended(name)
+    WHOLE.contains(&name) || is_extended(name)
 }
 
 fn amounts(list: Option<&Value>) -> Amounts {
@@ -149,7 +150,7 @@ fn list_errors(list: Option<&Value>, path: &Path, errors: &mut Vec<Cause>) {
     for (name, value) in list.and_then(Value::as_object).unwrap_or(&Map::new()) {
         let path = path.key(name);
         let wrong = names::qualified_name(name);
-        errors.extend(wrong.iter().map(|why| invalid(&path, name.as_str(), why)));
+        errors.extend(wrong.iter().map(|reason| invalid(&path, name.as_str(), reason)));
         if wrong.is_empty() && !name.contains('/') && !is_standard(name) {
             errors.push(invalid(&path, name.as_str(), "must be a standard resource for quota"));
         }

@@ -30,7 +30,7 @@ impl Strategy for Secrets {
             map.remove("type");
         }
         set_default(map, "type", "Opaque");
-        // What was written as text is kept as bytes only.
+        // `stringData` is write-only and is merged into `data`.
         let Some(Value::Object(texts)) = map.remove("stringData") else { return };
         let Some(data) = crate::json::object(map, "data") else { return };
         for (key, value) in texts {
@@ -43,7 +43,8 @@ impl Strategy for Secrets {
         let mut size = 0;
         for (name, value) in entries(object, "data") {
             let at = Path::new("data").key(name);
-            errors.extend(names::config_map_key(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+            errors
+                .extend(names::config_map_key(name).iter().map(|reason| invalid(&at, name.as_str(), reason)));
             match STANDARD.decode(value.as_str().unwrap_or_default()) {
                 Ok(bytes) => size += bytes.len(),
                 Err(error) => errors.push(invalid(&at, "<secret contents redacted>", &error.to_string())),

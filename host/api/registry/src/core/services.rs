@@ -1,7 +1,7 @@
 //! Services.
 //!
-//! Source: `pkg/apis/core/v1/defaults.go`, `ValidateService`, `printService`. Addresses and node
-//! ports are allocated by the machine.
+//! Source: `pkg/apis/core/v1/defaults.go`, `ValidateService`, `printService`. The API server allocates cluster IPs and
+//! node ports.
 
 use crate::json::{items, number, object, objects, or_none, set_default, text};
 use crate::{
@@ -37,7 +37,7 @@ const FIELDS: &[SelectableField] = &[
     SelectableField::new("spec.type", &[&["spec", "type"]]),
 ];
 
-/// Seconds for which a client keeps its endpoint.
+/// The default session affinity timeout in seconds.
 const AFFINITY_SECONDS: i64 = 10_800;
 
 impl Strategy for Services {
@@ -100,9 +100,9 @@ impl Strategy for Services {
 
     fn prepare_for_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
         crate::copy_field(new, old, "status");
-        keep_what_was_allocated(new, old);
-        forget_what_the_type_lost(new, old);
-        forget_what_has_no_use(new, old);
+        keep_allocated_values(new, old);
+        drop_type_dependent_fields(new, old);
+        drop_external_fields(new, old);
     }
 
     fn validate(&self, _cx: &Context<'_>, service: &Value) -> Vec<Cause> {
@@ -127,8 +127,8 @@ impl Strategy for Services {
             if name.is_empty() {
                 errors.push(required(&path.child("externalName"), ""));
             } else {
-                let why = names::dns1123_subdomain(&name.to_ascii_lowercase());
-                errors.extend(why.iter().map(|why| invalid(&path.child("externalName"), name, why)));
+                let reason = names::dns1123_subdomain(&name.to_ascii_lowercase());
+                errors.extend(reason.iter().map(|reason| invalid(&path.child("externalName"), name, reason)));
             }
             if !text(spec, &["clusterIP"]).is_empty() {
                 errors.push(forbidden(&path.child("clusterIPs"), "may not be set for ExternalName services"));
@@ -142,7 +142,7 @@ impl Strategy for Services {
         for (i, address) in items(spec, &["externalIPs"]).iter().enumerate() {
             let address = address.as_str().unwrap_or_default();
             let at = path.child("externalIPs").index(i);
-            errors.extend(names::ip(address).iter().map(|why| invalid(&at, address, why)));
+            errors.extend(names::ip(address).iter().map(|reason| invalid(&at, address, reason)));
         }
         for (key, applies) in [
             ("internalTrafficPolicy", true),
@@ -252,9 +252,8 @@ impl Strategy for Services {
     }
 }
 
-/// A writer that does not name the addresses and node ports keeps those that were allocated.
-/// Source: `patchAllocatedValues`.
-fn keep_what_was_allocated(new: &mut Value, old: &Value) {
+/// Keeps the allocated cluster IPs and node ports if an update omits them. Source: `patchAllocatedValues`.
+fn keep_allocated_values(new: &mut Value, old: &Value) {
     let kind = text(new, &["spec", "type"]).to_owned();
     let before = text(old, &["spec", "type"]);
     let Some(spec) = new.get_mut("spec").and_then(Value::as_object_mut) else { return };
@@ -276,7 +275,7 @@ fn keep_what_was_allocated(new: &mut Value, old: &Value) {
     // TCP and UDP may share a number.
     let mut used: HashSet<(Value, i64)> =
         objects(spec, "ports").filter_map(|port| Some((field(port, "protocol"), node_port(port)?))).collect();
-    // A port is recognized by its name, and else by its number.
+    // A port is matched by its name, or else by its number.
     for keys in [["name", "name"], ["protocol", "port"]] {
         let key = |port: &Map<String, Value>| keys.map(|key| field(port, key));
         let old_ports = items(old, &["spec", "ports"]).iter().filter_map(Value::as_object);
@@ -300,9 +299,9 @@ fn keep_what_was_allocated(new: &mut Value, old: &Value) {
     }
 }
 
-/// Fields of a type that the service no longer has go, where the writer left them as they were.
-/// Source: `dropTypeDependentFields`.
-fn forget_what_the_type_lost(new: &mut Value, old: &Value) {
+/// Drops the fields that do not apply to the Service's new type, unless the update changed them. Source:
+/// `dropTypeDependentFields`.
+fn drop_type_dependent_fields(new: &mut Value, old: &Value) {
     let (kind, before) = (text(new, &["spec", "type"]).to_owned(), text(old, &["spec", "type"]).to_owned());
     if kind == before {
         return;
@@ -327,8 +326,8 @@ fn forget_what_the_type_lost(new: &mut Value, old: &Value) {
     }
 }
 
-/// Drops fields of Services that are reached from outside, where one is so no more and its author has not touched them.
-fn forget_what_has_no_use(new: &mut Value, old: &Value) {
+/// Drops the fields for external access if the Service no longer has it, unless the update changed them.
+fn drop_external_fields(new: &mut Value, old: &Value) {
     let spec = &new["spec"];
     let balances = spec["type"] == "LoadBalancer";
     let uses = [
@@ -378,26 +377,31 @@ fn port_errors(spec: &Value, kind: &str, path: &Path, errors: &mut Vec<Cause>) {
                 errors.push(required(&at.child("name"), ""));
             }
         } else {
-            errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+            errors.extend(
+                names::dns1123_label(name).iter().map(|reason| invalid(&at.child("name"), name, reason)),
+            );
             if !known_names.insert(name) {
                 errors.push(duplicate(&at.child("name"), name));
             }
         }
         let value = number(port, &["port"]);
-        errors.extend(names::port_number(value).iter().map(|why| invalid(&at.child("port"), value, why)));
+        errors
+            .extend(names::port_number(value).iter().map(|reason| invalid(&at.child("port"), value, reason)));
         let protocol = text(port, &["protocol"]);
         if !["TCP", "UDP", "SCTP"].contains(&protocol) {
             errors.push(not_supported(&at.child("protocol"), protocol, &["SCTP", "TCP", "UDP"]));
         }
         match port.get("targetPort") {
             Some(Value::String(target)) => {
-                let why = names::port_name(target);
-                errors.extend(why.iter().map(|why| invalid(&at.child("targetPort"), target.as_str(), why)));
+                let reason = names::port_name(target);
+                errors.extend(
+                    reason.iter().map(|reason| invalid(&at.child("targetPort"), target.as_str(), reason)),
+                );
             }
             Some(Value::Number(target)) => {
                 let target = target.as_i64().unwrap_or_default();
-                let why = names::port_number(target);
-                errors.extend(why.iter().map(|why| invalid(&at.child("targetPort"), target, why)));
+                let reason = names::port_number(target);
+                errors.extend(reason.iter().map(|reason| invalid(&at.child("targetPort"), target, reason)));
             }
             _ => {}
         }

@@ -51,8 +51,9 @@ impl Strategy for EndpointSlices {
             }
             for (j, address) in addresses.iter().enumerate() {
                 let address = address.as_str().unwrap_or_default();
-                let why = if kind == "FQDN" { names::dns1123_subdomain(address) } else { names::ip(address) };
-                errors.extend(why.iter().map(|why| invalid(&path.index(j), address, why)));
+                let reason =
+                    if kind == "FQDN" { names::dns1123_subdomain(address) } else { names::ip(address) };
+                errors.extend(reason.iter().map(|reason| invalid(&path.index(j), address, reason)));
             }
         }
         let ports = items(object, &["ports"]);

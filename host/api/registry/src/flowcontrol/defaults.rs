@@ -5,15 +5,15 @@
 use super::GROUP;
 use serde_json::{Value, json};
 
-/// Says that the object follows what the server has for it.
-const FOLLOWS: &str = "apf.kubernetes.io/autoupdate-spec";
+/// The annotation that lets the server update the object's spec to its current default.
+const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
 
 fn object(kind: &str, name: &str, spec: Value) -> Value {
     json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "spec": spec,
-        "metadata": {"name": name, "annotations": {FOLLOWS: "true"}}})
+        "metadata": {"name": name, "annotations": {AUTO_UPDATE: "true"}}})
 }
 
-/// Shares, percent that may be lent, and queues with the size of a hand.
+/// The name, concurrency shares, lendable percent, queues and hand size of each level.
 const LEVELS: [(&str, i64, i64, i64, i64); 6] = [
     ("system", 30, 33, 64, 6),
     ("node-high", 40, 25, 64, 6),
@@ -23,7 +23,7 @@ const LEVELS: [(&str, i64, i64, i64, i64); 6] = [
     ("global-default", 20, 50, 128, 6),
 ];
 
-/// The levels. Nobody may change the first two.
+/// Returns the default priority levels. The first two are mandatory and immutable.
 #[must_use]
 pub fn priority_levels() -> Vec<Value> {
     let kind = "PriorityLevelConfiguration";
@@ -53,7 +53,7 @@ fn system_accounts(names: &[&str]) -> Vec<Value> {
     names.iter().map(account).collect()
 }
 
-/// `clusterScope` and `namespaces: [*]` where it holds for everything.
+/// Builds a resource rule. `has_cluster` makes it match the cluster scope as well.
 fn resources(verbs: &[&str], group: &str, names: &[&str], has_cluster: bool) -> Value {
     let mut rule = json!({"verbs": verbs, "apiGroups": [group], "resources": names, "namespaces": ["*"]});
     if has_cluster {
@@ -71,13 +71,13 @@ fn schema(name: &str, level: &str, precedence: i64, distinguisher: &str, rule: V
     object("FlowSchema", name, spec)
 }
 
-/// Whatever these subjects ask.
+/// Builds a rule that matches all requests of these subjects.
 fn everything(subjects: Vec<Value>) -> Value {
     json!({"subjects": subjects, "resourceRules": [resources(&["*"], "*", &["*"], true)],
         "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}]})
 }
 
-/// The schemas. Nobody may change the first two.
+/// Returns the default FlowSchemas. The first two are mandatory and immutable.
 #[must_use]
 pub fn flow_schemas() -> Vec<Value> {
     let anybody = || groups(&["system:unauthenticated", "system:authenticated"]);

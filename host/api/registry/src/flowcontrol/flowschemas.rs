@@ -1,4 +1,4 @@
-//! `flowschemas`: which level a request is of, and which flow.
+//! FlowSchemas, which assign requests to a priority level and a flow.
 
 use super::{condition_errors, flow_schemas};
 use crate::json::{items, object, set_default, text};
@@ -13,9 +13,9 @@ use serde_json::Value;
 
 const VERBS: [&str; 9] =
     ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
-const LAST: i64 = 10_000;
+const MAX_PRECEDENCE: i64 = 10_000;
 
-/// See the module.
+/// The strategy of flowschemas.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FlowSchemas;
 
@@ -95,8 +95,8 @@ pub(super) fn errors(schema: &Value) -> Vec<Cause> {
     if precedence <= 0 {
         out.push(invalid(&here, precedence, "must be a positive value"));
     }
-    if precedence > LAST {
-        out.push(invalid(&here, precedence, &format!("must not be greater than {LAST}")));
+    if precedence > MAX_PRECEDENCE {
+        out.push(invalid(&here, precedence, &format!("must not be greater than {MAX_PRECEDENCE}")));
     }
     if precedence == 1 && name != "exempt" {
         out.push(invalid(&here, precedence, "only the schema named 'exempt' may have matchingPrecedence 1"));
@@ -113,7 +113,7 @@ pub(super) fn errors(schema: &Value) -> Vec<Cause> {
     if level.is_empty() {
         out.push(required(&here, "must reference a priority level"));
     } else {
-        out.extend(names::dns1123_subdomain(level).iter().map(|why| invalid(&here, level, why)));
+        out.extend(names::dns1123_subdomain(level).iter().map(|reason| invalid(&here, level, reason)));
     }
     for (i, rule) in items(schema, &["spec", "rules"]).iter().enumerate() {
         rule_errors(rule, &path.child("rules").index(i), &mut out);
@@ -153,9 +153,10 @@ fn rule_errors(rule: &Value, path: &Path, out: &mut Vec<Cause>) {
         if list(rule, "namespaces", &here, missing, "other namespaces", out) {
             for (i, namespace) in items(rule, &["namespaces"]).iter().enumerate() {
                 let namespace = namespace.as_str().unwrap_or_default();
-                for why in names::dns1123_label(namespace) {
-                    let why = format!("each member of this list must be '*' or a DNS-1123 label; {why}");
-                    out.push(invalid(&here.child("namespaces").index(i), namespace, &why));
+                for reason in names::dns1123_label(namespace) {
+                    let reason =
+                        format!("each member of this list must be '*' or a DNS-1123 label; {reason}");
+                    out.push(invalid(&here.child("namespaces").index(i), namespace, &reason));
                 }
             }
         }
@@ -180,7 +181,8 @@ fn verbs(rule: &Value, path: &Path, out: &mut Vec<Cause>) {
     }
 }
 
-/// Whether the items of a list are there and have to be looked at: none of them is `*`.
+/// Checks a list's wildcard rules. Returns whether its items must be validated, which is so if there are any and none
+/// is `*`.
 fn list(
     rule: &Value,
     key: &str,
@@ -191,21 +193,21 @@ fn list(
 ) -> bool {
     let values = items(rule, &[key]);
     if values.is_empty() {
-        out.extend(missing.map(|why| required(&path.child(key), why)));
+        out.extend(missing.map(|reason| required(&path.child(key), reason)));
         return false;
     }
     if !values.iter().any(|value| value == "*") {
         return true;
     }
     if values.len() > 1 {
-        let why = format!("if '*' is present, must not specify {several}");
-        out.push(invalid(&path.child(key), values.to_vec(), &why));
+        let reason = format!("if '*' is present, must not specify {several}");
+        out.push(invalid(&path.child(key), values.to_vec(), &reason));
     }
     false
 }
 
 fn url_errors(url: &str, path: &Path, out: &mut Vec<Cause>) {
-    let why = match url {
+    let reason = match url {
         "" => "must not be empty",
         "/" => return,
         url if !url.starts_with('/') => "must start with slash",
@@ -217,7 +219,7 @@ fn url_errors(url: &str, path: &Path, out: &mut Vec<Cause>) {
         url if url.ends_with('*') && !url.ends_with("/*") => "wildcard can only do suffix matching",
         _ => return,
     };
-    out.push(invalid(path, url, why));
+    out.push(invalid(path, url, reason));
 }
 
 fn subject_errors(subject: &Value, path: &Path, out: &mut Vec<Cause>) {
@@ -238,23 +240,25 @@ fn subject_errors(subject: &Value, path: &Path, out: &mut Vec<Cause>) {
             if kind == "ServiceAccount" {
                 if !matches!(name, "" | "*") {
                     let wrong = names::dns1123_subdomain(name);
-                    out.extend(wrong.iter().map(|why| invalid(&here.child("name"), name, why)));
+                    out.extend(wrong.iter().map(|reason| invalid(&here.child("name"), name, reason)));
                 }
                 let namespace = text(value, &["namespace"]);
                 if namespace.is_empty() {
-                    let why = "must specify namespace for service account";
-                    out.push(required(&here.child("namespace"), why));
+                    let reason = "must specify namespace for service account";
+                    out.push(required(&here.child("namespace"), reason));
                 } else {
                     let wrong = names::dns1123_label(namespace);
-                    out.extend(wrong.iter().map(|why| invalid(&here.child("namespace"), namespace, why)));
+                    out.extend(
+                        wrong.iter().map(|reason| invalid(&here.child("namespace"), namespace, reason)),
+                    );
                 }
             }
         }
     }
     for (other, key) in kinds.iter().filter(|(other, _)| *other != kind) {
         if subject.get(*key).is_some_and(|value| !value.is_null()) {
-            let why = format!("{key} is forbidden when subject kind is not '{other}'");
-            out.push(forbidden(&path.child(key), &why));
+            let reason = format!("{key} is forbidden when subject kind is not '{other}'");
+            out.push(forbidden(&path.child(key), &reason));
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `prioritylevelconfigurations`: how much of the server a level has, and what becomes of those who want more.
+//! PriorityLevelConfigurations, which set a level's share of the server's concurrency and how excess requests are
+//! handled.
 
 use super::{condition_errors, priority_levels};
 use crate::json::{object, set_default, text};
@@ -7,14 +8,15 @@ use crate::{
     name_cell,
 };
 use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported, required};
+use orlop_apimachinery::json::key::number;
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value};
 
 const MAX_QUEUES: i64 = 10_000_000;
-/// Bits of the hash by which a flow gets its hand.
+/// The number of hash bits available for shuffle sharding.
 const HASH_BITS: i64 = 60;
 
-/// See the module.
+/// The strategy of prioritylevelconfigurations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PriorityLevelConfigurations;
 
@@ -104,18 +106,14 @@ impl Strategy for PriorityLevelConfigurations {
     }
 }
 
-fn number(value: &Value, key: &str) -> i64 {
-    value.get(key).and_then(Value::as_i64).unwrap_or(0)
-}
-
 pub(super) fn errors(level: &Value) -> Vec<Cause> {
     let mut out = Vec::new();
     let (name, path) = (text(level, &["metadata", "name"]), Path::new("spec"));
     let kind = text(level, &["spec", "type"]);
     let part = |key| at(level, &["spec", key]).filter(|part| !part.is_null());
     if (name == "exempt") != (kind == "Exempt") {
-        let why = "type must be 'Exempt' if and only if name is 'exempt'";
-        out.push(invalid(&path.child("type"), kind, why));
+        let reason = "type must be 'Exempt' if and only if name is 'exempt'";
+        out.push(invalid(&path.child("type"), kind, reason));
     }
     match (kind, part("limited"), part("exempt")) {
         ("Exempt", limited, exempt) => {
@@ -135,7 +133,7 @@ pub(super) fn errors(level: &Value) -> Vec<Cause> {
         }
         (other, ..) => out.push(not_supported(&path.child("type"), other, &["Exempt", "Limited"])),
     }
-    // Of the exempt level, the shares that it lends may be chosen.
+    // The exempt level is not compared, because its shares may be changed.
     let fixed = priority_levels().into_iter().nth(1).filter(|_| name == "catch-all");
     if fixed.is_some_and(|fixed| fixed.get("spec") != level.get("spec")) {
         let spec = level.get("spec").cloned().unwrap_or_default();
@@ -159,20 +157,20 @@ fn limited_errors(limited: &Value, path: &Path, out: &mut Vec<Cause>) {
     shares(limited, path, out);
     let borrowing = number(limited, "borrowingLimitPercent");
     if borrowing < 0 {
-        let why = "if specified, must be a non-negative integer";
-        out.push(invalid(&path.child("borrowingLimitPercent"), borrowing, why));
+        let reason = "if specified, must be a non-negative integer";
+        out.push(invalid(&path.child("borrowingLimitPercent"), borrowing, reason));
     }
     let here = path.child("limitResponse");
     let queuing = at(limited, &["limitResponse", "queuing"]).filter(|queuing| !queuing.is_null());
     match (text(limited, &["limitResponse", "type"]), queuing) {
         ("Reject", None) => {}
         ("Reject", Some(_)) => {
-            let why = "must be nil if limited.limitResponse.type is not Limited";
-            out.push(forbidden(&here.child("queuing"), why));
+            let reason = "must be nil if limited.limitResponse.type is not Limited";
+            out.push(forbidden(&here.child("queuing"), reason));
         }
         ("Queue", None) => {
-            let why = "must not be empty if limited.limitResponse.type is Limited";
-            out.push(required(&here.child("queuing"), why));
+            let reason = "must not be empty if limited.limitResponse.type is Limited";
+            out.push(required(&here.child("queuing"), reason));
         }
         ("Queue", Some(queuing)) => queuing_errors(queuing, &here.child("queuing"), out),
         (other, _) => out.push(not_supported(&here.child("type"), other, &["Queue", "Reject"])),
@@ -180,31 +178,31 @@ fn limited_errors(limited: &Value, path: &Path, out: &mut Vec<Cause>) {
 }
 
 fn queuing_errors(queuing: &Value, path: &Path, out: &mut Vec<Cause>) {
-    let mut fault = |key: &str, value: i64, why: &str| out.push(invalid(&path.child(key), value, why));
+    let mut error = |key: &str, value: i64, reason: &str| out.push(invalid(&path.child(key), value, reason));
     let [length, queues, hand] = ["queueLengthLimit", "queues", "handSize"].map(|key| number(queuing, key));
     if length <= 0 {
-        fault("queueLengthLimit", length, "must be positive");
+        error("queueLengthLimit", length, "must be positive");
     }
     if queues <= 0 {
-        fault("queues", queues, "must be positive");
+        error("queues", queues, "must be positive");
     } else if queues > MAX_QUEUES {
-        fault("queues", queues, &format!("must not be greater than {MAX_QUEUES}"));
+        error("queues", queues, &format!("must not be greater than {MAX_QUEUES}"));
     }
     if hand <= 0 {
-        fault("handSize", hand, "must be positive");
+        error("handSize", hand, "must be positive");
     } else if hand > queues {
-        fault("handSize", hand, &format!("should not be greater than queues ({queues})"));
+        error("handSize", hand, &format!("should not be greater than queues ({queues})"));
     } else if entropy(queues, hand) > HASH_BITS {
-        let why = format!(
+        let reason = format!(
             "required entropy bits of deckSize {queues} and handSize {hand} should not be greater than {HASH_BITS}"
         );
-        fault("handSize", hand, &why);
+        error("handSize", hand, &reason);
     }
 }
 
-/// Bits that it takes to deal every hand.
+/// Returns the number of hash bits needed to choose any hand of queues.
 fn entropy(queues: i64, hand: i64) -> i64 {
-    // More cards than that never fit.
+    // A larger hand always exceeds the limit, so stop counting there.
     let bits = (0..hand.min(HASH_BITS + 1)).map(|dealt| ((queues - dealt) as f64).log2()).sum::<f64>();
     bits.ceil() as i64
 }

@@ -7,7 +7,7 @@ fn found(errors: Vec<orlop_apimachinery::status::Cause>) -> Vec<String> {
 }
 
 #[test]
-fn what_every_cluster_has_is_valid_and_complete() {
+fn the_defaults_are_valid_and_complete() {
     for mut schema in flow_schemas() {
         let before = schema.clone();
         flowschemas::FlowSchemas.default(&mut schema);
@@ -25,7 +25,7 @@ fn what_every_cluster_has_is_valid_and_complete() {
 }
 
 #[test]
-fn schemas_are_refused_in_upstreams_words() {
+fn flow_schema_errors_match_upstream() {
     let errors = |change: fn(&mut Value)| {
         let mut schema = flow_schemas().remove(2);
         schema["metadata"]["name"] = "mine".into();
@@ -56,8 +56,8 @@ fn schemas_are_refused_in_upstreams_words() {
     );
     let mut fixed = flow_schemas().remove(0);
     fixed["spec"]["rules"][0]["subjects"][0]["group"]["name"] = "others".into();
-    let why = found(flowschemas::errors(&fixed));
-    assert!(why[0].ends_with("spec of 'exempt' must equal the fixed value"), "{why:?}");
+    let reason = found(flowschemas::errors(&fixed));
+    assert!(reason[0].ends_with("spec of 'exempt' must equal the fixed value"), "{reason:?}");
 }
 
 #[test]

@@ -1,41 +1,19 @@
-//! Networks as new fields must name them: in the one form that nobody reads in another way.
+//! Strict CIDR validation for new fields, which accepts only the unambiguous canonical form.
 //!
 //! Source: `staging/src/k8s.io/apimachinery/pkg/util/validation/ip.go`.
 
+use ipnet::IpNet;
 use std::net::{IpAddr, Ipv6Addr};
 
 const INVALID: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
-/// An address and how many of its bits count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Network {
-    address: IpAddr,
-    bits: u8,
+/// Returns whether `inner` is a proper subnet of `outer`.
+pub(super) fn contains_strictly(outer: IpNet, inner: IpNet) -> bool {
+    outer.prefix_len() < inner.prefix_len() && outer.contains(&inner)
 }
 
-impl Network {
-    /// The address as a number, from the highest bit on.
-    fn number(self) -> u128 {
-        match self.address {
-            IpAddr::V4(ip) => u128::from(ip.to_bits()) << 96,
-            IpAddr::V6(ip) => ip.to_bits(),
-        }
-    }
-
-    fn mask(self) -> u128 {
-        u128::MAX.checked_shl(128 - u32::from(self.bits)).unwrap_or(0)
-    }
-
-    /// Whether `other` is a part of this network, and not all of it.
-    pub(super) fn contains_strictly(self, other: Self) -> bool {
-        self.address.is_ipv4() == other.address.is_ipv4()
-            && self.bits < other.bits
-            && (self.number() ^ other.number()) & self.mask() == 0
-    }
-}
-
-/// Reads a network as old versions did: numbers may begin with zeros, and any address of the network stands for it.
-pub(super) fn parse(text: &str) -> Option<Network> {
+/// Parses a CIDR leniently, as old Kubernetes versions did: leading zeros and host bits are allowed.
+pub(super) fn parse(text: &str) -> Option<IpNet> {
     let (address, bits) = text.split_once('/')?;
     if bits.is_empty() || !bits.bytes().all(|b| b.is_ascii_digit()) {
         return None;
@@ -49,11 +27,10 @@ pub(super) fn parse(text: &str) -> Option<Network> {
     if address.is_ipv4() && text.contains(':') {
         bits = bits.checked_sub(96)?;
     }
-    let most = if address.is_ipv4() { 32 } else { 128 };
-    (bits <= most).then_some(Network { address, bits: u8::try_from(bits).ok()? })
+    IpNet::new(address, u8::try_from(bits).ok()?).ok()
 }
 
-/// `010.1.2.3` as `10.1.2.3`; `None` where it is no such address.
+/// Converts `010.1.2.3` to `10.1.2.3`. Returns `None` if the text is not four numbers separated by dots.
 fn without_zeros(address: &str) -> Option<String> {
     let parts: Vec<&str> = address.split('.').collect();
     let is_number = |part: &&str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
@@ -67,7 +44,7 @@ fn without_zeros(address: &str) -> Option<String> {
     Some(short.collect::<Vec<_>>().join("."))
 }
 
-/// Why a new field may not hold this text.
+/// Returns the error message if the text is not a canonical CIDR.
 pub(super) fn errors(text: &str) -> Option<&'static str> {
     let Some(network) = parse(text) else { return Some(INVALID) };
     let (address, bits) = text.split_once('/')?;
@@ -77,7 +54,7 @@ pub(super) fn errors(text: &str) -> Option<&'static str> {
     if address.parse::<IpAddr>().is_err() || (bits.len() > 1 && bits.starts_with('0')) {
         return Some("must not have leading 0s in IP or prefix length");
     }
-    (network.number() & !network.mask() != 0).then_some("must not have bits set beyond the prefix length")
+    (network.addr() != network.network()).then_some("must not have bits set beyond the prefix length")
 }
 
 #[cfg(test)]
@@ -85,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_canonical_form_is_new() {
+    fn only_the_canonical_form_is_accepted() {
         for (text, expected) in [
             ("10.9.8.0/24", None),
             ("2001:db8::/64", None),
@@ -107,8 +84,8 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_not_the_whole() {
-        let contains = |a, b| parse(a).unwrap().contains_strictly(parse(b).unwrap());
+    fn a_strict_subnet_is_smaller() {
+        let contains = |a, b| contains_strictly(parse(a).unwrap(), parse(b).unwrap());
         assert!(contains("0.0.0.0/0", "10.0.0.0/8"));
         assert!(contains("10.0.0.0/8", "10.255.0.0/16"));
         assert!(contains("2001:db8::/32", "2001:db8:1::/48"));

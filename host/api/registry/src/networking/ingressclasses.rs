@@ -91,7 +91,7 @@ fn controller(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     let is_http = |c: u8| c.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&c);
     match name.split_once('/') {
         Some((host, rest)) if !host.is_empty() && !rest.is_empty() => {
-            errors.extend(names::dns1123_subdomain(host).iter().map(|why| invalid(path, host, why)));
+            errors.extend(names::dns1123_subdomain(host).iter().map(|reason| invalid(path, host, reason)));
             if !rest.bytes().all(is_http) {
                 let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
                 errors.push(invalid(path, rest, detail));
@@ -114,7 +114,8 @@ fn parameters(given: &Value, path: &Path, errors: &mut Vec<Cause>) {
             errors.push(required(&at, "`parameters.scope` is set to 'Namespace'"));
         }
         (Some("Namespace"), Some(namespace)) => {
-            errors.extend(names::dns1123_label(namespace).iter().map(|why| invalid(&at, namespace, why)));
+            errors
+                .extend(names::dns1123_label(namespace).iter().map(|reason| invalid(&at, namespace, reason)));
         }
         (Some("Cluster"), Some(_)) => {
             errors.push(forbidden(&at, "`parameters.scope` is set to 'Cluster'"));
@@ -149,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_is_named_after_a_domain() {
+    fn a_controller_name_needs_a_domain_prefix() {
         for (name, expected) in [
             ("example.com/ingress", ""),
             ("", "spec.controller: Required value"),
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_of_the_cluster_unless_they_say_otherwise() {
+    fn parameters_are_cluster_scoped_by_default() {
         let given = class("a.com/b", json!({"apiGroup": "k.example.com", "kind": "Params", "name": "p"}));
         assert_eq!(given["spec"]["parameters"]["scope"], "Cluster");
         assert_eq!(

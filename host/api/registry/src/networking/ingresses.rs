@@ -1,4 +1,4 @@
-//! Ingresses: which requests from outside go to which Service.
+//! Ingresses, which route external requests to Services.
 //!
 //! Source: `pkg/registry/networking/ingress`, `printIngress`.
 
@@ -19,9 +19,9 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub(crate) struct Ingresses;
 
-/// Names the class of an Ingress without `spec.ingressClassName`, as before there was one.
+/// The legacy annotation that names the class of an Ingress without `spec.ingressClassName`.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
-/// Hosts that a table shows.
+/// Maximum number of hosts shown in a cell.
 const HOSTS_SHOWN: usize = 3;
 
 impl Strategy for Ingresses {
@@ -118,7 +118,7 @@ fn hosts(rules: &[Value]) -> String {
     let named: Vec<&str> =
         rules.iter().map(|rule| text(rule, &["host"])).filter(|host| !host.is_empty()).collect();
     let shown = named.get(..HOSTS_SHOWN).unwrap_or(&named).join(",");
-    // Upstream looks for more only when it comes to a rule with its list full.
+    // Upstream reports more hosts only if another rule follows once the list is full.
     let full = rules.iter().scan(0, |count, rule| {
         let before = *count;
         *count += usize::from(!text(rule, &["host"]).is_empty());

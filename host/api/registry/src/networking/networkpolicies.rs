@@ -1,4 +1,4 @@
-//! NetworkPolicies: who may reach the pods of a namespace, and whom they may reach.
+//! NetworkPolicies, which restrict the ingress and egress traffic of pods.
 //!
 //! Source: `pkg/registry/networking/networkpolicy`, `pkg/apis/networking/validation`, `printNetworkPolicy`.
 
@@ -105,16 +105,16 @@ fn port(port: &Value, path: &Path, errors: &mut Vec<Cause>) {
             if let Some(end) = end {
                 errors.push(invalid(&end_at, end, "may not be specified when `port` is non-numeric"));
             }
-            errors.extend(names::port_name(name).iter().map(|why| invalid(&at, name.as_str(), why)));
+            errors.extend(names::port_name(name).iter().map(|reason| invalid(&at, name.as_str(), reason)));
         }
         Some(number) => {
             let number = number.as_i64().unwrap_or_default();
-            errors.extend(names::port_number(number).iter().map(|why| invalid(&at, number, why)));
+            errors.extend(names::port_number(number).iter().map(|reason| invalid(&at, number, reason)));
             if let Some(end) = end {
                 if end < number {
                     errors.push(invalid(&end_at, number, "must be greater than or equal to `port`"));
                 }
-                errors.extend(names::port_number(end).iter().map(|why| invalid(&end_at, end, why)));
+                errors.extend(names::port_number(end).iter().map(|reason| invalid(&end_at, end, reason)));
             }
         }
         None => {
@@ -152,12 +152,12 @@ fn ip_block(block: &Value, path: &Path, errors: &mut Vec<Cause>) {
         errors.push(required(&at, ""));
         return;
     }
-    errors.extend(cidr::errors(range).map(|why| invalid(&at, range, why)));
+    errors.extend(cidr::errors(range).map(|reason| invalid(&at, range, reason)));
     let Some(range) = cidr::parse(range) else { return };
     for (i, except) in items(block, &["except"]).iter().enumerate() {
         let (except, at) = (except.as_str().unwrap_or_default(), path.child("except").index(i));
-        errors.extend(cidr::errors(except).map(|why| invalid(&at, except, why)));
-        if cidr::parse(except).is_some_and(|except| !range.contains_strictly(except)) {
+        errors.extend(cidr::errors(except).map(|reason| invalid(&at, except, reason)));
+        if cidr::parse(except).is_some_and(|except| !cidr::contains_strictly(range, except)) {
             errors.push(invalid(&at, except, "must be a strict subset of `cidr`"));
         }
     }
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_without_types_is_of_those_that_it_has_rules_for() {
+    fn policy_types_default_from_the_rules() {
         let given = policy(json!({"podSelector": {}, "ingress": [{"ports": [{"port": 80}]}]}));
         assert_eq!(given["spec"]["policyTypes"], json!(["Ingress"]));
         assert_eq!(given["spec"]["ingress"][0]["ports"][0]["protocol"], "TCP");

@@ -1,4 +1,4 @@
-//! ServiceCIDRs and IPAddresses: the ranges that Services take their addresses from, and the addresses that are taken.
+//! ServiceCIDRs and IPAddresses: the CIDRs from which cluster IPs are allocated, and the allocated addresses.
 //!
 //! Source: `pkg/registry/networking/{servicecidr,ipaddress}`, `pkg/apis/networking/validation`.
 
@@ -49,7 +49,7 @@ impl Strategy for ServiceCidrs {
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
         let path = Path::new("spec").child("cidrs");
         let (now, before) = (items(new, &["spec", "cidrs"]), items(old, &["spec", "cidrs"]));
-        // A second family may join the first.
+        // A CIDR of the second IP family may be added.
         let grows = before.len() == 1 && now.len() == 2;
         if !grows && before.len() != now.len() {
             return vec![invalid(&path, now.to_vec(), IMMUTABLE)];
@@ -94,13 +94,14 @@ fn range_errors(range: &Value) -> Vec<Cause> {
     let texts: Vec<&str> = ranges.iter().map(|range| range.as_str().unwrap_or_default()).collect();
     let mut errors = Vec::new();
     for (i, text) in texts.iter().enumerate() {
-        errors.extend(names::cidr(text).iter().map(|why| invalid(&path.index(i), *text, why)));
+        errors.extend(names::cidr(text).iter().map(|reason| invalid(&path.index(i), *text, reason)));
     }
     if let ([one, other], true) = (texts.as_slice(), errors.is_empty())
         && one.contains(':') == other.contains(':')
     {
-        let why = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
-        errors.push(invalid(&path, ranges.to_vec(), why));
+        let reason =
+            "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
+        errors.push(invalid(&path, ranges.to_vec(), reason));
     }
     errors
 }
@@ -130,14 +131,14 @@ impl Strategy for IpAddresses {
         let group = text(parent, &["group"]);
         if !group.is_empty() {
             let found = names::dns1123_subdomain(group);
-            errors.extend(found.iter().map(|why| invalid(&path.child("group"), group, why)));
+            errors.extend(found.iter().map(|reason| invalid(&path.child("group"), group, reason)));
         }
         for (key, is_required) in [("resource", true), ("name", true), ("namespace", false)] {
             let (value, path) = (text(parent, &[key]), path.child(key));
             if value.is_empty() && is_required {
                 errors.push(required(&path, ""));
             }
-            errors.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
+            errors.extend(names::path_segment(value).iter().map(|reason| invalid(&path, value, reason)));
         }
         errors
     }

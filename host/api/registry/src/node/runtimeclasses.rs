@@ -1,4 +1,4 @@
-//! RuntimeClasses: how containers are isolated, by the name that nodes know it under.
+//! RuntimeClasses, which select a container runtime configuration by its handler name.
 //!
 //! Source: `pkg/registry/node/runtimeclass`, `pkg/apis/node/validation`.
 
@@ -17,9 +17,9 @@ pub(crate) struct RuntimeClasses;
 impl Strategy for RuntimeClasses {
     fn validate(&self, _cx: &Context<'_>, object: &Value) -> Vec<Cause> {
         let handler = text(object, &["handler"]);
-        let why = names::dns1123_label(handler);
+        let reason = names::dns1123_label(handler);
         let mut errors: Vec<Cause> =
-            why.iter().map(|why| invalid(&Path::new("handler"), handler, why)).collect();
+            reason.iter().map(|reason| invalid(&Path::new("handler"), handler, reason)).collect();
         if let Some(fixed) = at(object, &["overhead", "podFixed"]) {
             let overhead = json!({"resources": {"limits": fixed}});
             resources(&overhead, &Path::new("overhead"), &mut errors);
@@ -46,7 +46,7 @@ impl Strategy for RuntimeClasses {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Handler", "The name under which nodes know the runtime and its configuration."),
+                Column::new("Handler", "The name of the runtime handler on the nodes."),
                 AGE_COLUMN,
             ]
         }

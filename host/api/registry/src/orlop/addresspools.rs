@@ -35,17 +35,17 @@ impl Strategy for AddressPools {
             .iter()
             .enumerate()
             .filter(|(_, range)| range.as_str().and_then(orlop_address_ranges::parse).is_none());
-        let why = "must be addresses of hosts, as 192.0.2.7, 192.0.2.7-192.0.2.9 or 192.0.2.8/29";
-        wrong.map(|(i, range)| invalid(&path.index(i), range.clone(), why)).collect()
+        let reason = "must be a host address, a range or a CIDR, such as 192.0.2.7, 192.0.2.7-192.0.2.9 or 192.0.2.8/29";
+        wrong.map(|(i, range)| invalid(&path.index(i), range.clone(), reason)).collect()
     }
 
     fn columns(&self) -> &'static [Column] {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Addresses", "Its ranges."),
-                Column::new("Assigned", "How many Services have.").typed("integer"),
-                Column::new("Message", "Which are left out."),
+                Column::new("Addresses", "The address ranges of the pool."),
+                Column::new("Assigned", "The number of addresses assigned to Services.").typed("integer"),
+                Column::new("Message", "The addresses that are excluded from the pool."),
                 AGE_COLUMN,
             ]
         }

@@ -1,4 +1,4 @@
-//! `orlop.dev/v1` Instances, the machines that the cluster has of a provider, and NodeGroups, which bring and remove them.
+//! `orlop.dev/v1` Instances, which are machines at a cloud provider, and NodeGroups, which create and delete Instances.
 
 use crate::json::{items, number, text};
 use crate::{
@@ -13,19 +13,19 @@ use serde_json::{Value, json};
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 const MAX_USER_DATA: usize = 64 << 10;
 const MAX_SIZE: i64 = 1000;
-/// A dash and five letters follow it in the names of its machines.
+/// Leaves space for the dash and five characters that are appended in the names of the group's machines.
 const MAX_GROUP_NAME: usize = names::LABEL_MAX - 6;
 
-fn each(path: &Path, value: &str, why: &[String], errors: &mut Vec<Cause>) {
-    errors.extend(why.iter().map(|why| invalid(path, value, why)));
+fn each(path: &Path, value: &str, reason: &[String], errors: &mut Vec<Cause>) {
+    errors.extend(reason.iter().map(|reason| invalid(path, value, reason)));
 }
 
-/// The name becomes that of a host.
+/// Validates an Instance spec, and the object's name, which becomes a hostname.
 fn check(object: &Value, spec: &Value, path: &Path) -> Vec<Cause> {
     let (mut errors, name) = (Vec::new(), text(object, &["metadata", "name"]));
     each(&Path::new("metadata").child("name"), name, &names::dns1123_label(name), &mut errors);
     match text(spec, &["cloud"]) {
-        "" => errors.push(required(&path.child("cloud"), "the name of a Plugin of the kind cloud")),
+        "" => errors.push(required(&path.child("cloud"), "must be the name of a cloud Plugin")),
         cloud => each(&path.child("cloud"), cloud, &names::dns1123_label(cloud), &mut errors),
     }
     if spec.get("parameters").is_some_and(|it| !it.is_object()) {
@@ -59,7 +59,7 @@ impl Strategy for Instances {
     }
 
     fn prepare_for_create(&self, _cx: &Context<'_>, object: &mut Value) {
-        let message = format!("waits for the cloud plugin {:.63}", text(object, &["spec", "cloud"]));
+        let message = format!("waiting for the cloud plugin {:.63}", text(object, &["spec", "cloud"]));
         object["status"] = json!({ "phase": "Pending", "message": message });
     }
 
@@ -72,9 +72,9 @@ impl Strategy for Instances {
     }
 
     fn validate_update(&self, _cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
-        let why = "field is immutable; another machine is another Instance";
+        let reason = "field is immutable; create a new Instance for a different machine";
         (new["spec"] != old["spec"])
-            .then(|| invalid(&Path::new("spec"), "<changed>", why))
+            .then(|| invalid(&Path::new("spec"), "<changed>", reason))
             .into_iter()
             .collect()
     }
@@ -83,11 +83,11 @@ impl Strategy for Instances {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Cloud", "The plugin of its provider."),
-                Column::new("Phase", "How far it has come."),
-                Column::new("Node", "What it is in the cluster."),
-                Column::new("ID", "What it is at the provider.").wide(),
-                Column::new("Message", "What it waits for."),
+                Column::new("Cloud", "The cloud plugin that provisions the machine."),
+                Column::new("Phase", "The provisioning phase."),
+                Column::new("Node", "The name of the machine's Node."),
+                Column::new("ID", "The provider's identifier for the machine.").wide(),
+                Column::new("Message", "What the Instance is waiting for, or the last error."),
                 AGE_COLUMN,
             ]
         }
@@ -113,7 +113,7 @@ impl Strategy for NodeGroups {
     fn prepare_for_create(&self, _cx: &Context<'_>, object: &mut Value) {
         let cloud = text(object, &["spec", "template", "cloud"]);
         object["status"] =
-            json!({ "message": format!("waits for the cloud plugin {cloud:.63} and the autoscaler") });
+            json!({ "message": format!("waiting for the cloud plugin {cloud:.63} and the autoscaler") });
     }
 
     fn prepare_for_status_update(&self, _cx: &Context<'_>, new: &mut Value, old: &Value) {
@@ -127,26 +127,26 @@ impl Strategy for NodeGroups {
             errors.push(too_long(&Path::new("metadata").child("name"), MAX_GROUP_NAME));
         }
         if spec["maxSize"].is_null() {
-            errors.push(required(&path.child("maxSize"), "how many machines it may have at most"));
+            errors.push(required(&path.child("maxSize"), "must specify the maximum number of machines"));
         }
-        for (field, least, most) in [
+        for (field, minimum, maximum) in [
             ("minSize", 0, MAX_SIZE),
             ("maxSize", number(spec, &["minSize"]), MAX_SIZE),
             ("scaleDownUtilizationPercent", 0, 100),
             ("scaleDownUnneededSeconds", 0, 365 * 86_400),
             ("maxNodeProvisionSeconds", 1, 86_400),
         ] {
-            if let Some(value) = spec[field].as_i64().filter(|value| !(least..=most).contains(value)) {
+            if let Some(value) = spec[field].as_i64().filter(|value| !(minimum..=maximum).contains(value)) {
                 errors.push(invalid(
                     &path.child(field),
                     value,
-                    &format!("must be between {least} and {most}"),
+                    &format!("must be between {minimum} and {maximum}"),
                 ));
             }
         }
         let (allocatable, at) = (&spec["allocatable"], path.child("allocatable"));
         for resource in ["cpu", "memory"].into_iter().filter(|resource| allocatable[resource].is_null()) {
-            errors.push(required(&at.key(resource), "what one machine has for pods"));
+            errors.push(required(&at.key(resource), "must specify the allocatable amount of one machine"));
         }
         for (resource, amount) in allocatable.as_object().into_iter().flatten() {
             let written = amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);
@@ -161,12 +161,12 @@ impl Strategy for NodeGroups {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Cloud", "The plugin of its provider."),
-                Column::new("Min", "Fewest machines.").typed("integer"),
-                Column::new("Max", "Most machines.").typed("integer"),
+                Column::new("Cloud", "The cloud plugin that provisions the machines."),
+                Column::new("Min", "The minimum number of machines.").typed("integer"),
+                Column::new("Max", "The maximum number of machines.").typed("integer"),
                 Column::new("Size", "Its Instances.").typed("integer"),
-                Column::new("Ready", "Those whose node is ready.").typed("integer"),
-                Column::new("Message", "Why it does not grow."),
+                Column::new("Ready", "The number of Instances whose node is ready.").typed("integer"),
+                Column::new("Message", "The reason why the group cannot scale up."),
                 AGE_COLUMN,
             ]
         }

@@ -1,6 +1,6 @@
-//! `orlop.dev/v1` PluginRevisions: one module with one configuration, as it once was asked for.
+//! `orlop.dev/v1` PluginRevisions: snapshots of a Plugin's module and configuration.
 //!
-//! The spec says what a plugin was told and what it ran; nobody changes it afterwards.
+//! The spec is immutable, so it is a reliable record of what a plugin ran.
 
 use crate::json::{items, number, or_none, text};
 use crate::{
@@ -44,10 +44,10 @@ impl Strategy for PluginRevisions {
         let spec = object.get("spec").unwrap_or(&Value::Null);
         let plugin = text(spec, &["plugin"]);
         if plugin.is_empty() {
-            errors.push(required(&path.child("plugin"), "the name of the Plugin"));
+            errors.push(required(&path.child("plugin"), "must be the name of a Plugin"));
         } else {
-            let why = names::dns1123_subdomain(plugin);
-            errors.extend(why.iter().map(|why| invalid(&path.child("plugin"), plugin, why)));
+            let reason = names::dns1123_subdomain(plugin);
+            errors.extend(reason.iter().map(|reason| invalid(&path.child("plugin"), plugin, reason)));
         }
         let revision = number(spec, &["revision"]);
         if revision < 1 {
@@ -67,7 +67,7 @@ impl Strategy for PluginRevisions {
         }
         if !is_gzip(text(spec, &["module"])) {
             let at = path.child("module");
-            errors.push(invalid(&at, "<bytes>", "must be a module compressed by gzip, in base64"));
+            errors.push(invalid(&at, "<bytes>", "must be a gzip-compressed module, base64-encoded"));
         }
         errors
     }
@@ -76,7 +76,7 @@ impl Strategy for PluginRevisions {
         if new.get("spec") == old.get("spec") {
             return Vec::new();
         }
-        let detail = "field is immutable; another module or configuration is another revision";
+        let detail = "field is immutable; a different module or configuration needs a new revision";
         vec![invalid(&Path::new("spec"), "<changed>", detail)]
     }
 
@@ -93,16 +93,15 @@ impl Strategy for PluginRevisions {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Plugin", "The plugin of which this is a revision."),
-                Column::new("Revision", "The number of the revision, from 1.").typed("integer"),
+                Column::new("Plugin", "The Plugin that this revision belongs to."),
+                Column::new("Revision", "The revision number, starting at 1.").typed("integer"),
                 Column::new(
                     "Stage",
-                    "How far the revision has come: fetch, verify, compile, link, self-test, warm, shadow, canary, active, drain or standby.",
+                    "The rollout stage: fetch, verify, compile, link, self-test, warm, shadow, canary, active, drain or standby.",
                 ),
-                Column::new("Message", "What happened last."),
+                Column::new("Message", "The most recent change."),
                 AGE_COLUMN,
-                Column::new("Kind", "What the plugin decides: scheduler, controller, admission or cloud.")
-                    .wide(),
+                Column::new("Kind", "The kind of plugin: scheduler, controller, admission or cloud.").wide(),
                 Column::new("Digest", "Digest of the module.").wide(),
                 Column::new("Failures", "Why the revision failed, by condition.").wide(),
             ]
@@ -127,7 +126,7 @@ impl Strategy for PluginRevisions {
     }
 }
 
-/// Whether the text is nothing, or the base64 of what begins as gzip does.
+/// Returns whether the text is empty, or base64 that starts with the gzip magic number.
 fn is_gzip(module: &str) -> bool {
     let head = module.get(..4).and_then(|head| STANDARD.decode(head).ok());
     module.is_empty() || head.is_some_and(|head| head.starts_with(&[0x1f, 0x8b]))
@@ -148,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_revision_says_is_checked_and_never_changes() {
+    fn a_revision_is_validated_and_immutable() {
         let module = STANDARD.encode([0x1f, 0x8b, 8, 0]);
         let good = json!({"spec": {"plugin": "p", "revision": 3, "kind": "scheduler", "module": module,
             "digest": format!("sha256:{}", "0a".repeat(32))}});
@@ -161,7 +160,7 @@ mod tests {
                 "spec.revision: Invalid value: 0: must be greater than 0",
                 "spec.kind: Unsupported value: \"driver\": supported values: \"admission\", \"cloud\", \"controller\", \"scheduler\"",
                 "spec.digest: Invalid value: \"sha256:1\": must be \"sha256:\" and 64 hexadecimal digits",
-                "spec.module: Invalid value: \"<bytes>\": must be a module compressed by gzip, in base64",
+                "spec.module: Invalid value: \"<bytes>\": must be a gzip-compressed module, base64-encoded",
             ]
         );
         let mut other = good.clone();

@@ -1,4 +1,4 @@
-//! `orlop.dev/v1` Plugins: what decides in this cluster.
+//! `orlop.dev/v1` Plugins: the WebAssembly modules that extend the cluster.
 
 use crate::json::{items, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, Guard, NAME_COLUMN, Strategy, age_cell};
@@ -19,7 +19,7 @@ impl Strategy for Plugins {
         Guard::Grants
     }
 
-    /// The module, and what `kubectl apply` keeps of an object with its module.
+    /// The module, and the last-applied configuration, which contains a copy of it.
     fn large_annotations(&self) -> &'static [&'static str] {
         &["orlop.dev/module", "kubectl.kubernetes.io/last-applied-configuration"]
     }
@@ -40,16 +40,16 @@ impl Strategy for Plugins {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("Kind", "What the plugin decides: scheduler, controller, admission or cloud."),
-                Column::new("State", "Whether the plugin is active, and where not, why."),
-                Column::new("Revision", "Number of the PluginRevision that is active.").typed("integer"),
-                Column::new("Stage", "How far the newest revision has come.").wide(),
-                Column::new("Candidate", "Number of the PluginRevision in shadow or canary.").wide(),
-                Column::new("Standby", "Number of the PluginRevision that would take over.").wide(),
+                Column::new("Kind", "The kind of plugin: scheduler, controller, admission or cloud."),
+                Column::new("State", "Whether the plugin is active, or why it is not."),
+                Column::new("Revision", "The number of the active PluginRevision.").typed("integer"),
+                Column::new("Stage", "The rollout stage of the newest revision.").wide(),
+                Column::new("Candidate", "The number of the PluginRevision in the shadow or canary stage.").wide(),
+                Column::new("Standby", "The number of the PluginRevision that takes over if the active one fails.").wide(),
                 Column::new("Digest", "Digest of the active module.").wide(),
-                Column::new("Failures", "Calls that trapped, missed their deadline or returned nonsense.")
+                Column::new("Failures", "The number of calls that trapped, exceeded their deadline or returned an invalid result.")
                     .typed("integer"),
-                Column::new("Message", "What happened last."),
+                Column::new("Message", "The most recent change."),
                 AGE_COLUMN,
             ]
         }

@@ -1,5 +1,5 @@
-//! `orlop.dev/v1` PluginPolicies and SchedulerProfiles. Whether a spec works depends on the plugins and files of the moment,
-//! so the status says it.
+//! `orlop.dev/v1` PluginPolicies and SchedulerProfiles. Whether a spec can be applied depends on the current plugins
+//! and configuration files, so that is reported in the status.
 
 use crate::json::{items, text};
 use crate::{
@@ -10,10 +10,10 @@ use orlop_apimachinery::field::{Path, not_supported};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Value, json};
 
-/// The strategy of both.
+/// The strategy of both types.
 #[derive(Debug)]
 pub(crate) struct Policies {
-    /// The name, where a cluster has one such object at most.
+    /// The only allowed name, if the type is a singleton.
     pub(crate) only: Option<&'static str>,
 }
 
@@ -43,7 +43,7 @@ impl Strategy for Policies {
         const {
             &[
                 NAME_COLUMN,
-                Column::new("State", "Whether it is in force."),
+                Column::new("State", "Whether the spec is in effect."),
                 Column::new("Message", "Why not."),
                 AGE_COLUMN,
             ]

@@ -100,7 +100,7 @@ impl Strategy for Budgets {
     }
 }
 
-/// A count that is not negative, or a percentage of at most 100.
+/// Validates a non-negative count, or a percentage of at most 100.
 pub(crate) fn int_or_percent(value: &Value, path: &Path, errors: &mut Vec<Cause>) {
     match value {
         Value::Number(n) if n.as_i64().is_some_and(|n| n < 0) => {
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_named_in_upstreams_words() {
+    fn error_messages_match_upstream() {
         check(json!({"minAvailable": 1, "selector": {"matchLabels": {"a": "b"}}}), &[]);
         check(json!({"maxUnavailable": "50%"}), &[]);
         check(

@@ -1,7 +1,7 @@
 //! Roles and their bindings.
 //!
-//! Source: `pkg/registry/rbac`, `pkg/apis/rbac/validation`. Who may write which rule is the
-//! concern of [`crate::escalation`].
+//! Source: `pkg/registry/rbac`, `pkg/apis/rbac/validation`. The API server prevents privilege escalation: see
+//! [`crate::Guard`].
 
 use crate::core::pod_spec::placement::label_selector;
 use crate::json::{items, objects, set_text, text};
@@ -145,8 +145,8 @@ impl Strategy for Bindings {
         if name.is_empty() {
             errors.push(required(&path.child("name"), ""));
         } else {
-            let why = names::path_segment(name);
-            errors.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
+            let reason = names::path_segment(name);
+            errors.extend(reason.iter().map(|reason| invalid(&path.child("name"), name, reason)));
         }
         for (i, subject) in items(object, &["subjects"]).iter().enumerate() {
             subject_errors(subject, self.namespaced, &Path::new("subjects").index(i), &mut errors);
@@ -206,8 +206,8 @@ fn subject_errors(subject: &Value, namespaced: bool, path: &Path, errors: &mut V
     match text(subject, &["kind"]) {
         "ServiceAccount" => {
             if !name.is_empty() {
-                let why = names::dns1123_subdomain(name);
-                errors.extend(why.iter().map(|why| invalid(&path.child("name"), name, why)));
+                let reason = names::dns1123_subdomain(name);
+                errors.extend(reason.iter().map(|reason| invalid(&path.child("name"), name, reason)));
             }
             if !group.is_empty() {
                 errors.push(not_supported(&path.child("apiGroup"), group, &[""]));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binding_names_a_role_and_whom_it_is_for() {
+    fn a_binding_needs_a_role_and_valid_subjects() {
         let binding = Bindings { namespaced: false };
         let good = json!({"roleRef": {"kind": "ClusterRole", "name": "view"}, "subjects": [{"kind": "User", "name": "jane"}]});
         check(&binding, good, &[]);

@@ -1,4 +1,4 @@
-//! Devices: classes, claims, templates of claims, slices of what nodes have.
+//! Dynamic resource allocation: DeviceClasses, ResourceClaims, ResourceClaimTemplates and ResourceSlices.
 //!
 //! Source: `pkg/registry/resource`, `pkg/apis/resource/v1`.
 
@@ -65,7 +65,7 @@ fn label(value: &str, path: &Path, errors: &mut Vec<Cause>) {
     if value.is_empty() {
         errors.push(required(path, ""));
     } else {
-        errors.extend(names::dns1123_label(value).iter().map(|why| invalid(path, value, why)));
+        errors.extend(names::dns1123_label(value).iter().map(|reason| invalid(path, value, reason)));
     }
 }
 
@@ -128,8 +128,8 @@ fn request_errors(request: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if class.is_empty() {
         errors.push(required(&path.child("deviceClassName"), ""));
     } else {
-        let why = names::dns1123_subdomain(class);
-        errors.extend(why.iter().map(|why| invalid(&path.child("deviceClassName"), class, why)));
+        let reason = names::dns1123_subdomain(class);
+        errors.extend(reason.iter().map(|reason| invalid(&path.child("deviceClassName"), class, reason)));
     }
     let count = request.get("count").and_then(Value::as_i64).unwrap_or(0);
     match text(request, &["allocationMode"]) {

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 #[derive(Debug)]
 pub(crate) struct PriorityClasses;
 
-/// Priorities above are for the system.
-const HIGHEST_USER: i64 = 1_000_000_000;
+/// Higher priorities are reserved for the system.
+const MAX_USER_PRIORITY: i64 = 1_000_000_000;
 const RESERVED: &str = "system-";
 
 /// Name, value and description of the classes that every cluster has.
@@ -41,7 +41,7 @@ pub fn system_classes() -> impl Iterator<Item = (&'static str, Value)> {
     })
 }
 
-/// Why a class with a reserved name is not one of the system's.
+/// Returns the reason why a class with a reserved name is not a valid system class.
 fn not_a_system_class(object: &Value) -> Option<String> {
     let name = text(object, &["metadata", "name"]);
     let Some((_, value, _)) = SYSTEM.into_iter().find(|(known, ..)| *known == name) else {
@@ -69,14 +69,14 @@ impl Strategy for PriorityClasses {
         let mut errors = Vec::new();
         let value = number(object, &["value"]);
         if text(object, &["metadata", "name"]).starts_with(RESERVED) {
-            if let Some(why) = not_a_system_class(object) {
+            if let Some(reason) = not_a_system_class(object) {
                 let detail = format!(
-                    "priority class names with '{RESERVED}' prefix are reserved for system use only. error: {why}"
+                    "priority class names with '{RESERVED}' prefix are reserved for system use only. error: {reason}"
                 );
                 errors.push(forbidden(&Path::new("metadata").child("name"), &detail));
             }
-        } else if value > HIGHEST_USER {
-            let detail = format!("maximum allowed value of a user defined priority is {HIGHEST_USER}");
+        } else if value > MAX_USER_PRIORITY {
+            let detail = format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}");
             errors.push(forbidden(&Path::new("value"), &detail));
         }
         let policy = text(object, &["preemptionPolicy"]);
@@ -105,8 +105,11 @@ impl Strategy for PriorityClasses {
                 NAME_COLUMN,
                 Column::new("Value", "Value represents the integer value of this priority class.")
                     .typed("integer"),
-                Column::new("Global-Default", "Whether pods that name no class get this one.")
-                    .typed("boolean"),
+                Column::new(
+                    "Global-Default",
+                    "Whether this is the default class for pods that do not name one.",
+                )
+                .typed("boolean"),
                 AGE_COLUMN,
                 Column::new("PreemptionPolicy", "Whether pods of this class may preempt others."),
             ]

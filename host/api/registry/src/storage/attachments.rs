@@ -20,7 +20,7 @@ pub(crate) struct Attachments;
 #[derive(Debug)]
 pub(crate) struct AttributesClasses;
 
-/// What a driver may say of a failure.
+/// Maximum length of a driver's error message.
 const MAX_MESSAGE: usize = 1024;
 
 impl Strategy for Attachments {
@@ -59,11 +59,12 @@ impl Strategy for Attachments {
             (Some(volume), _) => errors.extend(volume_spec(volume, true, &source.child("inlineVolumeSpec"))),
             (None, name) => {
                 let path = source.child("persistentVolumeName");
-                errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
+                errors
+                    .extend(names::dns1123_subdomain(name).iter().map(|reason| invalid(&path, name, reason)));
             }
         }
         let (name, path) = (text(spec, &["nodeName"]), path.child("nodeName"));
-        errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
+        errors.extend(names::dns1123_subdomain(name).iter().map(|reason| invalid(&path, name, reason)));
         errors
     }
 
@@ -141,7 +142,13 @@ impl Strategy for AttributesClasses {
     }
 
     fn columns(&self) -> &'static [Column] {
-        const { &[NAME_COLUMN, Column::new("DriverName", "The driver that knows the attributes."), AGE_COLUMN] }
+        const {
+            &[
+                NAME_COLUMN,
+                Column::new("DriverName", "The CSI driver that supports the attributes."),
+                AGE_COLUMN,
+            ]
+        }
     }
 
     fn cells(&self, cx: &Context<'_>, object: &Value) -> Vec<Value> {

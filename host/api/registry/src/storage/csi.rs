@@ -1,4 +1,4 @@
-//! What CSI drivers say: of themselves, of the nodes where they run, and of the room that they have.
+//! CSIDrivers, CSINodes and CSIStorageCapacities.
 //!
 //! Source: `pkg/registry/storage/{csidriver,csinode,csistoragecapacity}`, `pkg/apis/storage/validation`.
 
@@ -28,7 +28,7 @@ pub(crate) struct CsiStorageCapacities;
 const MAX_NODE_ID: usize = 256;
 const MIN_PERIOD: i64 = 10;
 
-/// Faults of parts that differ and may not; each part with the path that upstream gives it.
+/// Reports changes to immutable fields. Each field comes with upstream's error path.
 fn fixed(new: &Value, old: &Value, parts: &[(&str, Path)]) -> Vec<Cause> {
     let changed = parts.iter().filter(|(key, _)| new.get(key) != old.get(key));
     changed.map(|(key, path)| invalid(path, new.get(key).cloned().unwrap_or_default(), IMMUTABLE)).collect()
@@ -93,19 +93,19 @@ impl Strategy for CsiDrivers {
                 NAME_COLUMN,
                 Column::new("AttachRequired", "Whether volumes of this driver must be attached to nodes.")
                     .typed("boolean"),
-                Column::new("PodInfoOnMount", "Whether the driver is told of the pod that mounts.")
-                    .typed("boolean"),
+                Column::new(
+                    "PodInfoOnMount",
+                    "Whether the driver receives information about the pod on mount.",
+                )
+                .typed("boolean"),
                 Column::new(
                     "StorageCapacity",
-                    "Whether scheduling looks at the capacity that the driver publishes.",
+                    "Whether the scheduler considers the capacity that the driver publishes.",
                 )
                 .typed("boolean"),
                 Column::new("TokenRequests", "Audiences of the service account tokens that the driver gets."),
-                Column::new(
-                    "RequiresRepublish",
-                    "Whether mounted volumes are published again from time to time.",
-                )
-                .typed("boolean"),
+                Column::new("RequiresRepublish", "Whether mounted volumes are republished periodically.")
+                    .typed("boolean"),
                 Column::new("Modes", "Which kinds of volumes the driver supports."),
                 AGE_COLUMN,
             ]
@@ -189,13 +189,13 @@ impl Strategy for CsiNodes {
                 if !keys.insert(key) {
                     errors.push(duplicate(&path, key));
                 }
-                errors.extend(names::qualified_name(key).iter().map(|why| invalid(&path, key, why)));
+                errors.extend(names::qualified_name(key).iter().map(|reason| invalid(&path, key, reason)));
             }
         }
         errors
     }
 
-    /// Of a driver that is there, only the count of volumes may change.
+    /// For an existing driver, only the volume count may change.
     fn validate_update(&self, cx: &Context<'_>, new: &Value, old: &Value) -> Vec<Cause> {
         let mut errors = self.validate(cx, new);
         let fixed = |driver: &Value| {
@@ -238,8 +238,8 @@ impl Strategy for CsiStorageCapacities {
             label_selector(selector, &Path::new("nodeTopology"), &mut errors);
         }
         let class = text(capacity, &["storageClassName"]);
-        let why = names::dns1123_subdomain(class);
-        errors.extend(why.iter().map(|why| invalid(&Path::new("storageClassName"), class, why)));
+        let reason = names::dns1123_subdomain(class);
+        errors.extend(reason.iter().map(|reason| invalid(&Path::new("storageClassName"), class, reason)));
         let size = text(capacity, &["capacity"]);
         if size.starts_with('-') {
             errors.push(invalid(&Path::new("capacity"), size, "must be greater than or equal to 0"));
@@ -256,7 +256,7 @@ impl Strategy for CsiStorageCapacities {
             &[
                 NAME_COLUMN,
                 Column::new("StorageClassName", "The class to which the capacity applies."),
-                Column::new("Capacity", "What is available."),
+                Column::new("Capacity", "The available capacity."),
             ]
         }
     }

@@ -1,4 +1,4 @@
-//! StorageClasses: how volumes of a class are made.
+//! StorageClasses, which describe how volumes are provisioned.
 //!
 //! Source: `pkg/registry/storage/storageclass`, `pkg/apis/storage/validation`.
 
@@ -71,9 +71,9 @@ impl Strategy for StorageClasses {
             &[
                 NAME_COLUMN,
                 Column::new("Provisioner", "Provisioner indicates the type of the provisioner."),
-                Column::new("ReclaimPolicy", "What becomes of volumes of this class that are released."),
+                Column::new("ReclaimPolicy", "The reclaim policy for released volumes of this class."),
                 Column::new("VolumeBindingMode", "When volumes are provisioned and bound."),
-                Column::new("AllowVolumeExpansion", "Whether claims of this class may grow.")
+                Column::new("AllowVolumeExpansion", "Whether volumes of this class can be expanded.")
                     .typed("boolean"),
                 AGE_COLUMN,
             ]

@@ -13,7 +13,7 @@ fn words(errors: &[Cause]) -> Vec<String> {
 }
 
 #[test]
-fn the_parameters_of_a_class_stay_as_they_are() {
+fn class_parameters_are_immutable() {
     let mut class = json!({"metadata": {"name": "fast"}, "provisioner": "x.io/p"});
     StorageClasses.default(&mut class);
     assert_eq!(class["reclaimPolicy"], "Delete");
@@ -47,7 +47,7 @@ fn an_attachment_names_one_source() {
 }
 
 #[test]
-fn a_driver_keeps_how_its_volumes_live() {
+fn driver_lifecycle_modes_are_immutable() {
     let driver = |spec: Value| {
         let mut driver = json!({"metadata": {"name": "d.example.com"}, "spec": spec});
         CsiDrivers.default(&mut driver);
@@ -84,7 +84,7 @@ fn a_driver_keeps_how_its_volumes_live() {
 }
 
 #[test]
-fn parameters_have_room_to_an_end() {
+fn parameter_size_is_limited() {
     let class = |parameters: Value| json!({"driverName": "d", "parameters": parameters});
     let long = "x".repeat(MAX_PARAMETER_BYTES);
     for (parameters, expected) in [
@@ -97,7 +97,7 @@ fn parameters_have_room_to_an_end() {
 }
 
 #[test]
-fn the_drivers_of_a_node_have_names_of_their_own() {
+fn the_drivers_of_a_node_have_unique_names() {
     let driver = json!({"name": "d", "nodeID": "n", "allocatable": {"count": -1}});
     let node = json!({"spec": {"drivers": [driver, {"name": "d", "nodeID": ""}]}});
     assert_eq!(

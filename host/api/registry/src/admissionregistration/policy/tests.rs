@@ -2,7 +2,7 @@ use crate::{Context, find};
 use orlop_apimachinery::UserInfo;
 use serde_json::{Value, json};
 
-/// Defaults an object and tells its faults.
+/// Defaults an object and compares its validation errors.
 #[track_caller]
 fn check(resource: &str, object: Value, wanted: &[&str]) {
     let row = find("admissionregistration.k8s.io", "v1", resource).unwrap();
@@ -11,7 +11,7 @@ fn check(resource: &str, object: Value, wanted: &[&str]) {
     let cx = Context { now: jiff::Timestamp::UNIX_EPOCH, user: &user, random: 0 };
     let errors = row.strategy.validate(&cx, &object);
     let told: Vec<String> =
-        errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
+        errors.iter().map(|error| format!("{}: {}", error.field, error.message)).collect();
     assert_eq!(told, wanted);
 }
 
@@ -20,7 +20,7 @@ fn rules() -> Value {
 }
 
 #[test]
-fn policies_that_check_are_checked() {
+fn validating_policies_are_validated() {
     let policy = |spec: Value| json!({"metadata": {"name": "p.example.com"}, "spec": spec});
     let good = json!({"matchConstraints": rules(), "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
         "variables": [{"name": "n", "expression": "object.spec.replicas"}, {"name": "m", "expression": "variables.n > 1"}],
@@ -53,7 +53,7 @@ fn policies_that_check_are_checked() {
 }
 
 #[test]
-fn policies_that_change_are_checked() {
+fn mutating_policies_are_validated() {
     let policy = |mutations: Value| {
         json!({"metadata": {"name": "p"},
             "spec": {"matchConstraints": rules(), "reinvocationPolicy": "Never", "mutations": mutations}})

@@ -23,7 +23,7 @@ fn check(change: impl FnOnce(&mut Value), expected: &[&str]) {
 }
 
 #[test]
-fn what_is_left_out_gets_upstreams_defaults() {
+fn omitted_fields_get_upstream_defaults() {
     let mut object = json!({"metadata": {"name": "x"}, "webhooks": [hook()]});
     MutatingWebhookConfigurations.default(&mut object);
     let made = &object["webhooks"][0];
@@ -42,7 +42,7 @@ fn what_is_left_out_gets_upstreams_defaults() {
 }
 
 #[test]
-fn errors_are_named_in_upstreams_words() {
+fn error_messages_match_upstream() {
     check(|_| (), &[]);
     check(
         |hook| hook["name"] = "short".into(),
@@ -106,7 +106,7 @@ fn conditions_are_compiled_before_they_are_stored() {
 }
 
 #[test]
-fn a_webhook_has_one_place() {
+fn a_webhook_has_either_a_url_or_a_service() {
     let url = |url: &str| {
         let config = json!({"url": url});
         move |hook: &mut Value| hook["clientConfig"] = config

@@ -1,4 +1,5 @@
-//! Which old value belongs to a new one. Fields correspond by name, and the items of a list of type `map` by their keys.
+//! Correlates the old and new values of an update. Fields correspond by name, and the items of a list of type `map` by
+//! their keys.
 //!
 //! Source: `apiserver/pkg/cel/common/equality.go`.
 
@@ -42,7 +43,7 @@ pub(super) fn is_equivalent(schema: &Value, new: &Value, old: &Value) -> bool {
         (Value::Array(list), Value::Array(before)) if is_map_list(schema) => {
             let (old_items, new_items) = (OldItems::new(schema, Some(old)), OldItems::new(schema, Some(new)));
             let schema = &schema["items"];
-            // An item that is there twice now has taken the place of another.
+            // If an item now occurs twice, it has replaced another one.
             list.len() == before.len()
                 && new_items.by_key.len() == old_items.by_key.len()
                 && list
@@ -79,7 +80,7 @@ mod tests {
                 "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]},
         }});
         let errors = validate::update(&Patterns::default(), &schema, new, Some(old), &Path::root());
-        errors.into_iter().map(|fault| fault.field).collect()
+        errors.into_iter().map(|error| error.field).collect()
     }
 
     #[test]
@@ -92,7 +93,7 @@ mod tests {
             (json!({"part": {"a": 1}}), json!({"part": {"a": 2}}), &["part.missing"]),
             (json!({"part": {"a": 1}}), json!({"part": {"a": 1}, "other": 1}), &[]),
             (json!({"atomic": ["long"]}), json!({"atomic": ["long", "ok"]}), &["atomic[0]"]),
-            // The message is another, but the value is the same.
+            // The message differs, but the value is the same.
             (json!({"keyed": [a]}), json!({"keyed": [b, a]}), &[]),
             (json!({"keyed": [a, b, c]}), json!({"keyed": [c, b, a]}), &[]),
             (json!({"keyed": [b, c]}), json!({"keyed": [b, b]}), &["keyed[1]"]),

@@ -1,4 +1,4 @@
-//! The part of JSONPath that printer columns use: fields, indexes, `[*]`, `[?(@.a=="b")]`.
+//! The subset of JSONPath that printer columns use: fields, indexes, `[*]`, `[?(@.a=="b")]`.
 
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ enum Step {
 pub(crate) struct JsonPath(Vec<Step>);
 
 impl JsonPath {
-    /// `None` where the text is no path, or uses what is not supported.
+    /// Returns `None` if the path is invalid or uses unsupported syntax.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut rest = text.strip_prefix('$').unwrap_or(text);
         let mut steps = Vec::new();
@@ -84,7 +84,7 @@ impl Step {
     }
 }
 
-/// Where the bracket ends, quotes aside.
+/// Finds the closing bracket, ignoring brackets in quotes.
 fn closing(text: &str) -> Option<usize> {
     let mut quote = None;
     for (at, c) in text.char_indices() {
@@ -125,7 +125,7 @@ fn unquoted(text: &str) -> Option<&str> {
     ['\'', '"'].into_iter().find_map(|q| text.strip_prefix(q)?.strip_suffix(q))
 }
 
-/// A field's name, in which a backslash keeps the next character from ending it.
+/// Parses a field name, in which a backslash escapes the next character.
 fn name(text: &str) -> Option<(String, &str)> {
     let mut out = String::new();
     let mut chars = text.char_indices();

@@ -1,7 +1,7 @@
-//! Definitions of custom types in OpenAPI.
+//! OpenAPI definitions of custom resources.
 //!
-//! In v2 they say less than in v3: kubectl up to 1.26 checks objects against them, and refuses what it does not
-//! understand.
+//! The v2 definitions are less detailed than v3, because kubectl up to 1.26 validates objects against them and rejects
+//! constructs that it does not understand.
 //!
 //! Source: `apiextensions-apiserver/pkg/controller/openapi`.
 
@@ -34,7 +34,7 @@ fn reference(name: &str, dialect: Dialect) -> Value {
     }
 }
 
-/// What all objects have in common, with the words that the built-in types have for it.
+/// The fields that all objects have, with the same descriptions as in built-in types.
 struct Common {
     api_version: Value,
     kind: Value,
@@ -55,7 +55,7 @@ impl Common {
     fn add_to(&self, schema: &mut Map<String, Value>, (meta, description): (&str, &str)) {
         let mut metadata = reference(&format!("io.k8s.apimachinery.pkg.apis.meta.v1.{meta}"), self.dialect);
         if self.dialect == Dialect::V3 {
-            // A reference must stand alone, so that its siblings count.
+            // OpenAPI v3 ignores the siblings of `$ref`, so the reference must be wrapped.
             metadata = json!({"allOf": [metadata]});
         }
         metadata["description"] = description.into();
@@ -66,7 +66,7 @@ impl Common {
         }
     }
 
-    /// Completes the objects that stand within the object.
+    /// Adds the common fields to embedded resources.
     fn complete_embedded(&self, schema: &mut Value) {
         let Value::Object(map) = schema else { return };
         inner(map).for_each(|schema| self.complete_embedded(schema));
@@ -96,14 +96,14 @@ fn inner(schema: &mut Map<String, Value>) -> impl Iterator<Item = &mut Value> {
     })
 }
 
-/// Adds the definitions of a custom row; others are left alone.
+/// Adds the definitions of a custom resource. Does nothing for other rows.
 pub fn add(row: &Resource, dialect: Dialect, out: &mut Map<String, Value>) {
     let Some(custom) = &row.custom else { return };
     let common = Common::of(out, dialect);
     let gvk = |kind: &str| json!([{"group": row.gvr.group, "version": row.gvr.version, "kind": kind}]);
     let open = custom.schema.get(PRESERVE).is_some_and(|p| *p == true);
     let mut schema = match &custom.schema {
-        // A client that knows some of the fields would refuse all others.
+        // If some fields were listed, clients would reject all others.
         Value::Object(_) if !(open && dialect == Dialect::V2) => custom.schema.clone(),
         _ => json!({"type": "object"}),
     };
@@ -136,7 +136,7 @@ pub fn add(row: &Resource, dialect: Dialect, out: &mut Map<String, Value>) {
     out.insert(name, schema);
 }
 
-/// Leaves out what OpenAPI v2 has no words for, and what makes clients refuse that which they cannot know.
+/// Removes what OpenAPI v2 cannot express, and anything that would make clients reject valid objects.
 fn simplify(schema: &mut Value) {
     let Value::Object(map) = schema else { return };
     let is = |key: &str| map.get(key).is_some_and(|v| *v == true);
@@ -152,7 +152,7 @@ fn simplify(schema: &mut Value) {
             map.remove("type");
         }
     }
-    // kubectl takes null for a missing field.
+    // kubectl treats null as a missing field.
     if let Some(Value::Array(mut required)) = map.remove("required") {
         let field = |name: &Value| {
             map.get("properties")?.get(name.as_str()?).or_else(|| map.get("additionalProperties"))
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_be_null_or_anything_has_no_fields() {
+    fn nullable_and_open_objects_have_no_fields() {
         let fields = json!({"a": {"type": "string"}});
         check(
             json!({"type": "object", "nullable": true, "description": "d", "properties": fields}),
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_within_the_object_has_its_own_metadata() {
+    fn an_embedded_resource_has_its_own_metadata() {
         let template = json!({"type": "object", EMBEDDED: true, "properties": {"spec": {"type": "object"}}});
         let mut schema = json!({"type": "object", "properties": {"template": template}});
         let common = Common::of(&Map::new(), Dialect::V2);

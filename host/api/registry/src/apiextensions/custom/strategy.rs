@@ -1,4 +1,4 @@
-//! The strategy of custom objects.
+//! The strategy of custom resources.
 
 use super::super::rules::Validator;
 use super::json_path::JsonPath;
@@ -13,20 +13,20 @@ use orlop_apimachinery::status::Cause;
 use serde_json::Value;
 use std::sync::{Arc, OnceLock};
 
-/// Custom objects of one version.
+/// The custom resources of one CRD version.
 #[derive(Debug)]
 pub(super) struct Instances {
     custom: Arc<Custom>,
     has_status: bool,
     columns: Vec<Column>,
-    /// Of the columns after the name; none where the second column is the age.
+    /// The paths of the columns after the name. Empty if the only other column is the age.
     paths: Vec<Option<JsonPath>>,
     fields: Vec<SelectableField>,
-    /// Compiled at the first write: rows are made while the watch cache applies an event.
+    /// Compiled on the first write, because rows are built while the watch cache applies an event.
     rules: OnceLock<Option<Validator>>,
 }
 
-/// Faults after which rules would fail for the same reason.
+/// Error reasons that skip the CEL rules, which would fail for the same cause.
 const BLOCKING: [&str; 5] = [
     "FieldValueNotSupported",
     "FieldValueRequired",
@@ -70,12 +70,12 @@ impl Instances {
         }
     }
 
-    /// Adds the faults by the rules of the schema.
+    /// Evaluates the schema's CEL rules and adds their errors.
     fn check_rules(&self, errors: &mut Vec<Cause>, new: &Value, old: Option<&Value>) {
         let Some(rules) = self.rules.get_or_init(|| Validator::new(&self.custom.schema)) else { return };
-        if errors.iter().any(|fault| BLOCKING.contains(&fault.reason.as_str())) {
-            let why = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
-            errors.push(field::invalid(&Path::new("<nil>"), Value::Null, why));
+        if errors.iter().any(|error| BLOCKING.contains(&error.reason.as_str())) {
+            let reason = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation";
+            errors.push(field::invalid(&Path::new("<nil>"), Value::Null, reason));
         } else {
             errors.extend(rules.validate(new, old));
         }
@@ -165,12 +165,12 @@ impl Strategy for Instances {
 
     fn from_storage(&self, object: &mut Value) {
         structural::prune(&self.custom.schema, object);
-        // A stored object stays readable, with the defaults that fit.
+        // A stored object must stay readable, so keep the defaults that fit within the limits.
         let _ = structural::defaults(&self.custom.schema, object);
     }
 }
 
-/// The types that a definition may give to a column.
+/// Maps the column types that a CRD may use to static strings.
 fn type_of(name: &str) -> &'static str {
     ["integer", "number", "boolean", "date"].into_iter().find(|known| *known == name).unwrap_or("string")
 }

@@ -1,4 +1,4 @@
-//! Structural schemas: pruning, defaulting, and the types that server-side apply asks for.
+//! Structural schemas: pruning, defaulting, and conversion to the types that server-side apply needs.
 
 use crate::json::{at, text};
 use crate::limits;
@@ -7,7 +7,7 @@ use orlop_apimachinery::schema::{Field, ListType, Merge, Node, SchemaSet, Shape,
 use orlop_apimachinery::status::MAX_CAUSES;
 use serde_json::{Map, Value};
 
-/// Fields that every object has, whatever its schema says.
+/// Fields that every object has, regardless of its schema.
 const OWN: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 fn is(schema: &Value, key: &str) -> bool {
@@ -27,7 +27,7 @@ pub fn prune(schema: &Value, value: &mut Value) -> Vec<String> {
     unknown
 }
 
-/// [`prune`] of a value inside of an object.
+/// Like [`prune`], for a nested value.
 pub(crate) fn prune_inner(schema: &Value, value: &mut Value) -> Vec<String> {
     let mut unknown = Vec::new();
     prune_at(schema, value, false, "", &mut unknown);
@@ -74,7 +74,7 @@ fn prune_at(schema: &Value, value: &mut Value, root: bool, path: &str, unknown: 
     }
 }
 
-/// Removes from the metadata of an embedded resource what `ObjectMeta` does not have.
+/// Removes the fields that `ObjectMeta` does not have from an embedded resource's metadata.
 fn prune_metadata(metadata: &mut Value, path: &str, unknown: &mut Vec<String>) {
     const FIELDS: [&str; 15] = [
         "annotations",
@@ -119,10 +119,11 @@ pub(crate) fn has_defaults(schema: &Value) -> bool {
     }
 }
 
-/// Properties that defaulting may look up in one object: the number of a schema's properties times that of its instances.
+/// Maximum number of property lookups while defaulting one object. Each schema contributes its properties times its
+/// instances.
 const MAX_DEFAULTING_STEPS: usize = 20_000_000;
 
-/// Defaulting was stopped part of the way.
+/// Defaulting was aborted before it was complete.
 #[derive(Debug)]
 pub struct TooManyDefaults;
 
@@ -202,7 +203,7 @@ impl Defaulting {
     }
 }
 
-/// The types of a schema, for merging.
+/// Converts a schema to types for server-side apply.
 pub(crate) fn types(schema: &Value, preserve: bool) -> (SchemaSet, TypeId) {
     let mut builder = Builder { set: SchemaSet::default(), next: 0 };
     let meta = builder.meta();
@@ -231,7 +232,7 @@ impl Builder {
         self.set.add(StructType { name, fields, atomic, open, alias: None, kind: None })
     }
 
-    /// Of the metadata: what is merged by keys.
+    /// Adds a type for `metadata` that describes its keyed lists.
     fn meta(&mut self) -> TypeId {
         let owner = self.add(vec![field("uid", Node::plain(Shape::String))], true, true);
         let text = || Box::new(Node::plain(Shape::String));

@@ -1,6 +1,6 @@
-//! Instances against their schema, in upstream's words.
+//! Validates custom resources against their schema, with upstream's messages.
 //!
-//! An update is ratcheted: a value that it leaves unchanged is not checked, because the schema may be newer than the value.
+//! Updates are ratcheted: an unchanged value is not validated, because the schema may be newer than the value.
 
 use super::Custom;
 use super::correlation::{OldItems, is_equivalent};
@@ -20,15 +20,15 @@ const MAX_STEPS: usize = 5_000_000;
 const BYTES_PER_STEP: usize = 64;
 /// Items of `enum` or `required` that are compared in one step.
 const ITEMS_PER_STEP: usize = 8;
-/// Matching is charged one pass over the string for each so many bytes of the compiled pattern.
+/// Matching is charged one pass over the string per this many bytes of compiled pattern.
 const PATTERN_BYTES_PER_PASS: usize = 1024;
 
-/// Faults of an object.
+/// Validates a whole object.
 pub(crate) fn object(custom: &Custom, value: &Value) -> Vec<Cause> {
     Validation::new(&custom.patterns).errors(&custom.schema, value, &Path::root())
 }
 
-/// Faults of the values that an update changes. `schema` is that of the values at `path`.
+/// Validates the values that an update changes. `schema` describes the values at `path`.
 pub(super) fn update(
     patterns: &Patterns,
     schema: &Value,
@@ -39,7 +39,7 @@ pub(super) fn update(
     let run = |value, old, finds_duplicates| {
         Validation::new(patterns).run(schema, value, old, path, finds_duplicates)
     };
-    let has_duplicates = |errors: &[Cause]| errors.iter().any(|fault| fault.reason == "FieldValueDuplicate");
+    let has_duplicates = |errors: &[Cause]| errors.iter().any(|error| error.reason == "FieldValueDuplicate");
     let errors = run(new, old, true);
     // As upstream: an object that has a duplicate list item anywhere may get more.
     match old {
@@ -79,10 +79,10 @@ impl<'a> Validation<'a> {
         if self.steps.get() <= MAX_STEPS {
             return check.errors;
         }
-        let why = format!(
+        let reason = format!(
             "validation against the schema takes more than {MAX_STEPS} steps; make the object smaller"
         );
-        vec![field::forbidden(&Path::new("<root>"), &why)]
+        vec![field::forbidden(&Path::new("<root>"), &reason)]
     }
 
     /// Whether the budget covers these steps too.
@@ -99,7 +99,7 @@ struct Check<'a> {
     finds_duplicates: bool,
 }
 
-/// What a schema calls the value.
+/// Returns the schema type name of a value.
 fn type_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -132,7 +132,7 @@ impl Check<'_> {
         self.errors.len() >= self.max_errors
     }
 
-    /// Pays for copying or printing a value.
+    /// Charges for copying or printing a value.
     fn spend_on(&self, value: &Value) -> bool {
         let extent = Extent::of(value);
         self.validation.spend(extent.values + extent.bytes / BYTES_PER_STEP)
@@ -146,7 +146,7 @@ impl Check<'_> {
         self.put(field::invalid(path, value.clone(), detail.trim_start()));
     }
 
-    /// Checks a value unless it is what it was before.
+    /// Validates a value unless it is unchanged.
     fn changed(&mut self, schema: &Value, value: &Value, old: Option<&Value>, path: &Path) {
         if old == Some(value) {
             return;
@@ -215,15 +215,15 @@ impl Check<'_> {
 
     fn string(&mut self, schema: &Value, s: &str, value: &Value, path: &Path) {
         let length = s.chars().count();
-        if let Some(most) = size(schema, "maxLength")
-            && length > most
+        if let Some(maximum) = size(schema, "maxLength")
+            && length > maximum
         {
-            self.put(field::too_long(path, most));
+            self.put(field::too_long(path, maximum));
         }
-        if let Some(least) = size(schema, "minLength")
-            && length < least
+        if let Some(minimum) = size(schema, "minLength")
+            && length < minimum
         {
-            self.invalid(path, value, &format!("should be at least {least} chars long"));
+            self.invalid(path, value, &format!("should be at least {minimum} chars long"));
         }
         let pattern = text(schema, &["pattern"]);
         if let Some(Ok(compiled)) = self.validation.patterns.get(pattern)
@@ -241,18 +241,18 @@ impl Check<'_> {
 
     fn number(&mut self, schema: &Value, n: &Number, value: &Value, path: &Path) {
         let Some(n) = n.as_f64() else { return };
-        if let Some(most) = schema.get("maximum").and_then(Value::as_f64) {
+        if let Some(maximum) = schema.get("maximum").and_then(Value::as_f64) {
             let exclusive = is(schema, "exclusiveMaximum");
-            if n > most || (exclusive && n >= most) {
+            if n > maximum || (exclusive && n >= maximum) {
                 let word = if exclusive { "less than" } else { "less than or equal to" };
-                self.invalid(path, value, &format!("should be {word} {most}"));
+                self.invalid(path, value, &format!("should be {word} {maximum}"));
             }
         }
-        if let Some(least) = schema.get("minimum").and_then(Value::as_f64) {
+        if let Some(minimum) = schema.get("minimum").and_then(Value::as_f64) {
             let exclusive = is(schema, "exclusiveMinimum");
-            if n < least || (exclusive && n <= least) {
+            if n < minimum || (exclusive && n <= minimum) {
                 let word = if exclusive { "greater than" } else { "greater than or equal to" };
-                self.invalid(path, value, &format!("should be {word} {least}"));
+                self.invalid(path, value, &format!("should be {word} {minimum}"));
             }
         }
         if let Some(unit) = schema.get("multipleOf").and_then(Value::as_f64)
@@ -271,15 +271,15 @@ impl Check<'_> {
     }
 
     fn array(&mut self, schema: &Value, items: &[Value], value: &Value, old: Option<&Value>, path: &Path) {
-        if let Some(most) = size(schema, "maxItems")
-            && items.len() > most
+        if let Some(maximum) = size(schema, "maxItems")
+            && items.len() > maximum
         {
-            self.put(field::too_many(path, items.len(), most));
+            self.put(field::too_many(path, items.len(), maximum));
         }
-        if let Some(least) = size(schema, "minItems")
-            && items.len() < least
+        if let Some(minimum) = size(schema, "minItems")
+            && items.len() < minimum
         {
-            self.invalid(path, value, &format!("should have at least {least} items"));
+            self.invalid(path, value, &format!("should have at least {minimum} items"));
         }
         let keys: Vec<&str> = schema
             .get("x-kubernetes-list-map-keys")
@@ -333,15 +333,15 @@ impl Check<'_> {
         path: &Path,
     ) {
         let child = |key: &str| if path.as_str().is_empty() { Path::new(key) } else { path.child(key) };
-        if let Some(most) = size(schema, "maxProperties")
-            && map.len() > most
+        if let Some(maximum) = size(schema, "maxProperties")
+            && map.len() > maximum
         {
-            self.put(field::too_many(path, map.len(), most));
+            self.put(field::too_many(path, map.len(), maximum));
         }
-        if let Some(least) = size(schema, "minProperties")
-            && map.len() < least
+        if let Some(minimum) = size(schema, "minProperties")
+            && map.len() < minimum
         {
-            self.invalid(path, value, &format!("should have at least {least} properties"));
+            self.invalid(path, value, &format!("should have at least {minimum} properties"));
         }
         for key in schema.get("required").and_then(Value::as_array).into_iter().flatten() {
             if let Some(key) = key.as_str()
@@ -370,14 +370,14 @@ impl Check<'_> {
         }
     }
 
-    /// Whether the value has no fault by `schema`.
+    /// Returns whether the value is valid according to `schema`.
     fn passes(&self, schema: &Value, value: &Value, old: Option<&Value>) -> bool {
         let mut other = Check { errors: Vec::new(), max_errors: 1, ..*self };
         other.again(schema, value, old, &Path::root());
         other.errors.is_empty()
     }
 
-    /// Checks a value against one more schema, and pays for comparing it with the old one again.
+    /// Validates a value against another schema, and charges for comparing it with the old value again.
     fn again(&mut self, schema: &Value, value: &Value, old: Option<&Value>, path: &Path) {
         if old.is_none_or(|old| self.spend_on(old)) {
             self.at(schema, value, old, path);
@@ -409,7 +409,7 @@ impl Check<'_> {
     }
 }
 
-/// Whether a string has the format; unknown ones are not checked, as upstream.
+/// Returns whether a string has the format. As upstream, unknown formats accept everything.
 fn formatted(format: &str, s: &str) -> bool {
     match format {
         "date-time" => s.parse::<jiff::Timestamp>().is_ok(),

@@ -1,6 +1,6 @@
-//! `spec.conversion`: how objects become those of another version.
+//! Defaults and validates a CRD's `spec.conversion`.
 //!
-//! Source: `apiextensions/validation`, whose paths are those of the internal type: `webhookClientConfig` stands for
+//! Source: `apiextensions/validation`. Its error paths are those of the internal type, so `webhookClientConfig` means
 //! `webhook.clientConfig`.
 
 use crate::admissionregistration::client_config;
@@ -12,7 +12,7 @@ use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
-/// Of `ConversionReview`, those that a server of this version sends.
+/// The `ConversionReview` versions that this server can send.
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 pub(super) fn default(spec: &mut Map<String, Value>) {
@@ -38,8 +38,8 @@ pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             }
             review_versions(versions, &at_versions, errors);
             if spec.get("preserveUnknownFields").is_some_and(|p| *p == true) {
-                let why = "must be None if spec.preserveUnknownFields is true";
-                errors.push(invalid(&strategy, "Webhook", why));
+                let reason = "must be None if spec.preserveUnknownFields is true";
+                errors.push(invalid(&strategy, "Webhook", reason));
             }
             return;
         }
@@ -47,12 +47,12 @@ pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
         "" => errors.push(required(&strategy, "")),
         other => errors.push(not_supported(&strategy, other, &["None", "Webhook"])),
     }
-    let why = "should not be set when strategy is not set to Webhook";
+    let reason = "should not be set when strategy is not set to Webhook";
     if config.is_some() {
-        errors.push(forbidden(&at_config, why));
+        errors.push(forbidden(&at_config, reason));
     }
     if !versions.is_empty() {
-        errors.push(forbidden(&at_versions, why));
+        errors.push(forbidden(&at_versions, reason));
     }
 }
 
@@ -67,11 +67,13 @@ fn review_versions(versions: &[Value], path: &Path, errors: &mut Vec<Cause>) {
             errors.push(invalid(&path.index(i), version, "duplicate version"));
             continue;
         }
-        errors.extend(names::dns1035_label(version).iter().map(|why| invalid(&path.index(i), version, why)));
+        errors.extend(
+            names::dns1035_label(version).iter().map(|reason| invalid(&path.index(i), version, reason)),
+        );
     }
     if !REVIEW_VERSIONS.iter().any(|known| seen.contains(known)) {
-        let why = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
-        errors.push(invalid(path, versions.to_vec(), &why));
+        let reason = format!("must include at least one of {}", REVIEW_VERSIONS.join(", "));
+        errors.push(invalid(path, versions.to_vec(), &reason));
     }
 }
 
@@ -88,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_webhook_says_where_it_is_and_what_it_understands() {
+    fn a_webhook_needs_an_address_and_review_versions() {
         let service = json!({"namespace": "n", "name": "s"});
         let webhook = |config: Value, versions: &[&str]| {
             found(json!({"strategy": "Webhook",
@@ -118,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_webhook_nothing_is_said_about_one() {
+    fn webhook_settings_need_the_webhook_strategy() {
         assert_eq!(found(Value::Null), [""; 0]);
         let webhook = json!({"clientConfig": {"url": "https://a"}, "conversionReviewVersions": ["v1"]});
         assert_eq!(

@@ -1,12 +1,12 @@
-//! The values of `format` in a schema that Kubernetes does not know, and ignores with a warning.
+//! Finds `format` values in a schema that Kubernetes does not recognize and ignores with a warning.
 
 use crate::apiextensions::custom::structural::walk;
 use crate::json::{items, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// Formats of strings, without their hyphens.
-const OF_STRINGS: &str = "bsonobjectid uri email hostname ipv4 ipv6 cidr mac uuid uuid3 uuid4 uuid5 isbn isbn10 isbn13 \
+/// The known string formats, without their hyphens.
+const STRING_FORMATS: &str = "bsonobjectid uri email hostname ipv4 ipv6 cidr mac uuid uuid3 uuid4 uuid5 isbn isbn10 isbn13 \
                           creditcard ssn hexcolor rgbcolor byte password date duration datetime k8sshortname k8slongname";
 
 /// The unknown formats in all versions of a CRD.
@@ -19,7 +19,7 @@ pub(super) fn unrecognized(definition: &Value) -> BTreeSet<String> {
                 || match text(schema, &["type"]) {
                     "" | "string" => {
                         let plain = format.replace('-', "");
-                        OF_STRINGS.split(' ').any(|known| known == plain)
+                        STRING_FORMATS.split(' ').any(|known| known == plain)
                     }
                     "integer" => matches!(format, "int32" | "int64"),
                     "number" => matches!(format, "float" | "double"),

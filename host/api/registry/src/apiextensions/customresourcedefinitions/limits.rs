@@ -25,8 +25,8 @@ const REGEX_FUNCTIONS: [&str; 3] = ["matches", "find", "findAll"];
 /// The first limit that the spec exceeds.
 pub(super) fn check(spec: &Value) -> Result<Patterns, Cause> {
     let within = |amount: usize, limit: usize, unit: &str| {
-        let why = || format!("the CRD has more than {limit} {unit}");
-        if amount <= limit { Ok(()) } else { Err(forbidden(&Path::new("spec").child("versions"), &why())) }
+        let reason = || format!("the CRD has more than {limit} {unit}");
+        if amount <= limit { Ok(()) } else { Err(forbidden(&Path::new("spec").child("versions"), &reason())) }
     };
     within(versions(spec).count(), MAX_VERSIONS, "versions")?;
     for version in versions(spec) {

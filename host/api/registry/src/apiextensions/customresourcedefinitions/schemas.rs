@@ -1,4 +1,4 @@
-//! What a schema must be: structural, and nothing in it that would be ignored.
+//! Validates a CRD's schemas. They must be structural and contain nothing that would be ignored.
 
 use super::super::custom::structural;
 use super::super::custom::validate::Validation;
@@ -11,7 +11,7 @@ use std::collections::HashSet;
 
 const TYPES: &[&str] = &["array", "boolean", "integer", "number", "object", "string"];
 const JUNCTORS: [&str; 3] = ["allOf", "anyOf", "oneOf"];
-/// What has no effect inside of a junctor.
+/// Keywords that have no effect inside `allOf`, `anyOf`, `oneOf` or `not`.
 const OUTSIDE: [&str; 9] = [
     "additionalProperties",
     "default",
@@ -24,12 +24,12 @@ const OUTSIDE: [&str; 9] = [
     "x-kubernetes-preserve-unknown-fields",
 ];
 
-/// Faults of the schema of a version.
+/// Validates the schema of one version.
 pub(super) fn errors(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     let before = out.len();
     structural_errors(schema, path, true, validation, out);
     everywhere(schema, path, validation, out);
-    // What is told of rules would follow from the other faults.
+    // Skip the CEL rules if there are other errors, which would cause follow-up errors.
     if out.len() == before {
         rules::errors(schema, path, out);
     }
@@ -66,8 +66,8 @@ fn structural_errors(
     let both = schema.get("properties").and_then(Value::as_object).is_some_and(|p| !p.is_empty())
         && schema.get("additionalProperties").is_some_and(|additional| *additional != true);
     if both {
-        let why = "additionalProperties and properties are mutual exclusive";
-        out.push(field::forbidden(&path.child("additionalProperties"), why));
+        let reason = "additionalProperties and properties are mutual exclusive";
+        out.push(field::forbidden(&path.child("additionalProperties"), reason));
     }
     if schema.get("x-kubernetes-preserve-unknown-fields").is_some_and(|p| *p == false) {
         let here = path.child("x-kubernetes-preserve-unknown-fields");
@@ -117,8 +117,8 @@ fn list_errors(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
         out.push(field::not_supported(&here, list, &["atomic", "map", "set"]));
     }
     if !list.is_empty() && text(schema, &["type"]) != "array" {
-        let why = "must be array if x-kubernetes-list-type is specified";
-        out.push(field::invalid(&path.child("type"), text(schema, &["type"]), why));
+        let reason = "must be array if x-kubernetes-list-type is specified";
+        out.push(field::invalid(&path.child("type"), text(schema, &["type"]), reason));
     }
     let map = text(schema, &["x-kubernetes-map-type"]);
     if !matches!(map, "" | "atomic" | "granular") {
@@ -157,7 +157,7 @@ fn list_errors(schema: &Value, path: &Path, out: &mut Vec<Cause>) {
     }
 }
 
-/// What no schema may have, however deep it lies.
+/// Rejects keywords that are not allowed at any depth.
 fn everywhere(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mut Vec<Cause>) {
     structural::walk(schema, path.as_str(), &mut |at, inner| {
         let here = Path::new(at);
@@ -174,8 +174,8 @@ fn everywhere(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mu
         }
         let pattern = text(inner, &["pattern"]);
         if let Some(Err(error)) = validation.patterns.get(pattern) {
-            let why = format!("must be a valid regular expression, but isn't: {error}");
-            out.push(field::invalid(&here.child("pattern"), pattern, &why));
+            let reason = format!("must be a valid regular expression, but isn't: {error}");
+            out.push(field::invalid(&here.child("pattern"), pattern, &reason));
         }
         for key in JUNCTORS {
             for (index, part) in inner.get(key).and_then(Value::as_array).into_iter().flatten().enumerate() {
@@ -188,7 +188,7 @@ fn everywhere(schema: &Value, path: &Path, validation: &Validation<'_>, out: &mu
     });
 }
 
-/// A part of a junctor checks values and does nothing else.
+/// Checks that a subschema of `allOf`, `anyOf`, `oneOf` or `not` only validates values.
 fn inside(part: &Value, path: &Path, out: &mut Vec<Cause>) {
     if some(part, "x-kubernetes-validations") {
         out.push(field::forbidden(&path.child("x-kubernetes-validations"), "must be empty to be structural"));

@@ -1,40 +1,56 @@
-//! `fieldPath` of a rule: `.spec.foo['a-b']`, a field below the place of the rule.
+//! Parses a rule's `fieldPath`, such as `.spec.foo['a-b']`, which is relative to the rule's position.
 
 use orlop_apimachinery::field::Path;
 use serde_json::Value;
 
-const NO_FIELD: &str = "does not refer to a valid field";
+/// The reason a `fieldPath` is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum FieldPathError {
+    #[error("does not refer to a valid field")]
+    UnknownField,
+    #[error("expected ]")]
+    UnclosedBracket,
+    #[error("expected [ or .")]
+    ExpectedSelector,
+    #[error("invalid escape char")]
+    InvalidEscape,
+    #[error("unexpected end of JSON path")]
+    UnexpectedEnd,
+}
 
-/// The path as faults write it.
+/// Returns the path in the form that validation errors use.
 ///
 /// # Errors
-/// Where it leads to nothing that the schema has.
-pub(super) fn normalized(schema: &Value, path: &str) -> Result<String, &'static str> {
+/// Fails if the path is malformed or names a field that the schema does not have.
+pub(super) fn normalized(schema: &Value, path: &str) -> Result<String, FieldPathError> {
     let (mut here, mut out, mut rest) = (schema, Path::root(), path);
     while !rest.is_empty() {
         let (name, tail) = if let Some(quoted) = rest.strip_prefix("['") {
             let (name, tail) = unquote(quoted)?;
-            (name, tail.strip_prefix(']').ok_or("expected ]")?)
+            (name, tail.strip_prefix(']').ok_or(FieldPathError::UnclosedBracket)?)
         } else if let Some(plain) = rest.strip_prefix('.') {
             let (name, tail) = plain.split_at(plain.find(['.', '[', ']']).unwrap_or(plain.len()));
             (name.to_owned(), tail)
         } else {
-            return Err("expected [ or .");
+            return Err(FieldPathError::ExpectedSelector);
         };
         rest = tail;
         if let Some(properties) = here.get("properties").and_then(Value::as_object) {
-            here = properties.get(&name).ok_or(NO_FIELD)?;
+            here = properties.get(&name).ok_or(FieldPathError::UnknownField)?;
             out = out.child(&name);
         } else {
-            here = here.get("additionalProperties").filter(|a| a.is_object()).ok_or(NO_FIELD)?;
+            here = here
+                .get("additionalProperties")
+                .filter(|a| a.is_object())
+                .ok_or(FieldPathError::UnknownField)?;
             out = out.key(&name);
         }
     }
     Ok(out.as_str().to_owned())
 }
 
-/// The text before a closing quote, and what follows that.
-fn unquote(text: &str) -> Result<(String, &str), &'static str> {
+/// Returns the unescaped text up to the closing quote, and the remaining input.
+fn unquote(text: &str) -> Result<(String, &str), FieldPathError> {
     let mut out = String::new();
     let mut characters = text.char_indices();
     while let Some((at, c)) = characters.next() {
@@ -45,12 +61,12 @@ fn unquote(text: &str) -> Result<(String, &str), &'static str> {
                 Some((_, 't')) => out.push('\t'),
                 Some((_, 'r')) => out.push('\r'),
                 Some((_, other @ ('\'' | '\\'))) => out.push(other),
-                _ => return Err("invalid escape char"),
+                _ => return Err(FieldPathError::InvalidEscape),
             },
             other => out.push(other),
         }
     }
-    Err("unexpected end of JSON path")
+    Err(FieldPathError::UnexpectedEnd)
 }
 
 #[cfg(test)]

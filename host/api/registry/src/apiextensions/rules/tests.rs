@@ -3,7 +3,7 @@ use orlop_apimachinery::field::Path;
 use serde_json::{Value, json};
 
 fn told(errors: &[orlop_apimachinery::status::Cause]) -> Vec<String> {
-    errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect()
+    errors.iter().map(|violation| format!("{}: {}", violation.field, violation.message)).collect()
 }
 
 #[track_caller]
@@ -22,7 +22,7 @@ fn schema(rules: Value, properties: Value) -> Value {
 }
 
 #[test]
-fn rules_that_cannot_be_run_are_refused() {
+fn invalid_rules_are_rejected() {
     let number = json!({"n": {"type": "integer"}});
     refused(&schema(json!([{"rule": "self.n > 1 && self.metadata.name != 'x'"}]), number.clone()), &[]);
     refused(
@@ -49,7 +49,7 @@ fn rules_that_cannot_be_run_are_refused() {
 }
 
 #[test]
-fn rules_that_may_cost_too_much_are_refused() {
+fn expensive_rules_are_rejected() {
     let list = |more: Value| {
         let mut list = json!({"type": "array", "items": {"type": "string"}});
         list.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
@@ -69,7 +69,7 @@ fn rules_that_may_cost_too_much_are_refused() {
 }
 
 #[test]
-fn what_was_is_known_only_where_it_can_be_found() {
+fn old_self_needs_correlatable_values() {
     let rule = json!([{"rule": "self.n >= oldSelf.n"}]);
     let item = schema(rule, json!({"n": {"type": "integer"}, "id": {"type": "string"}}));
     let list = |more: Value| {
@@ -96,7 +96,7 @@ fn what_was_is_known_only_where_it_can_be_found() {
 }
 
 #[test]
-fn a_broken_rule_says_what_its_author_said() {
+fn a_failed_rule_reports_its_message() {
     let rules = json!([
         {"rule": "self.a <= self.b", "message": "a must not be above b", "fieldPath": ".a", "reason": "FieldValueForbidden"},
         {"rule": "self.a != 9", "messageExpression": "'a is ' + string(self.a)"},
@@ -115,7 +115,7 @@ fn a_broken_rule_says_what_its_author_said() {
             "spec: Invalid value: \"object\": index out of bounds: 0 evaluating rule: needs x",
         ]
     );
-    // What does not change is not held against the change of something else.
+    // An unchanged invalid value does not block a change to another field.
     let renamed = json!({"spec": {"a": 9, "b": 5, "list": ["x"]}, "metadata": {"labels": {"a": "b"}}});
     let before = json!({"spec": {"a": 9, "b": 5, "list": ["x"]}});
     assert_eq!(told_of(&renamed, Some(&before)), Vec::<String>::new());

@@ -1,10 +1,11 @@
-//! Objects against the rules of their schema.
+//! Validates custom resources against the CEL rules of their schema.
 //!
-//! A rule that fails for a value that the update does not change is not held against it: it may be newer than the value.
+//! Updates are ratcheted: a rule that fails for an unchanged value is ignored, because the rule may be newer than the
+//! value.
 //!
 //! Source: `apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go`.
 
-use super::{CALL, Rule, has_rules};
+use super::{CALL_COST_LIMIT, Rule, has_rules};
 use crate::json::{items, text};
 use orlop_apimachinery::field::{Path, duplicate, forbidden, invalid, required};
 use orlop_apimachinery::status::{Cause, MAX_CAUSES};
@@ -12,38 +13,38 @@ use orlop_cel::{Activation, Decl, Failure, Value, escape};
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, HashMap};
 
-/// What all rules together may cost for one object.
+/// The runtime cost limit of all rules for one object.
 const BUDGET: u64 = 10_000_000;
-/// Bytes of a message that an expression makes.
+/// Maximum length of the result of a message expression.
 const MAX_MESSAGE: usize = 5 * 1024;
 const OUT_OF_BUDGET: &str =
     "validation failed due to running out of cost budget, no further validation rules will be run";
 
-/// The rules of a schema, in its shape; only what has rules is there.
+/// The compiled rules of a schema, as a tree that contains only the nodes with rules.
 #[derive(Debug)]
 pub(in super::super) struct Validator {
     decl: Decl,
-    /// As the schema calls it.
+    /// The schema's `type`.
     kind: String,
     rules: Vec<Rule>,
     properties: BTreeMap<String, Validator>,
     values: Option<Box<Validator>>,
     items: Option<Box<Validator>>,
-    /// Fields by which items are told apart; `None` where old ones cannot be found.
+    /// The key fields of list items; `None` if old items cannot be correlated.
     keys: Option<Vec<String>>,
 }
 
-/// A value and what it was.
+/// A new value and its old value.
 #[derive(Clone, Copy)]
 struct Change<'a> {
     new: &'a Json,
     old: Option<&'a Json>,
-    /// The part around it, where its own old value cannot be found.
+    /// The enclosing new and old values, if this value cannot be correlated itself.
     around: Option<(&'a Json, &'a Json)>,
 }
 
 impl<'a> Change<'a> {
-    /// The change of a part.
+    /// Returns the change of a nested value.
     fn inner(self, new: &'a Json, old: Option<&'a Json>) -> Self {
         let around = self.old.map(|old| (self.new, old)).or(self.around);
         Self { new, old, around }
@@ -58,7 +59,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// The budget is spent.
+/// The cost budget is exhausted.
 struct Stop;
 
 struct Run {
@@ -67,7 +68,7 @@ struct Run {
 }
 
 impl Validator {
-    /// Of the schema of a type; `None` where it has no rules.
+    /// Compiles the rules of a schema. Returns `None` if it has none.
     pub(in super::super) fn new(schema: &Json) -> Option<Self> {
         Self::of(schema, &Decl::of_schema(schema, "selfType", true)?)
     }
@@ -109,10 +110,10 @@ impl Validator {
         })
     }
 
-    /// The faults of an object, which its schema has nothing against.
+    /// Validates an object that has already passed schema validation.
     pub(in super::super) fn validate(&self, new: &Json, old: Option<&Json>) -> Vec<Cause> {
         let mut run = Run { left: BUDGET, errors: Vec::new() };
-        // Where the budget ends, the last fault says so.
+        // If the budget runs out, the last error reports it.
         let _ = self.at(&mut run, &Path::root(), Change { new, old, around: None });
         run.errors
     }
@@ -175,21 +176,21 @@ impl Validator {
             }
             let program = match &rule.program {
                 Ok(program) => program,
-                Err(why) => {
-                    run.errors.push(invalid(path, &*self.kind, &format!("rule compile error: {why}")));
+                Err(reason) => {
+                    run.errors.push(invalid(path, &*self.kind, &format!("rule compile error: {reason}")));
                     continue;
                 }
             };
             let old = if rule.optional_old { Some(optional.clone()) } else { old.clone() };
             let mut activation = Activation::new(vec![Some(new.clone()), old]);
-            let (value, cost) = activation.run(program, CALL);
-            let why = match value {
+            let (value, cost) = activation.run(program, CALL_COST_LIMIT);
+            let reason = match value {
                 Ok(Value::Bool(true)) => None,
                 Err(Failure::TooExpensive) => {
-                    let why =
+                    let reason =
                         "no further validation rules will be run due to call cost exceeds limit for rule";
-                    let why = format!("'{}': {why}: {}", Failure::TooExpensive, rule.name());
-                    run.errors.push(invalid(path, &*self.kind, &why));
+                    let reason = format!("'{}': {reason}: {}", Failure::TooExpensive, rule.name());
+                    run.errors.push(invalid(path, &*self.kind, &reason));
                     return Err(Stop);
                 }
                 Err(failure) if failure.to_string() == "no such overload" => Some(format!(
@@ -201,13 +202,13 @@ impl Validator {
                     self.pay(run, path, cost)?;
                     let message = self.message(run, path, rule, &mut activation)?;
                     if rule.uses_old || !change.is_none() {
-                        run.errors.push(self.fault(path, change.new, rule, &message));
+                        run.errors.push(self.violation(path, change.new, rule, &message));
                     }
                     continue;
                 }
             };
             self.pay(run, path, cost)?;
-            run.errors.extend(why.map(|why| invalid(path, &*self.kind, &why)));
+            run.errors.extend(reason.map(|reason| invalid(path, &*self.kind, &reason)));
         }
         Ok(())
     }
@@ -223,7 +224,7 @@ impl Validator {
         Ok(())
     }
 
-    /// What the rule says of a value that breaks it.
+    /// Returns the message for a value that violates the rule.
     fn message<'v>(
         &self,
         run: &mut Run,
@@ -239,7 +240,7 @@ impl Validator {
             }
         };
         let Some(Ok(program)) = &rule.message_program else { return Ok(otherwise()) };
-        let (value, cost) = activation.run(program, CALL);
+        let (value, cost) = activation.run(program, CALL_COST_LIMIT);
         self.pay(run, path, cost)?;
         let made = match value {
             Ok(Value::String(text)) => text.trim().to_owned(),
@@ -249,14 +250,14 @@ impl Validator {
         Ok(if is_good { made } else { otherwise() })
     }
 
-    fn fault(&self, path: &Path, value: &Json, rule: &Rule, message: &str) -> Cause {
+    fn violation(&self, path: &Path, value: &Json, rule: &Rule, message: &str) -> Cause {
         let joined = rule.field_path.as_ref().map(|field| path.child(field));
         let path = joined.as_ref().unwrap_or(path);
         match &*rule.reason {
             "FieldValueForbidden" => forbidden(path, message),
             "FieldValueRequired" => required(path, message),
             "FieldValueDuplicate" => duplicate(path, value.clone()),
-            // Whole objects would hide what is said of them.
+            // Quoting a whole object or array would obscure the message.
             _ if matches!(&*self.kind, "object" | "array") => Cause {
                 reason: "FieldValueInvalid".to_owned(),
                 message: format!("Invalid value: {message}"),

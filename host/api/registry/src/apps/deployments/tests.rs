@@ -27,7 +27,7 @@ fn errors(spec: Value, expected: &[&str]) {
 }
 
 #[test]
-fn defaults_are_upstreams() {
+fn defaults_match_upstream() {
     let object = deployment(good());
     assert_eq!(object["spec"]["replicas"], 1);
     assert_eq!(object["spec"]["revisionHistoryLimit"], 10);
@@ -45,7 +45,7 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn errors_have_upstreams_paths_and_words() {
+fn errors_match_upstream() {
     errors(good(), &[]);
     let mut other = good();
     other["selector"]["matchLabels"]["app"] = "other".into();
@@ -82,7 +82,7 @@ fn errors_have_upstreams_paths_and_words() {
 }
 
 #[test]
-fn the_selector_is_fixed() {
+fn the_selector_is_immutable() {
     let old = deployment(good());
     let mut new = old.clone();
     new["spec"]["selector"]["matchLabels"] = json!({"app": "web", "x": "y"});
@@ -96,7 +96,7 @@ fn the_selector_is_fixed() {
 }
 
 #[test]
-fn rows_are_kubectls() {
+fn table_rows_match_kubectl() {
     let mut object = deployment(good());
     object["spec"]["replicas"] = 3.into();
     object["status"] =

@@ -1,4 +1,4 @@
-//! Faults of the metrics of an autoscaler. Source: `pkg/apis/autoscaling/validation`.
+//! Validates the metrics of an autoscaler. Source: `pkg/apis/autoscaling/validation`.
 
 use super::validation::{ApiVersions, reference};
 use crate::json::text;
@@ -39,7 +39,7 @@ pub(super) fn metric(metric: &Value, path: &Path, described: ApiVersions, errors
     }
     let present: Vec<(&str, &Value)> =
         SOURCES.iter().filter_map(|(_, key)| Some((*key, given(metric, key)?))).collect();
-    // Of several sources the first one is looked at.
+    // If several sources are set, only the first is validated.
     if let Some((key, source)) = present.first() {
         let path = path.child(key);
         match *key {
@@ -52,7 +52,7 @@ pub(super) fn metric(metric: &Value, path: &Path, described: ApiVersions, errors
             _ => resource(source, &path, *key == "containerResource", errors),
         }
         let target = source.get("target").unwrap_or(&Value::Null);
-        wished(target, &path.child("target"), errors);
+        validate_target(target, &path.child("target"), errors);
         completeness(key, target, &path.child("target"), errors);
     }
     let expected = SOURCES.iter().find(|(name, _)| *name == kind).map(|(_, key)| *key);
@@ -72,7 +72,7 @@ fn identified(source: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if name.is_empty() {
         errors.push(required(&path, "must specify a metric name"));
     }
-    errors.extend(names::path_segment(name).iter().map(|why| invalid(&path, name, why)));
+    errors.extend(names::path_segment(name).iter().map(|reason| invalid(&path, name, reason)));
 }
 
 fn resource(source: &Value, path: &Path, of_container: bool, errors: &mut Vec<Cause>) {
@@ -84,7 +84,7 @@ fn resource(source: &Value, path: &Path, of_container: bool, errors: &mut Vec<Ca
         return;
     }
     if !name.is_empty() {
-        errors.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name, why)));
+        errors.extend(names::qualified_name(name).iter().map(|reason| invalid(&at, name, reason)));
         let standard = ["cpu", "memory", "ephemeral-storage"];
         if !name.contains('/') && !standard.contains(&name) && !name.starts_with("hugepages-") {
             errors.push(invalid(&at, name, "must be a standard resource for containers"));
@@ -94,12 +94,12 @@ fn resource(source: &Value, path: &Path, of_container: bool, errors: &mut Vec<Ca
     if container.is_empty() {
         errors.push(required(&at, "must specify a container"));
     } else {
-        errors.extend(names::dns1123_label(container).iter().map(|why| invalid(&at, container, why)));
+        errors.extend(names::dns1123_label(container).iter().map(|reason| invalid(&at, container, reason)));
     }
 }
 
-/// Faults of what a metric shall be.
-fn wished(target: &Value, path: &Path, errors: &mut Vec<Cause>) {
+/// Validates a metric target.
+fn validate_target(target: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let kind = text(target, &["type"]);
     if kind.is_empty() {
         errors.push(required(&path.child("type"), "must specify a metric target type"));
@@ -119,7 +119,7 @@ fn wished(target: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Faults of which fields a target has together.
+/// Validates the combination of fields in a metric target.
 fn completeness(source: &str, target: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let has = |key: &str| given(target, key).is_some();
     let average = path.child("averageValue");

@@ -1,10 +1,10 @@
-//! How autoscalers are printed. Source: `printHorizontalPodAutoscaler`.
+//! The table columns of autoscalers. Source: `printHorizontalPodAutoscaler`.
 
 use crate::json::{items, number, text};
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, age_cell, at, name_cell};
 use serde_json::Value;
 
-/// Metrics that a table shows.
+/// Maximum number of metrics shown in a cell.
 const SHOWN: usize = 2;
 
 pub(super) const COLUMNS: &[Column] = &[
@@ -34,13 +34,13 @@ pub(super) const COLUMNS: &[Column] = &[
 
 pub(super) fn cells(cx: &Context<'_>, autoscaler: &Value) -> Vec<Value> {
     let target = |key: &str| text(autoscaler, &["spec", "scaleTargetRef", key]);
-    let least = at(autoscaler, &["spec", "minReplicas"]).and_then(Value::as_i64);
+    let minimum = at(autoscaler, &["spec", "minReplicas"]).and_then(Value::as_i64);
     vec![
         name_cell(autoscaler),
         format!("{}/{}", target("kind"), target("name")).into(),
         targets(items(autoscaler, &["spec", "metrics"]), items(autoscaler, &["status", "currentMetrics"]))
             .into(),
-        least.map_or_else(|| "<unset>".to_owned(), |least| least.to_string()).into(),
+        minimum.map_or_else(|| "<unset>".to_owned(), |minimum| minimum.to_string()).into(),
         number(autoscaler, &["spec", "maxReplicas"]).into(),
         number(autoscaler, &["status", "currentReplicas"]).into(),
         age_cell(cx, autoscaler),
@@ -76,19 +76,26 @@ fn target(metric: &Value, current: &Value) -> String {
         Some(Value::Number(percent)) => format!("{percent}%"),
         _ => "<unknown>".to_owned(),
     };
-    let wished = |value: &str| at(metric, &[key, "target", value]).filter(|v| !v.is_null());
+    let validate_target = |value: &str| at(metric, &[key, "target", value]).filter(|v| !v.is_null());
     let name = text(metric, &[key, "name"]);
-    match (wished("averageValue").and_then(Value::as_str), is_resource) {
-        (Some(wished), true) => format!("{name}: {}/{wished}", now("averageValue")),
-        (Some(wished), false) if key == "pods" => format!("{}/{wished}", now("averageValue")),
-        (Some(wished), false) => format!("{}/{wished} (avg)", now("averageValue")),
+    match (validate_target("averageValue").and_then(Value::as_str), is_resource) {
+        (Some(validate_target), true) => format!("{name}: {}/{validate_target}", now("averageValue")),
+        (Some(validate_target), false) if key == "pods" => {
+            format!("{}/{validate_target}", now("averageValue"))
+        }
+        (Some(validate_target), false) => format!("{}/{validate_target} (avg)", now("averageValue")),
         (None, true) => {
-            let percent = wished("averageUtilization").and_then(Value::as_i64);
-            let wished = percent.map_or_else(|| "<auto>".to_owned(), |percent| format!("{percent}%"));
-            format!("{name}: {}/{wished}", now("averageUtilization"))
+            let percent = validate_target("averageUtilization").and_then(Value::as_i64);
+            let validate_target =
+                percent.map_or_else(|| "<auto>".to_owned(), |percent| format!("{percent}%"));
+            format!("{name}: {}/{validate_target}", now("averageUtilization"))
         }
         (None, false) => {
-            format!("{}/{}", now("value"), wished("value").and_then(Value::as_str).unwrap_or_default())
+            format!(
+                "{}/{}",
+                now("value"),
+                validate_target("value").and_then(Value::as_str).unwrap_or_default()
+            )
         }
     }
 }

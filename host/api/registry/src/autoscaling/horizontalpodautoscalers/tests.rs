@@ -25,7 +25,7 @@ fn errors(more: Value, expected: &[&str]) {
 }
 
 #[test]
-fn defaults_are_upstreams() {
+fn defaults_match_upstream() {
     let mut object = autoscaler(json!({"behavior": {"scaleDown": {"selectPolicy": "Min"}}}));
     Autoscalers.default(&mut object);
     let spec = &object["spec"];
@@ -42,7 +42,7 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn errors_have_upstreams_paths_and_words() {
+fn errors_match_upstream() {
     errors(json!({}), &[]);
     errors(
         json!({"minReplicas": 0, "maxReplicas": 0, "scaleTargetRef": {"apiVersion": "v1", "kind": "Pod"}}),
@@ -129,7 +129,7 @@ fn metrics_have_one_source_and_a_target() {
 }
 
 #[test]
-fn what_is_stored_may_stay() {
+fn stored_invalid_values_may_stay() {
     let old = autoscaler(json!({"minReplicas": 0, "scaleTargetRef": {"kind": "Deployment", "name": "web"},
         "metrics": [{"type": "External", "external":
             {"metric": {"name": "q"}, "target": {"type": "Value", "value": "1"}}}]}));
@@ -154,7 +154,7 @@ fn all_metrics() -> Value {
 }
 
 #[test]
-fn the_old_version_loses_nothing() {
+fn conversion_to_v1_is_lossless() {
     let mut stored = autoscaler(json!({"minReplicas": 2, "metrics": all_metrics(),
         "behavior": {"scaleUp": {"selectPolicy": "Disabled", "policies": [{"type": "Pods", "value": 1, "periodSeconds": 9}]}}}));
     Autoscalers.default(&mut stored);
@@ -164,7 +164,7 @@ fn the_old_version_loses_nothing() {
         "currentMetrics": [{"type": "Resource", "resource":
             {"name": "cpu", "current": {"averageUtilization": 12, "averageValue": "24m"}}}]});
     let mut old = stored.clone();
-    OldAutoscalers.from_storage(&mut old);
+    AutoscalersV1.from_storage(&mut old);
     assert_eq!(old["apiVersion"], "autoscaling/v1");
     assert_eq!(old["spec"]["targetCPUUtilizationPercentage"], 60);
     assert_eq!((&old["spec"]["metrics"], &old["spec"]["behavior"]), (&Value::Null, &Value::Null));
@@ -184,32 +184,32 @@ fn the_old_version_loses_nothing() {
     assert_eq!(read("metrics")[3]["object"]["targetValue"], "0");
     assert_eq!(read("behavior")["ScaleUp"]["Policies"][0]["PeriodSeconds"], 9);
     assert_eq!(read("conditions")[0]["type"], "AbleToScale");
-    assert_eq!(with(|cx| OldAutoscalers.cells(cx, &old)), with(|cx| Autoscalers.cells(cx, &stored)));
-    assert_eq!(with(|cx| OldAutoscalers.validate(cx, &old)), []);
-    OldAutoscalers.to_storage(&mut old);
+    assert_eq!(with(|cx| AutoscalersV1.cells(cx, &old)), with(|cx| Autoscalers.cells(cx, &stored)));
+    assert_eq!(with(|cx| AutoscalersV1.validate(cx, &old)), []);
+    AutoscalersV1.to_storage(&mut old);
     assert_eq!(old, stored);
 }
 
 #[test]
-fn an_old_object_aims_at_the_cpu() {
+fn a_v1_object_targets_cpu() {
     let mut old = autoscaler(json!({}));
     old["apiVersion"] = json!("autoscaling/v1");
-    OldAutoscalers.default(&mut old);
-    with(|cx| OldAutoscalers.prepare_for_create(cx, &mut old));
+    AutoscalersV1.default(&mut old);
+    with(|cx| AutoscalersV1.prepare_for_create(cx, &mut old));
     assert_eq!(old["spec"]["targetCPUUtilizationPercentage"], 80);
     assert_eq!(old["metadata"].get("annotations"), None);
     let mut bad = old.clone();
     bad["spec"]["targetCPUUtilizationPercentage"] = json!(0);
     assert_eq!(
-        said(with(|cx| OldAutoscalers.validate(cx, &bad))),
+        said(with(|cx| AutoscalersV1.validate(cx, &bad))),
         ["spec.metrics[0].resource.target.averageUtilization: Invalid value: 0: must be greater than 0"]
     );
-    OldAutoscalers.to_storage(&mut old);
+    AutoscalersV1.to_storage(&mut old);
     assert_eq!(old["spec"]["metrics"], json!([utilization(json!(80))]));
 }
 
 #[test]
-fn the_table_is_kubectls() {
+fn the_table_matches_kubectl() {
     let cells = |metrics: Value, current: Value| {
         let mut object = autoscaler(json!({"minReplicas": 1, "metrics": metrics}));
         object["status"] = json!({"currentReplicas": 2, "currentMetrics": current});

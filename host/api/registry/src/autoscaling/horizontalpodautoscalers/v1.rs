@@ -1,4 +1,4 @@
-//! `autoscaling/v1` from and to `autoscaling/v2`: what the old form has no fields for stands in annotations.
+//! Converts between `autoscaling/v1` and `autoscaling/v2`. v1 keeps the additional fields in annotations.
 //!
 //! Source: `pkg/apis/autoscaling/v1/conversion.go`.
 
@@ -16,7 +16,7 @@ const ALL: [&str; 4] = [METRICS, BEHAVIOR, CURRENT_METRICS, CONDITIONS];
 /// Path in `autoscaling/v2`, name in `autoscaling/v1`.
 type Fields = &'static [(&'static str, &'static str)];
 
-/// The fields of each kind of metric, as it is wished and as it is.
+/// The spec and status fields of each metric type.
 const SOURCES: [(&str, Fields, Fields); 5] = [
     (
         "resource",
@@ -93,7 +93,7 @@ const SOURCES: [(&str, Fields, Fields); 5] = [
     ),
 ];
 
-/// Quantities that `autoscaling/v1` cannot leave out: 0 stands for none.
+/// Quantities that are mandatory in `autoscaling/v1`, where 0 means unset.
 const NOT_OPTIONAL: [(&str, &str); 5] = [
     ("pods", "targetAverageValue"),
     ("object", "targetValue"),
@@ -152,7 +152,7 @@ fn new_metric(metric: &Value, is_status: bool) -> Value {
     new
 }
 
-/// The text of an annotation as JSON. What cannot be read counts as missing, as upstream has it.
+/// Parses an annotation as JSON. As upstream, an invalid annotation counts as missing.
 fn annotation(autoscaler: &Value, name: &str) -> Option<Value> {
     let text = at(autoscaler, &["metadata", "annotations", name])?.as_str()?;
     serde_json::from_str(text).ok()
@@ -163,12 +163,12 @@ fn metrics_of(autoscaler: &Value, name: &str, is_status: bool) -> Option<Vec<Val
     Some(metrics.as_array()?.iter().map(|metric| new_metric(metric, is_status)).collect())
 }
 
-/// Whether an old object has metrics beside the wished utilization of the CPU.
+/// Returns whether a v1 object has metrics other than the target CPU utilization.
 pub(super) fn has_other_metrics(autoscaler: &Value) -> bool {
     metrics_of(autoscaler, METRICS, false).is_some_and(|metrics| !metrics.is_empty())
 }
 
-/// The same with names in another case: the annotation has the fields of an internal type of Go.
+/// Changes the case of field names, because the annotation uses the field names of an internal Go type.
 fn recased(value: &Value, change: fn(char) -> char) -> Value {
     match value {
         Value::Object(map) => {
@@ -206,21 +206,21 @@ fn raw_annotation(autoscaler: &Value, name: &str) -> Option<Value> {
     at(autoscaler, &["metadata", "annotations", name]).cloned()
 }
 
-/// A new object has no status, in annotations neither.
-pub(super) fn forget_status(autoscaler: &mut Value) {
+/// Removes the status annotations, because a new object has no status.
+pub(super) fn clear_status(autoscaler: &mut Value) {
     for name in [CURRENT_METRICS, CONDITIONS] {
         set_annotation(autoscaler, name, None);
     }
 }
 
-/// What of the status stands in annotations is as in `old`.
+/// Copies the status annotations from `old`.
 pub(super) fn keep_status(new: &mut Value, old: &Value) {
     for name in [CURRENT_METRICS, CONDITIONS] {
         set_annotation(new, name, raw_annotation(old, name));
     }
 }
 
-/// What of the spec stands in annotations is as in `old`.
+/// Copies the spec annotations from `old`.
 pub(super) fn keep_spec(new: &mut Value, old: &Value) {
     for name in [METRICS, BEHAVIOR] {
         set_annotation(new, name, raw_annotation(old, name));

@@ -1,4 +1,4 @@
-//! Faults of autoscalers. Source: `pkg/apis/autoscaling/validation`.
+//! Validates autoscalers. Source: `pkg/apis/autoscaling/validation`.
 
 use super::metrics::{is_positive, metric, quantity};
 use crate::at;
@@ -17,22 +17,22 @@ const MAX_WINDOW: i64 = 3600;
 /// Which `apiVersion` a reference may have.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ApiVersions {
-    /// Of a group that has a name.
+    /// Only versions with a named group.
     Named,
-    /// Of the core group, too.
+    /// Also the core group.
     Core,
-    /// Whatever it says: the stored object has it.
+    /// Any value, because the stored object already has it.
     Any,
 }
 
-/// Faults of an autoscaler in the form of `autoscaling/v2`; `old` is the stored one, for an update.
+/// Validates an autoscaler in `autoscaling/v2` form. For an update, `old` is the stored object.
 pub(super) fn errors(autoscaler: &Value, old: Option<&Value>) -> Vec<Cause> {
     let (path, mut errors) = (Path::new("spec"), Vec::new());
     let spec = autoscaler.get("spec").unwrap_or(&Value::Null);
-    let least = |spec: &Value| spec.get("minReplicas").and_then(Value::as_i64);
-    let (min, max) = (least(spec), number(spec, &["maxReplicas"]));
-    // An object with 0 was stored while that was allowed.
-    let bound = i64::from(old.and_then(|old| least(&old["spec"])) != Some(0));
+    let minimum = |spec: &Value| spec.get("minReplicas").and_then(Value::as_i64);
+    let (min, max) = (minimum(spec), number(spec, &["maxReplicas"]));
+    // A stored object with 0 was written when that was allowed, and may keep it.
+    let bound = i64::from(old.and_then(|old| minimum(&old["spec"])) != Some(0));
     if let Some(min) = min.filter(|min| *min < bound) {
         let detail = format!("must be greater than or equal to {bound}");
         errors.push(invalid(&path.child("minReplicas"), min, &detail));
@@ -75,7 +75,7 @@ fn allowed_for_target(target: &Value, old: Option<&Value>) -> ApiVersions {
     };
     match old {
         Some(old) if same(old) => ApiVersions::Any,
-        // The only type of the core group with a scale.
+        // This is the only scalable type in the core group.
         _ if text(target, &["kind"]) == "ReplicationController" => ApiVersions::Core,
         _ => ApiVersions::Named,
     }
@@ -100,18 +100,18 @@ fn api_version_error(version: &str, allowed: ApiVersions) -> Option<String> {
     }
 }
 
-/// Faults of a `CrossVersionObjectReference`.
+/// Validates a `CrossVersionObjectReference`.
 pub(super) fn reference(given: &Value, path: &Path, allowed: ApiVersions, errors: &mut Vec<Cause>) {
     for key in ["kind", "name"] {
         let (value, path) = (text(given, &[key]), path.child(key));
         if value.is_empty() {
             errors.push(required(&path, ""));
         }
-        errors.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
+        errors.extend(names::path_segment(value).iter().map(|reason| invalid(&path, value, reason)));
     }
     let version = text(given, &["apiVersion"]);
-    if let Some(why) = api_version_error(version, allowed) {
-        errors.push(invalid(&path.child("apiVersion"), version, &why));
+    if let Some(reason) = api_version_error(version, allowed) {
+        errors.push(invalid(&path.child("apiVersion"), version, &reason));
     }
 }
 

@@ -1,4 +1,4 @@
-//! CronJobs as upstream defaults, checks and prints them.
+//! Tests that defaulting, validation and printing of CronJobs match upstream.
 
 use super::*;
 use orlop_apimachinery::UserInfo;
@@ -30,7 +30,7 @@ fn check(more: Value, expected: &[&str]) {
 }
 
 #[test]
-fn defaults_are_upstreams() {
+fn defaults_match_upstream() {
     let cron = cron(json!({}));
     let spec = &cron["spec"];
     assert_eq!((&spec["concurrencyPolicy"], &spec["suspend"]), (&json!("Allow"), &json!(false)));
@@ -43,7 +43,7 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn errors_have_upstreams_paths_and_words() {
+fn errors_match_upstream() {
     check(json!({"schedule": ""}), &["spec.schedule: Required value"]);
     check(
         json!({"schedule": "* * * *", "concurrencyPolicy": "Maybe", "startingDeadlineSeconds": -1}),
@@ -75,20 +75,20 @@ fn errors_have_upstreams_paths_and_words() {
 }
 
 #[test]
-fn time_zones_are_those_of_the_database() {
+fn time_zones_must_be_in_the_database() {
     check(json!({"timeZone": "Europe/Berlin"}), &[]);
-    for (name, why) in [
+    for (name, reason) in [
         ("", "timeZone must be nil or non-empty string"),
         ("Europe/Entenhausen", "unknown time zone Europe/Entenhausen"),
         ("../UTC", "unknown time zone ../UTC"),
         ("local", "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"),
     ] {
-        check(json!({"timeZone": name}), &[&format!("spec.timeZone: Invalid value: {name:?}: {why}")]);
+        check(json!({"timeZone": name}), &[&format!("spec.timeZone: Invalid value: {name:?}: {reason}")]);
     }
 }
 
 #[test]
-fn readers_see_when_it_ran() {
+fn the_table_shows_the_last_run() {
     let mut cron = cron(json!({"timeZone": "Asia/Tokyo"}));
     let row = |cron: &Value| with(|cx| CronJobs.cells(cx, cron));
     assert_eq!(

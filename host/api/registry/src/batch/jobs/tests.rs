@@ -1,4 +1,4 @@
-//! Jobs as upstream defaults, checks and prints them.
+//! Tests that defaulting, validation and printing of Jobs match upstream.
 
 use super::*;
 use orlop_apimachinery::UserInfo;
@@ -12,7 +12,7 @@ fn words(errors: &[Cause]) -> Vec<String> {
     errors.iter().map(|f| format!("{}: {}", f.field, f.message)).collect()
 }
 
-/// A Job as it is stored, of a spec with these fields more.
+/// Returns a Job as it would be stored, with these additional spec fields.
 fn job(more: Value) -> Value {
     let mut spec = json!({"template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}}});
     for (key, value) in more.as_object().unwrap() {
@@ -42,7 +42,7 @@ fn check_update(old: &Value, change: impl FnOnce(&mut Value), expected: &[&str])
 }
 
 #[test]
-fn defaults_are_upstreams() {
+fn defaults_match_upstream() {
     let spec = &job(json!({}))["spec"];
     for (key, value) in [
         ("completions", json!(1)),
@@ -80,7 +80,7 @@ fn pods_are_labelled_and_selected_by_the_uid() {
 }
 
 #[test]
-fn a_selector_is_written_only_by_those_who_say_so() {
+fn a_custom_selector_needs_manual_selector() {
     let selector = json!({"matchLabels": {"app": "x"}});
     let template = json!({"metadata": {"labels": {"app": "x"}},
         "spec": {"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}});
@@ -103,7 +103,7 @@ fn a_selector_is_written_only_by_those_who_say_so() {
 }
 
 #[test]
-fn errors_have_upstreams_paths_and_words() {
+fn errors_match_upstream() {
     check(
         json!({"parallelism": -1, "managedBy": "me"}),
         &[
@@ -168,7 +168,7 @@ fn success_policies_are_checked() {
 }
 
 #[test]
-fn little_of_a_job_may_change() {
+fn most_job_fields_are_immutable() {
     let old = job(json!({}));
     check_update(
         &old,
@@ -202,7 +202,7 @@ fn little_of_a_job_may_change() {
 }
 
 #[test]
-fn a_suspended_job_may_get_other_places_and_resources() {
+fn a_suspended_job_may_change_placement_and_resources() {
     let mut old = job(json!({"suspend": true}));
     let change = |j: &mut Value| {
         let pod = &mut j["spec"]["template"]["spec"];
@@ -221,7 +221,7 @@ fn a_suspended_job_may_get_other_places_and_resources() {
 }
 
 #[test]
-fn readers_see_how_a_job_does() {
+fn the_table_shows_job_progress() {
     let mut job = job(json!({"completions": 3}));
     let row = |job: &Value| with(|cx| Jobs.cells(cx, job));
     assert_eq!(row(&job)[..5], [json!("pi"), json!("Running"), json!("0/3"), json!(""), json!("10m")]);
@@ -242,7 +242,7 @@ fn check_status(old: &Value, status: Value, expected: &[&str]) {
 }
 
 #[test]
-fn a_status_keeps_its_promises() {
+fn status_invariants_are_enforced() {
     let condition = |kind: &str| json!({"type": kind, "status": "True"});
     let mut old = job(json!({}));
     let start = "2026-01-01T00:00:00Z";

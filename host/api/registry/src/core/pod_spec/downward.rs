@@ -1,4 +1,4 @@
-//! What containers learn of their pod: the downward API.
+//! Validates the downward API, which exposes a pod's fields to its containers.
 
 use crate::json::text;
 use orlop_apimachinery::field::{Path, invalid, not_supported, required};
@@ -23,7 +23,7 @@ pub(super) const ENV_FIELDS: &[&str] = &[
 pub(super) const FILE_FIELDS: &[&str] =
     &["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
 
-/// Fields that have a name in the downward API, allowed here or not.
+/// All fields that the downward API knows, whether or not they are allowed in a given place.
 const LABELLED: &[&str] = &[
     "metadata.annotations",
     "metadata.labels",
@@ -41,7 +41,7 @@ const LABELLED: &[&str] = &[
     "status.podIPs",
 ];
 
-/// Faults of a `fieldRef`. Source: `validateObjectFieldSelector`.
+/// Validates a `fieldRef`. Source: `validateObjectFieldSelector`.
 pub(super) fn field_ref(reference: &Value, allowed: &[&str], path: &Path, errors: &mut Vec<Cause>) {
     if text(reference, &["apiVersion"]).is_empty() {
         errors.push(required(&path.child("apiVersion"), ""));
@@ -56,11 +56,11 @@ pub(super) fn field_ref(reference: &Value, allowed: &[&str], path: &Path, errors
     if let Some((map, key)) = field.strip_suffix("']").and_then(|f| f.split_once("['")) {
         match map {
             "metadata.labels" => {
-                errors.extend(names::qualified_name(key).iter().map(|why| invalid(&path, field, why)));
+                errors.extend(names::qualified_name(key).iter().map(|reason| invalid(&path, field, reason)));
             }
             "metadata.annotations" => {
                 let key = key.to_ascii_lowercase();
-                errors.extend(names::qualified_name(&key).iter().map(|why| invalid(&path, field, why)));
+                errors.extend(names::qualified_name(&key).iter().map(|reason| invalid(&path, field, reason)));
             }
             _ => errors.push(invalid(&path, field, "does not support subscript")),
         }
@@ -72,7 +72,7 @@ pub(super) fn field_ref(reference: &Value, allowed: &[&str], path: &Path, errors
     }
 }
 
-/// Faults of a `resourceFieldRef`. Source: `validateContainerResourceFieldSelector`.
+/// Validates a `resourceFieldRef`. Source: `validateContainerResourceFieldSelector`.
 pub(super) fn resource_ref(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
     const RESOURCES: &[&str] = &[
         "limits.cpu",

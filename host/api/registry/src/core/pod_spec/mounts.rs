@@ -1,8 +1,8 @@
-//! Faults of a pod's volumes, and of what its containers mount.
+//! Validates a pod's volumes and its containers' mounts.
 //!
-//! Source of the rules and of their words: `ValidateVolumes`, `ValidateVolumeMounts`, `ValidateVolumeDevices`.
+//! Source of the rules and messages: `ValidateVolumes`, `ValidateVolumeMounts`, `ValidateVolumeDevices`.
 
-use super::surroundings;
+use super::environment;
 use super::validation::one_of;
 use crate::core::persistentvolumeclaims::claim_spec;
 use crate::json::{items, number, text};
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Names of the volumes that containers can mount, and whether each may be a block device.
 pub(crate) type Volumes<'a> = BTreeMap<&'a str, bool>;
 
-/// Faults of `spec.volumes`. `claims` are the templates of claims from which a pod gets volumes of the same names.
+/// Validates `spec.volumes`. `claims` are PVC templates, each of which adds a volume of the same name.
 pub(crate) fn volumes<'a>(
     spec: &'a Value,
     claims: &'a [Value],
@@ -31,7 +31,7 @@ pub(crate) fn volumes<'a>(
         if name.is_empty() {
             errors.push(required(&name_at, ""));
         } else {
-            errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&name_at, name, why)));
+            errors.extend(names::dns1123_label(name).iter().map(|reason| invalid(&name_at, name, reason)));
             let is_claim = ["persistentVolumeClaim", "ephemeral"].iter().any(|s| !volume[*s].is_null());
             if known.insert(name, is_claim).is_some() {
                 errors.push(duplicate(&name_at, name));
@@ -46,7 +46,7 @@ pub(crate) fn volumes<'a>(
             volume_source(source, settings, &at.child(source), errors);
         }
     }
-    // A volume of a claim takes the place of one that has its name.
+    // A PVC template replaces a volume of the same name.
     known.extend(claims.iter().map(|claim| (text(claim, &["metadata", "name"]), true)));
     known
 }
@@ -60,13 +60,13 @@ fn volume_source(source: &str, settings: &Value, path: &Path, errors: &mut Vec<C
     match source {
         "secret" => {
             need("secretName", errors);
-            surroundings::file_items(settings, true, path, errors);
+            environment::file_items(settings, true, path, errors);
         }
         "configMap" => {
             need("name", errors);
-            surroundings::file_items(settings, true, path, errors);
+            environment::file_items(settings, true, path, errors);
         }
-        "downwardAPI" => surroundings::file_items(settings, false, path, errors),
+        "downwardAPI" => environment::file_items(settings, false, path, errors),
         "hostPath" => {
             need("path", errors);
             if text(settings, &["path"]).split('/').any(|part| part == "..") {
@@ -112,7 +112,7 @@ fn volume_source(source: &str, settings: &Value, path: &Path, errors: &mut Vec<C
                     if keyed && text(source, &["name"]).is_empty() {
                         errors.push(required(&at.child(kind).child("name"), ""));
                     }
-                    surroundings::file_items(source, keyed, &at.child(kind), errors);
+                    environment::file_items(source, keyed, &at.child(kind), errors);
                 }
                 if let Some(token) = one.get("serviceAccountToken") {
                     let at = at.child("serviceAccountToken");
@@ -132,11 +132,11 @@ fn volume_source(source: &str, settings: &Value, path: &Path, errors: &mut Vec<C
     if let Some(mode) = settings.get("defaultMode").and_then(Value::as_i64)
         && !(0..=0o777).contains(&mode)
     {
-        errors.push(invalid(&path.child("defaultMode"), mode, surroundings::MODE));
+        errors.push(invalid(&path.child("defaultMode"), mode, environment::MODE));
     }
 }
 
-/// Faults of a container's `volumeMounts` and `volumeDevices`.
+/// Validates a container's `volumeMounts` and `volumeDevices`.
 pub(crate) fn mounts(container: &Value, volumes: &Volumes<'_>, path: &Path, errors: &mut Vec<Cause>) {
     let mut paths = BTreeSet::new();
     for (i, mount) in items(container, &["volumeMounts"]).iter().enumerate() {
@@ -154,7 +154,7 @@ pub(crate) fn mounts(container: &Value, volumes: &Volumes<'_>, path: &Path, erro
             errors.push(invalid(&at.child("mountPath"), target, "must be unique"));
         }
         for key in ["subPath", "subPathExpr"] {
-            surroundings::relative_path(text(mount, &[key]), &at.child(key), errors);
+            environment::relative_path(text(mount, &[key]), &at.child(key), errors);
         }
         if !text(mount, &["subPath"]).is_empty() && !text(mount, &["subPathExpr"]).is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_mounted_is_a_volume_or_a_claim_of_the_template() {
+    fn mounts_must_name_a_volume_or_a_claim_template() {
         let spec = json!({"containers": [{"volumeMounts": [{"name": "data", "mountPath": "/data"}],
             "volumeDevices": [{"name": "raw", "devicePath": "/dev/x"}]}]});
         let claim = |name: &str| json!({"metadata": {"name": name}});
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_of_a_single_pod_is_checked_like_any_other() {
+    fn an_ephemeral_claim_is_validated_like_any_other() {
         let volume = |source: Value| json!({"volumes": [{"name": "a", "ephemeral": source}]});
         check(volume(json!({})), &[], &["spec.volumes[0].ephemeral.volumeClaimTemplate: Required value"]);
         let good = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});

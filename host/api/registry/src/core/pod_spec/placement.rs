@@ -1,7 +1,7 @@
-//! Faults of where a pod may go: affinity, spread, and the selectors in them.
+//! Validates a pod's placement: affinity, topology spread constraints and their selectors.
 //!
-//! Source of the rules and of their words: `ValidateNodeSelector`, `validateAffinity`,
-//! `validateTopologySpreadConstraints`, `ValidateLabelSelector`.
+//! Source of the rules and messages: `ValidateNodeSelector`, `validateAffinity`, `validateTopologySpreadConstraints`,
+//! `ValidateLabelSelector`.
 
 use crate::at;
 use crate::json::{items, number, text};
@@ -16,7 +16,7 @@ const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 const IN: &str = "must be specified when `operator` is 'In' or 'NotIn'";
 const EXISTS: &str = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
 
-/// Faults of `spec.affinity` and `spec.topologySpreadConstraints`.
+/// Validates `spec.affinity` and `spec.topologySpreadConstraints`.
 pub(crate) fn placement(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(affinity) = spec.get("affinity") {
         let path = path.child("affinity");
@@ -41,12 +41,12 @@ fn node_affinity(affinity: &Value, path: &Path, errors: &mut Vec<Cause>) {
         weight(preferred, &path, errors);
         let empty = Value::Null;
         let term = preferred.get("preference").unwrap_or(&empty);
-        // A value that no label can have is only a warning here.
+        // In a preferred term, an invalid label value is only a warning.
         node_selector_term(term, false, &path.child("preference"), errors);
     }
 }
 
-/// Faults of a `v1.NodeSelector`.
+/// Validates a `v1.NodeSelector`.
 pub(crate) fn node_selector(selector: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("nodeSelectorTerms");
     let terms = items(selector, &["nodeSelectorTerms"]);
@@ -83,8 +83,8 @@ fn node_selector_term(term: &Value, checks_values: bool, path: &Path, errors: &m
         }
         names::check_label_name(text(one, &["key"]), &path.child("key"), errors);
         for (j, value) in values.iter().filter_map(Value::as_str).enumerate().filter(|_| checks_values) {
-            for why in names::label_value(value) {
-                errors.push(invalid(&path.child("values").index(j), value, &why));
+            for reason in names::label_value(value) {
+                errors.push(invalid(&path.child("values").index(j), value, &reason));
             }
         }
     }
@@ -127,8 +127,8 @@ fn pod_affinity_term(term: &Value, path: &Path, errors: &mut Vec<Cause>) {
         }
     }
     for (i, name) in items(term, &["namespaces"]).iter().filter_map(Value::as_str).enumerate() {
-        for why in names::dns1123_label(name) {
-            errors.push(invalid(&path.child("namespaces").index(i), name, &why));
+        for reason in names::dns1123_label(name) {
+            errors.push(invalid(&path.child("namespaces").index(i), name, &reason));
         }
     }
     let topology = text(term, &["topologyKey"]);
@@ -136,13 +136,14 @@ fn pod_affinity_term(term: &Value, path: &Path, errors: &mut Vec<Cause>) {
         errors.push(required(&path.child("topologyKey"), "can not be empty"));
     }
     names::check_label_name(topology, &path.child("topologyKey"), errors);
-    // Where upstream says that the same key is in both.
+    // Upstream reports a key that is also in the selector at the term's own path.
     label_keys(term, path, path, errors);
 }
 
-/// Faults of `matchLabelKeys` and `mismatchLabelKeys`. `both` is where a key stands that the selector has, too.
+/// Validates `matchLabelKeys` and `mismatchLabelKeys`. `both` is the error path for a key that the selector also has.
 ///
-/// A new pod's own values have joined the selector by now, so a key that was there before is there twice.
+/// The pod's own values have already been merged into the selector, so a key that the selector had before now occurs
+/// twice.
 fn label_keys(term: &Value, path: &Path, both: &Path, errors: &mut Vec<Cause>) {
     let keys = |field| items(term, &[field]).iter().filter_map(Value::as_str).enumerate();
     let selector = at(term, &["labelSelector"]).filter(|selector| !selector.is_null());
@@ -175,7 +176,7 @@ fn label_keys(term: &Value, path: &Path, both: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Faults of a `meta/v1.LabelSelector`.
+/// Validates a `meta/v1.LabelSelector`.
 pub(crate) fn label_selector(selector: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(labels) = selector.get("matchLabels").and_then(Value::as_object) {
         names::check_labels(labels, &path.child("matchLabels"), errors);
@@ -193,8 +194,8 @@ pub(crate) fn label_selector(selector: &Value, path: &Path, errors: &mut Vec<Cau
         }
         names::check_label_name(text(one, &["key"]), &path.child("key"), errors);
         for (j, value) in values.iter().filter_map(Value::as_str).enumerate() {
-            for why in names::label_value(value) {
-                errors.push(invalid(&path.child("values").index(j), value, &why));
+            for reason in names::label_value(value) {
+                errors.push(invalid(&path.child("values").index(j), value, &reason));
             }
         }
     }
@@ -220,14 +221,14 @@ fn spread(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             let at = path.child("{topologyKey, whenUnsatisfiable}");
             errors.push(duplicate(&at, format!("{{{key}, {when}}}")));
         }
-        if let Some(least) = one.get("minDomains").and_then(Value::as_i64) {
-            if least <= 0 {
-                errors.push(invalid(&path.child("minDomains"), least, "must be greater than zero"));
+        if let Some(minimum) = one.get("minDomains").and_then(Value::as_i64) {
+            if minimum <= 0 {
+                errors.push(invalid(&path.child("minDomains"), minimum, "must be greater than zero"));
             }
             if when != "DoNotSchedule" {
                 let detail =
                     format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}");
-                errors.push(invalid(&path.child("minDomains"), least, &detail));
+                errors.push(invalid(&path.child("minDomains"), minimum, &detail));
             }
         }
         for key in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {

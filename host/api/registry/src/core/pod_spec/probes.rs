@@ -1,4 +1,4 @@
-//! Probes, and the handlers of a container's life.
+//! Validates probes and lifecycle handlers.
 
 use super::validation::one_of;
 use crate::json::{items, number, text};
@@ -69,10 +69,10 @@ fn port_errors(handler: Option<&Value>, path: &Path, errors: &mut Vec<Cause>) {
     match handler.and_then(|h| h.get("port")) {
         Some(Value::Number(port)) => {
             let port = port.as_i64().unwrap_or_default();
-            errors.extend(names::port_number(port).iter().map(|why| invalid(path, port, why)));
+            errors.extend(names::port_number(port).iter().map(|reason| invalid(path, port, reason)));
         }
         Some(Value::String(name)) => {
-            errors.extend(names::port_name(name).iter().map(|why| invalid(path, name.as_str(), why)));
+            errors.extend(names::port_name(name).iter().map(|reason| invalid(path, name.as_str(), reason)));
         }
         _ => errors.push(required(path, "")),
     }

@@ -1,11 +1,11 @@
-//! What a pod asks for: defaults of requests, and the class of service that follows from them.
+//! Defaults and validates a pod's resources, and computes its QoS class.
 //!
 //! Source: `pkg/apis/core/v1/defaults.go`, `pkg/apis/core/v1/helper/qos`.
 
-use crate::at;
 use crate::json::{items, object, set_default, text};
 use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported};
 use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::resources::{QosClass, aggregate, is_pod_level, is_sidecar};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(crate) fn canonical(owner: &mut Map<String, Value>) {
     }
 }
 
-/// What is limited and not requested is requested to the limit.
+/// Defaults each missing request to the corresponding limit.
 pub(crate) fn limits_become_requests(owner: &mut Map<String, Value>) {
     let Some(resources) = owner.get_mut("resources").and_then(Value::as_object_mut) else { return };
     let Some(limits) = resources.get("limits").and_then(Value::as_object).cloned() else { return };
@@ -46,7 +46,7 @@ pub(crate) fn limits_become_requests(owner: &mut Map<String, Value>) {
     }
 }
 
-/// A pod with limits of its own requests what its containers do together, and else its limits.
+/// Defaults the requests of a pod with pod-level limits to its containers' aggregate requests, or else to those limits.
 pub(crate) fn default_pod_level(spec: &mut Map<String, Value>) {
     let limits = spec.get("resources").and_then(|r| r.get("limits")).and_then(Value::as_object);
     if limits.is_none_or(Map::is_empty) {
@@ -63,7 +63,7 @@ pub(crate) fn default_pod_level(spec: &mut Map<String, Value>) {
     limits_become_requests(spec);
 }
 
-/// Faults of the resources of the pod as a whole.
+/// Validates pod-level resources.
 pub(crate) fn pod_level(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let Some(Value::Object(whole)) = spec.get("resources") else { return };
     let at_whole = path.child("resources");
@@ -73,7 +73,7 @@ pub(crate) fn pod_level(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
     for kind in ["limits", "requests"] {
         for name in whole.get(kind).and_then(Value::as_object).into_iter().flat_map(Map::keys) {
-            if !COMPUTE.contains(&name.as_str()) && !name.starts_with("hugepages-") {
+            if !is_pod_level(name) {
                 let supported = ["cpu", "hugepages-", "memory"];
                 errors.push(not_supported(&at_whole.child(kind), name.as_str(), &supported));
             }
@@ -91,43 +91,25 @@ pub(crate) fn pod_level(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, container) in items(spec, &["containers"]).iter().enumerate() {
         let path = path.child("containers").index(i).child("resources").child("limits");
         for (name, limit) in amounts(container, "limits") {
-            if let Some(most) = limits.get(name).filter(|most| limit > **most) {
-                let detail = format!("must be less than or equal to pod limits of {most}");
+            if let Some(maximum) = limits.get(name).filter(|maximum| limit > **maximum) {
+                let detail = format!("must be less than or equal to pod limits of {maximum}");
                 errors.push(invalid(&path.key(name), limit.to_string(), &detail));
             }
         }
     }
 }
 
-/// Requests of all containers: their sum, or what the init containers need at once where that is more.
+/// Returns the aggregate CPU and memory requests of all containers.
 fn of_containers(spec: &Map<String, Value>) -> Amounts {
     let list = |name: &str| spec.get(name).and_then(Value::as_array).into_iter().flatten();
-    let add = |sum: &mut Amounts, more: &Amounts| {
-        for (name, amount) in more {
-            sum.entry(*name).and_modify(|sum| *sum = sum.add(*amount)).or_insert(*amount);
-        }
-    };
-    let mut total = Amounts::new();
-    list("containers").for_each(|container| add(&mut total, &amounts(container, "requests")));
-    let (mut sidecars, mut peak) = (Amounts::new(), Amounts::new());
-    for container in list("initContainers") {
-        let mut now = sidecars.clone();
-        add(&mut now, &amounts(container, "requests"));
-        for (name, amount) in &now {
-            peak.entry(*name).and_modify(|peak| *peak = (*peak).max(*amount)).or_insert(*amount);
-        }
-        if text(container, &["restartPolicy"]) == "Always" {
-            sidecars = now;
-        }
-    }
-    add(&mut total, &sidecars);
-    for (name, amount) in peak {
-        total.entry(name).and_modify(|total| *total = (*total).max(amount)).or_insert(amount);
-    }
-    total
+    let requests = |container| amounts(container, "requests");
+    aggregate(
+        list("containers").map(requests),
+        list("initContainers").map(|container| (requests(container), is_sidecar(container))),
+    )
 }
 
-/// What is above zero of processor and memory.
+/// Returns the positive CPU and memory amounts.
 fn amounts(owner: &Value, kind: &str) -> Amounts {
     let amount = |name: &&str| {
         let quantity = Quantity::parse(text(owner, &["resources", kind, name])).ok()?;
@@ -136,22 +118,9 @@ fn amounts(owner: &Value, kind: &str) -> Amounts {
     COMPUTE.iter().filter_map(|name| Some((*name, amount(name)?))).collect()
 }
 
-/// `BestEffort`, `Burstable` or `Guaranteed`: what the pod itself asks for counts, else what all its containers do.
+/// Returns the value of `status.qosClass` for a pod's spec.
 pub(crate) fn qos_class(spec: &Value) -> &'static str {
-    let class = |owner: &Value| match (amounts(owner, "requests"), amounts(owner, "limits")) {
-        (requests, limits) if requests.is_empty() && limits.is_empty() => "BestEffort",
-        (requests, limits) if limits.len() == COMPUTE.len() && requests == limits => "Guaranteed",
-        _ => "Burstable",
-    };
-    let is_set =
-        |kind: &str| at(spec, &["resources", kind]).and_then(Value::as_object).is_some_and(|r| !r.is_empty());
-    if is_set("requests") || is_set("limits") {
-        return class(spec);
-    }
-    let mut classes =
-        ["containers", "initContainers"].into_iter().flat_map(|list| items(spec, &[list])).map(class);
-    let first = classes.next().unwrap_or("BestEffort");
-    if classes.all(|other| other == first) { first } else { "Burstable" }
+    QosClass::of_spec(spec).as_str()
 }
 
 #[cfg(test)]
@@ -181,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_with_limits_requests_what_its_containers_do() {
+    fn pod_level_requests_default_to_the_containers_aggregate() {
         let mut spec = json!({
             "resources": {"limits": {"cpu": "2", "memory": "1Gi"}},
             "containers": [{"resources": {"requests": {"cpu": "100m"}}}, {"resources": {"requests": {"cpu": "200m"}}}],
@@ -195,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_has_room_for_its_containers() {
+    fn pod_level_resources_must_cover_the_containers() {
         let words = |resources: Value| {
             let spec = json!({"resources": resources, "containers": [
                 {"resources": {"requests": {"cpu": "1"}, "limits": {"memory": "2Gi"}}}, {"resources": {"requests": {"cpu": "1"}}}]});

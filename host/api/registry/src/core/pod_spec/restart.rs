@@ -1,4 +1,4 @@
-//! When containers restart: their restart rules, and their resize policies.
+//! Validates the restart rules and resize policies of containers.
 //!
 //! Source: `validateContainerRestartPolicy`, `validateResizePolicy`, `validateInitContainers`.
 

@@ -1,13 +1,13 @@
-//! Faults of a pod spec.
+//! Validates a pod spec.
 //!
-//! Source of the rules and of their words: `pkg/apis/core/validation/validation.go`. Types and
-//! unknown fields are the schema's concern.
+//! Source of the rules and messages: `pkg/apis/core/validation/validation.go`. The schema checks types and unknown
+//! fields.
 
 use super::downward;
 use super::mounts::{self, Volumes};
 use super::placement::placement;
 use super::probes::{handler_errors, probe_errors};
-use super::{restart, surroundings};
+use super::{environment, restart};
 use crate::at;
 use crate::json::{items, number, text};
 use orlop_apimachinery::field::{
@@ -15,29 +15,30 @@ use orlop_apimachinery::field::{
 };
 use orlop_apimachinery::names;
 use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::resources::{is_hugepages, is_native};
 use orlop_apimachinery::status::Cause;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a pod spec stands.
+/// The kind of object that contains a pod spec.
 #[derive(Clone, Copy)]
-pub(crate) enum Of<'a> {
+pub(crate) enum SpecOwner<'a> {
     /// A pod.
     Pod,
-    /// The template of a controller that keeps its pods running: restart policy Always only. Its pods get a volume more
-    /// for each of these `volumeClaimTemplates`.
-    KeptTemplate(&'a [Value]),
-    /// The template of pods that may end.
+    /// The template of a controller that keeps its pods running, which allows only the restart policy Always. Its pods
+    /// get an additional volume for each of these `volumeClaimTemplates`.
+    RestartingTemplate(&'a [Value]),
+    /// A template of pods that may terminate.
     Template,
 }
 
-/// All faults of the spec at `path`.
-pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
+/// Validates the pod spec at `path`.
+pub(crate) fn pod_spec(spec: &Value, of: SpecOwner<'_>, path: &Path) -> Vec<Cause> {
     let mut errors = Vec::new();
     let (claims, is_template, is_kept) = match of {
-        Of::Pod => (&[][..], false, false),
-        Of::KeptTemplate(claims) => (claims, true, true),
-        Of::Template => (&[][..], true, false),
+        SpecOwner::Pod => (&[][..], false, false),
+        SpecOwner::RestartingTemplate(claims) => (claims, true, true),
+        SpecOwner::Template => (&[][..], true, false),
     };
     let volumes = mounts::volumes(spec, claims, path, &mut errors);
     let containers = path.child("containers");
@@ -68,8 +69,8 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
     one_of(restart, supported, &path.child("restartPolicy"), &mut errors);
     let dns = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
     one_of(text(spec, &["dnsPolicy"]), &dns, &path.child("dnsPolicy"), &mut errors);
-    surroundings::dns(spec, path, &mut errors);
-    surroundings::pod_security(spec, path, &mut errors);
+    environment::dns(spec, path, &mut errors);
+    environment::pod_security(spec, path, &mut errors);
     placement(spec, path, &mut errors);
     if !items(spec, &["ephemeralContainers"]).is_empty() && is_template {
         let detail = "ephemeral containers not allowed in pod template";
@@ -100,7 +101,7 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
     for (i, gate) in items(spec, &["schedulingGates"]).iter().enumerate() {
         let at = path.child("schedulingGates").index(i);
         let name = text(gate, &["name"]);
-        errors.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name, why)));
+        errors.extend(names::qualified_name(name).iter().map(|reason| invalid(&at, name, reason)));
         if !gates.insert(name) {
             errors.push(duplicate(&at, name));
         }
@@ -108,7 +109,7 @@ pub(crate) fn pod_spec(spec: &Value, of: Of<'_>, path: &Path) -> Vec<Cause> {
     if at(spec, &["hostNetwork"]).and_then(Value::as_bool) == Some(true) {
         for (i, container) in items(spec, &["containers"]).iter().enumerate() {
             for (j, port) in items(container, &["ports"]).iter().enumerate() {
-                // Only pods get a default for it.
+                // `hostPort` is defaulted only in pods, not in templates.
                 let is_set = !is_template || number(port, &["hostPort"]) != 0;
                 if is_set && number(port, &["hostPort"]) != number(port, &["containerPort"]) {
                     let at = containers.index(i).child("ports").index(j).child("hostPort");
@@ -135,11 +136,11 @@ pub(crate) fn one_of(value: &str, supported: &[&str], path: &Path, errors: &mut 
 
 fn named(value: &str, rule: fn(&str) -> Vec<String>, path: &Path, errors: &mut Vec<Cause>) {
     if !value.is_empty() {
-        errors.extend(rule(value).iter().map(|why| invalid(path, value, why)));
+        errors.extend(rule(value).iter().map(|reason| invalid(path, value, reason)));
     }
 }
 
-/// Faults of one container; `init` says whether it is an init container.
+/// Validates one container. `init` is set for an init container.
 pub(crate) fn container_errors(
     container: &Value,
     init: bool,
@@ -172,7 +173,7 @@ pub(crate) fn container_errors(
     env(container, path, errors);
     mounts::mounts(container, volumes, path, errors);
     resources(container, &path.child("resources"), errors);
-    surroundings::container_security(container, path, errors);
+    environment::container_security(container, path, errors);
     let sidecar = init && text(container, &["restartPolicy"]) == "Always";
     for kind in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let Some(probe) = container.get(kind).filter(|p| !p.is_null()) else { continue };
@@ -200,7 +201,8 @@ pub(crate) fn container_errors(
     }
 }
 
-/// Templates are exempt: a webhook may set the image of their pods, for which charts leave a blank.
+/// Rejects whitespace around an image. Templates are exempt, because charts leave a blank there for a webhook to
+/// replace in the pods.
 pub(crate) fn padded_image(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let image = text(container, &["image"]);
     if image.trim() != image {
@@ -218,10 +220,10 @@ fn hostname_override(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if name.len() > MAX_BYTES {
         errors.push(too_long(&path, MAX_BYTES));
     }
-    errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(&path, name, why)));
+    errors.extend(names::dns1123_subdomain(name).iter().map(|reason| invalid(&path, name, reason)));
 }
 
-/// Variables that are read from a file, which must be in an `emptyDir`.
+/// Validates environment variables from files, which must be in an `emptyDir`.
 fn env_files(container: &Value, spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, variable) in items(container, &["env"]).iter().enumerate() {
         let Some(file) = at(variable, &["valueFrom", "fileKeyRef"]) else { continue };
@@ -250,7 +252,8 @@ fn ports(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
         let at = path.child("ports").index(i);
         let name = text(port, &["name"]);
         if !name.is_empty() {
-            errors.extend(names::port_name(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+            errors
+                .extend(names::port_name(name).iter().map(|reason| invalid(&at.child("name"), name, reason)));
             if !known.insert(name) {
                 errors.push(duplicate(&at.child("name"), name));
             }
@@ -259,12 +262,13 @@ fn ports(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
         if number_of == 0 {
             errors.push(required(&at.child("containerPort"), ""));
         } else {
-            let why = names::port_number(number_of);
-            errors.extend(why.iter().map(|why| invalid(&at.child("containerPort"), number_of, why)));
+            let reason = names::port_number(number_of);
+            errors.extend(reason.iter().map(|reason| invalid(&at.child("containerPort"), number_of, reason)));
         }
         if let Some(host) = port.get("hostPort").and_then(Value::as_i64).filter(|p| *p != 0) {
-            errors
-                .extend(names::port_number(host).iter().map(|why| invalid(&at.child("hostPort"), host, why)));
+            errors.extend(
+                names::port_number(host).iter().map(|reason| invalid(&at.child("hostPort"), host, reason)),
+            );
         }
         one_of(text(port, &["protocol"]), &["TCP", "UDP", "SCTP"], &at.child("protocol"), errors);
     }
@@ -295,7 +299,7 @@ fn env(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
             errors.push(required(&at_var.child("name"), ""));
         } else {
             errors.extend(
-                names::env_var_name(name).iter().map(|why| invalid(&at_var.child("name"), name, why)),
+                names::env_var_name(name).iter().map(|reason| invalid(&at_var.child("name"), name, reason)),
             );
         }
         let Some(source) = var.get("valueFrom").and_then(Value::as_object) else { continue };
@@ -340,15 +344,16 @@ fn env_source(kind: &str, settings: &Value, path: &Path, errors: &mut Vec<Cause>
             if key.is_empty() {
                 errors.push(required(&at.child("key"), ""));
             } else {
-                errors
-                    .extend(names::config_map_key(key).iter().map(|why| invalid(&at.child("key"), key, why)));
+                errors.extend(
+                    names::config_map_key(key).iter().map(|reason| invalid(&at.child("key"), key, reason)),
+                );
             }
         }
         _ => {}
     }
 }
 
-/// Faults of a container's `resources`.
+/// Validates a container's `resources`.
 pub(crate) fn resources(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let quantities = |kind: &str, errors: &mut Vec<Cause>| -> BTreeMap<String, Quantity> {
         let empty = Map::new();
@@ -356,8 +361,9 @@ pub(crate) fn resources(container: &Value, path: &Path, errors: &mut Vec<Cause>)
         let mut parsed = BTreeMap::new();
         for (name, value) in listed {
             let at = path.child(kind).key(name);
-            errors.extend(names::qualified_name(name).iter().map(|why| invalid(&at, name.as_str(), why)));
-            if !name.contains('/') && !STANDARD.contains(&name.as_str()) && !name.starts_with("hugepages-") {
+            errors
+                .extend(names::qualified_name(name).iter().map(|reason| invalid(&at, name.as_str(), reason)));
+            if !name.contains('/') && !STANDARD.contains(&name.as_str()) && !is_hugepages(name) {
                 errors.push(invalid(
                     &at,
                     name.as_str(),
@@ -396,15 +402,15 @@ pub(crate) fn resources(container: &Value, path: &Path, errors: &mut Vec<Cause>)
     }
 }
 
-/// What a container may ask for without naming a domain.
+/// The container resources that need no domain prefix.
 const STANDARD: [&str; 3] = ["cpu", "ephemeral-storage", "memory"];
 
-/// Only what the node knows by itself may be promised more often than it is there.
+/// Returns whether a resource can be overcommitted: only native resources other than huge pages.
 fn overcommits(resource: &str) -> bool {
-    (!resource.contains('/') || resource.contains("kubernetes.io/")) && !resource.starts_with("hugepages-")
+    is_native(resource) && !is_hugepages(resource)
 }
 
-/// Faults of the `tolerations` of a spec.
+/// Validates the `tolerations` of a spec.
 pub(crate) fn tolerations(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, toleration) in items(spec, &["tolerations"]).iter().enumerate() {
         let at = path.child("tolerations").index(i);
@@ -422,7 +428,9 @@ pub(crate) fn tolerations(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             "" | "Equal" => {
                 let value = text(toleration, &["value"]);
                 errors.extend(
-                    names::label_value(value).iter().map(|why| invalid(&at.child("operator"), value, why)),
+                    names::label_value(value)
+                        .iter()
+                        .map(|reason| invalid(&at.child("operator"), value, reason)),
                 );
             }
             "Exists" => {

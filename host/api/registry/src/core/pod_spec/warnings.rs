@@ -1,6 +1,6 @@
-//! What is allowed in a pod or a template, but deprecated or probably a mistake.
+//! Warnings about settings in a pod or template that are valid, but deprecated or probably a mistake.
 //!
-//! Source of the rules and of their words: `pkg/api/pod/warnings.go`.
+//! Source of the rules and messages: `pkg/api/pod/warnings.go`.
 
 use crate::json::{items, number, text};
 use orlop_apimachinery::field::Path;
@@ -9,7 +9,7 @@ use orlop_apimachinery::quantity::Quantity;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A pod gets no more, so that its ports and paths need not be compared in pairs without end.
+/// Maximum number of warnings per pod. This bounds the pairwise comparison of ports and paths.
 const MAX_WARNINGS: usize = 100;
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
@@ -28,7 +28,7 @@ const DEPRECATED_VOLUMES: [(&str, &str); 9] = [
     ("rbd", "v1.28, non-functional in v1.31+"),
 ];
 
-/// What to say about a node label that is deprecated.
+/// Returns the warning for a deprecated node label.
 pub(crate) fn deprecated_label(key: &str) -> Option<String> {
     let (since, successor) = match key {
         "beta.kubernetes.io/arch" => ("v1.14", "\"kubernetes.io/arch\""),
@@ -88,8 +88,8 @@ pub(crate) fn warnings(pod: &Value, path: &Path) -> Vec<String> {
         }
     }
     if number(spec, &["terminationGracePeriodSeconds"]) < 0 {
-        let why = "must be >= 0; negative values are invalid and will be treated as 1";
-        all.add(&at_spec.child("terminationGracePeriodSeconds"), why);
+        let reason = "must be >= 0; negative values are invalid and will be treated as 1";
+        all.add(&at_spec.child("terminationGracePeriodSeconds"), reason);
     }
     containers(spec, &at_spec).for_each(|(container, path)| all.container(container, &path));
     all.ports(spec, &at_spec);
@@ -109,14 +109,14 @@ fn containers<'v>(spec: &'v Value, path: &'v Path) -> impl Iterator<Item = (&'v 
 struct Warnings(Vec<String>);
 
 impl Warnings {
-    fn add(&mut self, path: &Path, why: &str) {
-        self.0.push(format!("{}: {why}", path.as_str()));
+    fn add(&mut self, path: &Path, reason: &str) {
+        self.0.push(format!("{}: {reason}", path.as_str()));
     }
 
     fn placement(&mut self, spec: &Value, path: &Path) {
         for key in spec["nodeSelector"].as_object().into_iter().flatten().map(|(key, _)| key) {
-            if let Some(why) = deprecated_label(key) {
-                self.add(&path.child("nodeSelector").key(key), &why);
+            if let Some(reason) = deprecated_label(key) {
+                self.add(&path.child("nodeSelector").key(key), &reason);
             }
         }
         for (i, constraint) in items(spec, &["topologySpreadConstraints"]).iter().enumerate() {
@@ -154,8 +154,8 @@ impl Warnings {
     }
 
     fn label(&mut self, key: &str, path: &Path) {
-        if let Some(why) = deprecated_label(key) {
-            self.add(path, &format!("{key} is {why}"));
+        if let Some(reason) = deprecated_label(key) {
+            self.add(path, &format!("{key} is {reason}"));
         }
     }
 
@@ -164,8 +164,8 @@ impl Warnings {
             let path = path.child("matchExpressions").index(i);
             self.label(text(expression, &["key"]), &path.child("key"));
             for (j, value) in items(expression, &["values"]).iter().filter_map(Value::as_str).enumerate() {
-                for why in names::label_value(value) {
-                    self.add(&path.child("values").index(j), &format!("{value} is invalid, {why}"));
+                for reason in names::label_value(value) {
+                    self.add(&path.child("values").index(j), &format!("{value} is invalid, {reason}"));
                 }
             }
         }
@@ -182,7 +182,7 @@ impl Warnings {
         let container_lacks =
             |name: &str, profile: &str| by_name.get(name).is_some_and(|c| lacks(c, profile));
         for (key, value) in annotations {
-            let why = match key.split_once('/').unwrap_or_default() {
+            let reason = match key.split_once('/').unwrap_or_default() {
                 ("scheduler.alpha.kubernetes.io", "critical-pod") => {
                     "non-functional in v1.16+; use the \"priorityClassName\" field instead"
                 }
@@ -204,7 +204,7 @@ impl Warnings {
                 }
                 _ => continue,
             };
-            self.add(&path.child("metadata.annotations").key(key), why);
+            self.add(&path.child("metadata.annotations").key(key), reason);
         }
     }
 
@@ -232,7 +232,7 @@ impl Warnings {
         }
     }
 
-    /// Files of a volume, each with its description, of which one is the other or lies below it.
+    /// Warns about files in a volume whose paths are equal or nested. Each file comes with its description.
     fn overlaps(&mut self, volume: &str, source: &str, files: &[(&str, String)]) {
         let is_within = |inner: &str, outer: &str| {
             inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -265,17 +265,17 @@ impl Warnings {
             if seen.insert(name) {
                 continue;
             }
-            // `$(X)` with more around it builds on the value before.
+            // A value that contains `$(X)` and more text extends the previous definition.
             let reference = format!("$({name})");
             if value == reference || !value.contains(&reference) {
-                let why =
+                let reason =
                     format!("hides previous definition of {name:?}, which may be dropped when using apply");
-                self.add(&path.child("env").index(i), &why);
+                self.add(&path.child("env").index(i), &reason);
             }
         }
     }
 
-    /// All containers share one network namespace.
+    /// Warns about conflicting ports. All containers share one network namespace.
     fn ports(&mut self, spec: &Value, path: &Path) {
         let mut by_number = BTreeMap::<_, Vec<(&str, i64, Path)>>::new();
         let mut by_name = BTreeMap::<&str, Path>::new();

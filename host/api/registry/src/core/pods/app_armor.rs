@@ -1,5 +1,5 @@
-//! The annotations by which AppArmor profiles were named before there was a field for them. They become that field, so
-//! that whoever reads the pod needs no other rule.
+//! Converts the legacy AppArmor annotations to the `appArmorProfile` field, so that readers of a pod need to handle
+//! only the field.
 //!
 //! Source: `applyAppArmorVersionSkew` of `pkg/registry/core/pod/strategy.go`, `ValidateAppArmorPodAnnotations`.
 
@@ -17,7 +17,7 @@ fn annotations(pod: &Value) -> impl Iterator<Item = (&str, &str)> {
     all.filter_map(|(key, profile)| Some((key.strip_prefix(PREFIX)?, profile.as_str().unwrap_or_default())))
 }
 
-/// The field that the value of an annotation stands for.
+/// Returns the field value that corresponds to an annotation's value.
 pub(crate) fn field(profile: &str) -> Option<Value> {
     match (profile, profile.strip_prefix("localhost/")) {
         ("unconfined", _) => Some(json!({"type": "Unconfined"})),
@@ -30,7 +30,7 @@ pub(crate) fn field(profile: &str) -> Option<Value> {
 }
 
 /// Gives the containers of a new pod the profiles that its annotations name.
-pub(crate) fn settle(pod: &mut Value) {
+pub(crate) fn merge_into_spec(pod: &mut Value) {
     let named: Vec<(String, Value)> =
         annotations(pod).filter_map(|(name, profile)| Some((name.to_owned(), field(profile)?))).collect();
     if named.is_empty() {
@@ -51,7 +51,7 @@ pub(crate) fn settle(pod: &mut Value) {
     }
 }
 
-/// Annotations that name no container or no profile.
+/// Reports annotations with an unknown container or an invalid profile.
 pub(crate) fn errors(pod: &Value) -> Vec<Cause> {
     let mut errors = Vec::new();
     for (name, profile) in annotations(pod) {
@@ -81,20 +81,20 @@ mod tests {
     #[test]
     fn an_annotation_becomes_the_field() {
         let mut named = pod("b", "localhost/strict");
-        settle(&mut named);
+        merge_into_spec(&mut named);
         assert_eq!(named["spec"]["containers"][0].get("securityContext"), None);
         let profile = json!({"type": "Localhost", "localhostProfile": "strict"});
         assert_eq!(named["spec"]["containers"][1]["securityContext"], json!({"appArmorProfile": profile}));
-        // A field that is there counts, and one of the pod need not be repeated.
+        // An existing field takes precedence, and the pod's profile need not be repeated.
         let mut both = pod("b", "unconfined");
         both["spec"]["containers"][1]["securityContext"] = json!({"appArmorProfile": profile});
         let before = both.clone();
-        settle(&mut both);
+        merge_into_spec(&mut both);
         assert_eq!(both, before);
         let mut same = pod("b", "runtime/default");
         same["spec"]["securityContext"] = json!({"appArmorProfile": {"type": "RuntimeDefault"}});
         let before = same.clone();
-        settle(&mut same);
+        merge_into_spec(&mut same);
         assert_eq!(same, before);
     }
 

@@ -1,6 +1,6 @@
-//! `pods/ephemeralcontainers`: containers for debugging, added to a pod that is there.
+//! `pods/ephemeralcontainers`: adds debugging containers to an existing pod.
 //!
-//! Source of the rules and of their words: `podEphemeralContainersStrategy` in `pkg/registry/core/pod/strategy.go`, and
+//! Source of the rules and messages: `podEphemeralContainersStrategy` in `pkg/registry/core/pod/strategy.go`, and
 //! `ValidatePodEphemeralContainersUpdate` in `pkg/apis/core/validation/validation.go`.
 
 use super::parts::take_part;
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 pub(crate) struct EphemeralContainers;
 
 const LIST: &str = "ephemeralContainers";
-/// What only containers have that a pod is made with.
+/// Container fields that ephemeral containers may not set.
 const NOT_ALLOWED: [&str; 9] = [
     "ports",
     "resources",
@@ -51,14 +51,14 @@ impl Strategy for EphemeralContainers {
         let new = items(new, &["spec", LIST]);
         for before in items(old, &["spec", LIST]) {
             let name = text(before, &["name"]);
-            let why = match new.iter().find(|c| text(c, &["name"]) == name) {
+            let reason = match new.iter().find(|c| text(c, &["name"]) == name) {
                 None => "removed",
                 Some(after) if after != before => "changed",
                 Some(_) => continue,
             };
             errors.push(forbidden(
                 &path,
-                &format!("existing ephemeral containers \"{name}\" may not be {why}\n"),
+                &format!("existing ephemeral containers \"{name}\" may not be {reason}\n"),
             ));
         }
         errors
@@ -67,7 +67,7 @@ impl Strategy for EphemeralContainers {
 
 fn errors(spec: &Value, path: &Path) -> Vec<Cause> {
     let mut errors = Vec::new();
-    // Faults of the volumes are as old as the pod.
+    // Ignore errors in the volumes, which this request cannot change.
     let volumes = mounts::volumes(spec, &[], &Path::new("spec"), &mut Vec::new());
     let others = ["containers", "initContainers"].into_iter().flat_map(|list| items(spec, &[list]));
     let others: BTreeSet<&str> = others.map(|c| text(c, &["name"])).collect();
@@ -83,7 +83,7 @@ fn errors(spec: &Value, path: &Path) -> Vec<Cause> {
         };
         let wrong: Vec<&str> = NOT_ALLOWED.into_iter().filter(|field| is_set(field)).collect();
         errors.extend(wrong.iter().map(|field| forbidden(&at_container.child(field), CANNOT)));
-        // Those are not judged twice.
+        // Remove the forbidden fields, so that they are not reported twice.
         let mut rest = container.clone();
         if let Some(rest) = rest.as_object_mut() {
             rest.retain(|field, _| !NOT_ALLOWED.contains(&field.as_str()));
@@ -94,7 +94,7 @@ fn errors(spec: &Value, path: &Path) -> Vec<Cause> {
         if !target.is_empty() && !others.contains(target) {
             errors.push(not_found(&at_container.child("targetContainerName"), target));
         }
-        // What they mount would stay until the pod ends.
+        // A subpath mount would remain until the pod terminates.
         for (j, mount) in items(container, &["volumeMounts"]).iter().enumerate() {
             let at_mount = at_container.child("volumeMounts").index(j);
             let wrong =
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_only_added() {
+    fn ephemeral_containers_can_only_be_added() {
         let one = json!([container(json!({}))]);
         check(&one, &json!([]), &[]);
         check(&one, &one, &[]);
@@ -164,8 +164,8 @@ mod tests {
     }
 
     #[test]
-    fn they_have_less_than_others() {
-        let at = |field: &str, why: &str| format!("spec.ephemeralContainers[0].{field}: {why}");
+    fn ephemeral_containers_cannot_set_all_fields() {
+        let at = |field: &str, reason: &str| format!("spec.ephemeralContainers[0].{field}: {reason}");
         for (more, wanted) in [
             (json!({"targetContainerName": "c", "resources": {}, "stdin": true}), None),
             (json!({"targetContainerName": "x"}), Some(at("targetContainerName", "Not found: \"x\""))),

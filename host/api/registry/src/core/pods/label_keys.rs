@@ -1,5 +1,5 @@
-//! `matchLabelKeys` and `mismatchLabelKeys`: the values that a new pod has for these labels become part of the
-//! selectors beside them, so that whoever reads the pod needs no other rule.
+//! Merges a new pod's values for `matchLabelKeys` and `mismatchLabelKeys` into the adjacent selectors, so that readers
+//! of the pod need to handle only the selectors.
 //!
 //! Source: `pkg/registry/core/pod/strategy.go`.
 
@@ -12,7 +12,7 @@ const WHEN: [(&str, &str); 2] = [
 ];
 
 /// Extends the selectors of a new pod's affinity terms and spread constraints.
-pub(crate) fn settle(pod: &mut Value) {
+pub(crate) fn merge_into_spec(pod: &mut Value) {
     if ["affinity", "topologySpreadConstraints"].iter().all(|field| at(pod, &["spec", field]).is_none()) {
         return;
     }
@@ -29,7 +29,7 @@ pub(crate) fn settle(pod: &mut Value) {
     constraints.into_iter().flatten().for_each(|constraint| extend(constraint, &labels));
 }
 
-/// Where there is no selector nothing is selected, whatever the keys say.
+/// Extends one selector. A missing selector stays missing, so it still selects nothing.
 fn extend(term: &mut Value, labels: &Value) {
     let mut added = Vec::new();
     for (field, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
@@ -71,7 +71,7 @@ mod tests {
                 ],
             },
         });
-        settle(&mut pod);
+        merge_into_spec(&mut pod);
         let hash = json!({"key": "hash", "operator": "In", "values": ["1"]});
         let tenant = json!({"key": "tenant", "operator": "NotIn", "values": ["a"]});
         let at = |path: &str| pod.pointer(path).cloned();

@@ -4,7 +4,7 @@ use crate::copy_field;
 use crate::json::keep_all_but_status;
 use serde_json::{Map, Value, json};
 
-/// Makes of `new` the pod `old`, except for what `take` takes over into its spec from the one that was sent.
+/// Resets `new` to `old`, except for the fields that `take` copies from the submitted spec.
 pub(super) fn take_part(new: &mut Value, old: &Value, take: impl FnOnce(&mut Map<String, Value>, &Value)) {
     let sent = new.get("spec").cloned().unwrap_or_default();
     keep_all_but_status(new, old);

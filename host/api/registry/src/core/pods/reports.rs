@@ -1,7 +1,7 @@
-//! What a node reports of its pods changes no more than their state.
+//! Restricts what a node can change through a pod's status.
 //!
-//! Source: `plugin/pkg/admission/noderestriction`, whose other checks are the admission plugin NodeRestriction's: pods report
-//! too often for one.
+//! Source: `plugin/pkg/admission/noderestriction`. The NodeRestriction admission plugin makes the other checks; status
+//! updates are too frequent to call a plugin for each.
 
 use crate::at;
 use orlop_apimachinery::UserInfo;
@@ -9,13 +9,14 @@ use orlop_apimachinery::field::{Path, forbidden};
 use orlop_apimachinery::status::Cause;
 use serde_json::Value;
 
-/// What a node may not change by the status of a pod: labels, by which others find it, and the claims that it was given.
-const FIXED: [(&[&str], &str); 2] = [
+/// The fields that a node may not change through a pod's status: the labels that select the pod, and its resource
+/// claims.
+const PROTECTED_FIELDS: [(&[&str], &str); 2] = [
     (&["metadata", "labels"], "cannot update labels through pod status"),
     (&["status", "resourceClaimStatuses"], "cannot update resource claim statuses"),
 ];
 
-/// Faults of a status that `user` wrote.
+/// Validates a status update by `user`.
 pub(super) fn errors(user: &UserInfo, new: &Value, old: &Value) -> Vec<Cause> {
     if !user.in_group("system:nodes") {
         return Vec::new();
@@ -26,10 +27,11 @@ pub(super) fn errors(user: &UserInfo, new: &Value, old: &Value) -> Vec<Cause> {
         Value::Array(items) => !items.is_empty(),
         other => !other.is_null(),
     };
-    let changed =
-        FIXED.iter().filter(|(path, _)| at(new, path).filter(is_given) != at(old, path).filter(is_given));
+    let changed = PROTECTED_FIELDS
+        .iter()
+        .filter(|(path, _)| at(new, path).filter(is_given) != at(old, path).filter(is_given));
     let path = |steps: &[&str]| steps.iter().fold(Path::root(), |path, step| path.child(step));
-    changed.map(|(steps, why)| forbidden(&path(steps), &format!("node {node:?} {why}"))).collect()
+    changed.map(|(steps, reason)| forbidden(&path(steps), &format!("node {node:?} {reason}"))).collect()
 }
 
 #[cfg(test)]
@@ -38,7 +40,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_node_relabels_no_pod() {
+    fn a_node_cannot_change_pod_labels() {
         let pod =
             |labels: Value, phase: &str| json!({"metadata": {"labels": labels}, "status": {"phase": phase}});
         let (old, running) = (pod(json!({"app": "web"}), "Pending"), pod(json!({"app": "web"}), "Running"));

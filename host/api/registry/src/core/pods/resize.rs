@@ -1,11 +1,11 @@
-//! `pods/resize`: other amounts of processor time and memory for the containers of a pod that is there.
+//! `pods/resize`: changes the CPU and memory of an existing pod's containers.
 //!
-//! Source of the rules and of their words: `podResizeStrategy` in `pkg/registry/core/pod/strategy.go`, and `ValidatePodResize`
-//! in `pkg/apis/core/validation/validation.go`.
+//! Source of the rules and messages: `podResizeStrategy` in `pkg/registry/core/pod/strategy.go`, and
+//! `ValidatePodResize` in `pkg/apis/core/validation/validation.go`.
 
 use super::parts::take_part;
 use crate::core::pod_spec::resources::qos_class;
-use crate::core::pod_spec::validation::{Of, pod_spec};
+use crate::core::pod_spec::validation::{SpecOwner, pod_spec};
 use crate::json::{items, text};
 use crate::{Context, Strategy, at, copy_field};
 use orlop_apimachinery::field::{Path, forbidden, invalid};
@@ -47,10 +47,10 @@ impl Strategy for Resize {
         if old["os"]["name"] == "windows" {
             return vec![forbidden(&Path::root(), "windows pods cannot be resized")];
         }
-        let mut errors = pod_spec(new, Of::Pod, &path);
-        // What an earlier version accepted does not block a resize.
-        let before = pod_spec(old, Of::Pod, &path);
-        errors.retain(|fault| !before.contains(fault));
+        let mut errors = pod_spec(new, SpecOwner::Pod, &path);
+        // Errors that an earlier version accepted do not block a resize.
+        let before = pod_spec(old, SpecOwner::Pod, &path);
+        errors.retain(|error| !before.contains(error));
         let class = qos_class(new);
         if class != qos_class(old) {
             errors.push(invalid(&path, class, "Pod QOS Class may not change as a result of resizing"));
@@ -73,7 +73,7 @@ impl Strategy for Resize {
     }
 }
 
-/// Of a pod as a whole, or of a container.
+/// Validates a change to the resources of a pod or a container.
 fn resources(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if new == old {
         return;
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn processor_and_memory_change() {
+    fn cpu_and_memory_can_change() {
         let gpu = |cpu: &str, memory: &str| json!({"requests": {"cpu": cpu, "example.com/gpu": "1"}, "limits": {"memory": memory, "example.com/gpu": "1"}});
         check(gpu("200m", "64Mi"), &[]);
         check(gpu("50m", "128Mi"), &[]);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_class_stays() {
+    fn the_qos_class_cannot_change() {
         let of = |cpu: &str| {
             let mut pod = pod(
                 &json!({"requests": {"cpu": cpu, "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "1Gi"}}),

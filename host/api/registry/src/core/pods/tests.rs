@@ -21,7 +21,7 @@ fn errors(spec: Value, expected: &[&str]) {
 }
 
 #[test]
-fn errors_have_upstreams_paths_and_words() {
+fn errors_match_upstream() {
     errors(json!({"containers": [{"name": "a", "image": "i"}]}), &[]);
     errors(json!({}), &["spec.containers: Required value"]);
     errors(
@@ -73,7 +73,7 @@ fn errors_have_upstreams_paths_and_words() {
 }
 
 #[test]
-fn label_keys_need_a_selector_that_has_them_not() {
+fn label_keys_need_a_selector_without_those_keys() {
     let spread = |constraint: Value| {
         let mut constraint = constraint;
         constraint["topologyKey"] = "zone".into();
@@ -110,7 +110,7 @@ fn label_keys_need_a_selector_that_has_them_not() {
 }
 
 #[test]
-fn downward_references_have_upstreams_words() {
+fn downward_api_errors_match_upstream() {
     let env = |source: Value| {
         json!({"containers": [{"name": "a", "image": "i",
         "env": [{"name": "A", "valueFrom": source}]}]})
@@ -136,13 +136,13 @@ fn downward_references_have_upstreams_words() {
 }
 
 #[test]
-fn isolation_is_kept_as_asked_for_or_refused_with_upstreams_words() {
+fn isolation_settings_are_kept_or_rejected_like_upstream() {
     let with = |extra: Value| {
         let mut spec = json!({"containers": [{"name": "a", "image": "i"}]});
         spec.as_object_mut().unwrap().extend(extra.as_object().cloned().unwrap());
         spec
     };
-    // What a node can do of it is for the node to say.
+    // The node decides which of these it supports.
     errors(
         with(json!({"hostUsers": false, "runtimeClassName": "gvisor", "securityContext": {
             "appArmorProfile": {"type": "Localhost", "localhostProfile": "strict"}, "seLinuxOptions": {"level": "s0:c1"},
@@ -195,7 +195,7 @@ fn empty_strings_count_as_unset() {
 }
 
 #[test]
-fn a_pods_spec_is_fixed_but_for_a_few_fields() {
+fn most_pod_spec_fields_are_immutable() {
     let old = pod(json!({"nodeName": "n", "containers": [{"name": "a", "image": "i:1"}]}));
     let mut new = old.clone();
     new["spec"]["containers"][0]["image"] = "i:2".into();
@@ -212,7 +212,7 @@ fn a_pods_spec_is_fixed_but_for_a_few_fields() {
 }
 
 #[test]
-fn warnings_have_upstreams_words() {
+fn warnings_match_upstream() {
     let mut pod = pod(json!({"terminationGracePeriodSeconds": -1, "containers": [{"name": "a", "image": "i",
         "env": [{"name": "A", "value": "1"}, {"name": "A", "value": "2"}],
         "resources": {"limits": {"memory": "100m"}}}]}));
@@ -240,7 +240,7 @@ fn row(spec: Value, status: Value, expected: [&str; 3]) {
 }
 
 #[test]
-fn the_status_column_says_what_kubectl_says() {
+fn the_status_column_matches_kubectl() {
     let ended =
         |reason: &str, code: i32| json!({"state": {"terminated": {"reason": reason, "exitCode": code}}});
     row(

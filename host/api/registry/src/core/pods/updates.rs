@@ -1,7 +1,7 @@
-//! What may change in the spec of a pod that is there: images, a deadline that comes nearer, added tolerations, gates that
-//! go and, while there are any, a narrower choice of nodes.
+//! Validates updates to a pod's spec. An update may change images, shorten the deadline, add tolerations and remove
+//! scheduling gates. While the pod has gates, it may also narrow the choice of nodes.
 //!
-//! Source of the rules and of their words: `ValidatePodUpdate` in `pkg/apis/core/validation/validation.go`.
+//! Source of the rules and messages: `ValidatePodUpdate` in `pkg/apis/core/validation/validation.go`.
 
 use super::{at, copy_field, items, number, text};
 use orlop_apimachinery::field::{Path, forbidden, invalid};
@@ -12,11 +12,11 @@ use std::collections::HashSet;
 const OTHERS: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
-/// What is wrong with the change from the spec `old` to `new`.
+/// Validates the change from the spec `old` to `new`.
 pub(crate) fn errors(new: &Value, old: &Value) -> Vec<Cause> {
     let path = Path::new("spec");
     let mut errors = Vec::new();
-    // `old` where only what may change did.
+    // Revert the mutable fields in a copy. It equals `old` if nothing else changed.
     let mut rest = new.clone();
     for list in ["containers", "initContainers"] {
         let before = items(old, &[list]);
@@ -27,7 +27,7 @@ pub(crate) fn errors(new: &Value, old: &Value) -> Vec<Cause> {
         }
         for (after, before) in after.into_iter().flatten().zip(before) {
             copy_field(after, before, "image");
-            // The policy follows the tag where nobody said it.
+            // The default pull policy follows the image's tag.
             copy_field(after, before, "imagePullPolicy");
         }
     }
@@ -79,7 +79,7 @@ fn deadline(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Tolerations may be added, and how long one holds may change.
+/// Allows only added tolerations and changes to `tolerationSeconds`.
 fn tolerations(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let lasting = |toleration: &Value| {
         let mut toleration = toleration.clone();
@@ -103,7 +103,7 @@ fn node_selector(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>)
     }
 }
 
-/// Where nodes were required already, each term may only get more requirements; what is preferred may change.
+/// Allows existing required terms only to gain requirements. Preferred terms may change freely.
 fn node_affinity(new: &Value, old: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let terms =
         |spec: &'_ Value| items(spec, &["affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"]).to_vec();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_only_comes_nearer() {
+    fn a_deadline_can_only_be_shortened() {
         let spec = |seconds: Option<i64>| match seconds {
             Some(seconds) => json!({ "activeDeadlineSeconds": seconds }),
             None => json!({}),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn gates_only_go() {
+    fn gates_can_only_be_removed() {
         let spec = |names: &[&str]| json!({"schedulingGates": names.iter().map(|n| json!({"name": n})).collect::<Vec<_>>()});
         check(spec(&["a", "b"]), spec(&["b"]), &[]);
         check(spec(&["a"]), json!({}), &[]);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_gates_the_choice_of_nodes_gets_narrower() {
+    fn a_gated_pod_can_narrow_its_choice_of_nodes() {
         let gates = json!([{"name": "a"}]);
         let with = |field: &str, value: Value| json!({"schedulingGates": gates, field: value});
         check(
@@ -218,7 +218,7 @@ mod tests {
         check(affinity(json!([{"matchExpressions": [a]}])), affinity(json!([])), &[&removed]);
         let pods = with("affinity", json!({"podAffinity": {}}));
         check(json!({"schedulingGates": gates}), pods, &[&format!("spec: Forbidden: {OTHERS}")]);
-        // Without gates nothing of it may change.
+        // Without gates, none of these fields may change.
         let (one, two) = (json!({"nodeSelector": {"a": "1"}}), json!({"nodeSelector": {"a": "1", "b": "2"}}));
         check(one, two, &[&format!("spec: Forbidden: {OTHERS}")]);
     }

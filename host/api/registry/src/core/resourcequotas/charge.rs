@@ -1,22 +1,57 @@
-//! What a write does to a quota, and whether it may.
+//! Computes how a write changes a quota's usage, and whether the quota allows it.
 
 use super::footprint::{Footprint, counted};
 use super::{Amounts, amounts, scopes};
 use crate::at;
 use crate::json::text;
 use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::resources::ResourceList;
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// What a write changes of what a namespace takes.
+/// The change in usage that a write causes.
 #[derive(Clone, Debug)]
 pub struct Consumption {
-    /// The object before; `None` where it is new.
+    /// The old object's usage; `None` for a create.
     pub old: Option<Footprint>,
-    /// The object after; `None` where it goes.
+    /// The new object's usage; `None` for a delete.
     pub new: Option<Footprint>,
-    /// Whether the write may be refused. What has happened already is counted in any case.
+    /// Whether the write may be rejected. A change that has already happened is always counted.
     pub is_limited: bool,
+}
+
+/// The reason a quota rejects a write. The messages are upstream's, and are returned as 403 Forbidden.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QuotaError {
+    /// Containers omit requests or limits that the quota tracks. The user must set them.
+    #[error("failed quota: {quota}: must specify {}", missing_list(missing))]
+    Unspecified {
+        quota: String,
+        /// Each missing resource with the names of the containers that omit it.
+        missing: Vec<(&'static str, BTreeSet<String>)>,
+    },
+    /// The quota's usage has not been computed yet. Retryable.
+    #[error("status unknown for quota: {quota}, resources: {}", resources.join(","))]
+    StatusUnknown { quota: String, resources: Vec<String> },
+    /// The write would exceed the quota. The lists hold only the exceeded resources.
+    #[error(
+        "exceeded quota: {quota}, requested: {}, used: {}, limited: {}",
+        amount_list(requested),
+        amount_list(used),
+        amount_list(limited)
+    )]
+    Exceeded { quota: String, requested: ResourceList, used: ResourceList, limited: ResourceList },
+}
+
+fn missing_list(missing: &[(&str, BTreeSet<String>)]) -> String {
+    let entries = missing.iter().map(|(name, containers)| {
+        format!("{name} for: {}", containers.iter().map(String::as_str).collect::<Vec<_>>().join(","))
+    });
+    entries.collect::<Vec<_>>().join("; ")
+}
+
+fn amount_list(amounts: &ResourceList) -> String {
+    amounts.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(",")
 }
 
 fn counts(quota: &Value, footprint: &Footprint) -> bool {
@@ -29,37 +64,34 @@ fn names(quota: &Value, footprint: &Footprint, hard: &Amounts) -> Vec<String> {
     if counts(quota, footprint) { hard.keys().filter(is_of).cloned().collect() } else { Vec::new() }
 }
 
-/// Whether an object says what a quota wants to know, and the quota what is used.
+/// Checks that an object specifies the resources that the quota tracks, and that the quota's usage is known.
 ///
 /// # Errors
-/// Why not, in upstream's words.
-pub fn demand(quota: &Value, consumption: &Consumption) -> Result<(), String> {
+/// [`QuotaError::Unspecified`] or [`QuotaError::StatusUnknown`].
+pub fn demand(quota: &Value, consumption: &Consumption) -> Result<(), QuotaError> {
     let Some(new) = consumption.new.as_ref().filter(|_| consumption.is_limited) else { return Ok(()) };
     let names = names(quota, new, &amounts(at(quota, &["status", "hard"])));
     let quota_name = text(quota, &["metadata", "name"]);
-    // Only what is new can still be told to say more.
+    // Only a new object can be required to specify more.
     if consumption.old.is_none() {
         let missing = new.unspecified.iter().filter(|(name, _)| names.iter().any(|n| n == name));
-        let missing = missing.map(|(name, containers)| {
-            format!("{name} for: {}", containers.iter().map(String::as_str).collect::<Vec<_>>().join(","))
-        });
-        let missing: Vec<String> = missing.collect();
+        let missing: Vec<_> = missing.cloned().collect();
         if !missing.is_empty() {
-            return Err(format!("failed quota: {quota_name}: must specify {}", missing.join("; ")));
+            return Err(QuotaError::Unspecified { quota: quota_name.to_owned(), missing });
         }
     }
     let used = amounts(at(quota, &["status", "used"]));
     if names.iter().any(|name| !used.contains_key(name)) {
-        return Err(format!("status unknown for quota: {quota_name}, resources: {}", names.join(",")));
+        return Err(QuotaError::StatusUnknown { quota: quota_name.to_owned(), resources: names });
     }
     Ok(())
 }
 
-/// `status.used` after the write; `None` where it stays as it is.
+/// Returns `status.used` after the write, or `None` if it does not change.
 ///
 /// # Errors
-/// What is exceeded, in upstream's words.
-pub fn charge(quota: &Value, consumption: &Consumption) -> Result<Option<Value>, String> {
+/// [`QuotaError::Exceeded`]
+pub fn charge(quota: &Value, consumption: &Consumption) -> Result<Option<Value>, QuotaError> {
     let hard = amounts(at(quota, &["status", "hard"]));
     let used = amounts(at(quota, &["status", "used"]));
     let of = |footprint: &Option<Footprint>| {
@@ -84,17 +116,16 @@ pub fn charge(quota: &Value, consumption: &Consumption) -> Result<Option<Value>,
         now.insert(name.clone(), if sum.signum() < 0 { Quantity::default() } else { sum });
     }
     if consumption.is_limited && !exceeded.is_empty() {
-        let shown = |list: &Amounts| {
-            let amount = |name: &&str| format!("{name}={}", list.get(*name).copied().unwrap_or_default());
-            exceeded.iter().map(amount).collect::<Vec<_>>().join(",")
+        let only_exceeded = |list: &Amounts| {
+            let amount = |name: &&str| ((*name).to_owned(), list.get(*name).copied().unwrap_or_default());
+            exceeded.iter().map(amount).collect()
         };
-        return Err(format!(
-            "exceeded quota: {}, requested: {}, used: {}, limited: {}",
-            text(quota, &["metadata", "name"]),
-            shown(&requested),
-            shown(&used),
-            shown(&hard)
-        ));
+        return Err(QuotaError::Exceeded {
+            quota: text(quota, &["metadata", "name"]).to_owned(),
+            requested: only_exceeded(&requested),
+            used: only_exceeded(&used),
+            limited: only_exceeded(&hard),
+        });
     }
     Ok((now != used).then(|| list(&now)))
 }
@@ -130,7 +161,7 @@ pub fn count(quota: &Value, objects: impl Iterator<Item = Footprint>) -> Value {
     list(&used)
 }
 
-/// Whether the status says of everything in the spec how much is used.
+/// Returns whether the status reports the usage of every resource in the spec.
 #[must_use]
 pub fn is_settled(quota: &Value) -> bool {
     let (spec, hard) = (amounts(at(quota, &["spec", "hard"])), amounts(at(quota, &["status", "hard"])));

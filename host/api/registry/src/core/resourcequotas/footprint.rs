@@ -1,4 +1,4 @@
-//! What one object takes of quotas.
+//! Computes the quota usage of one object.
 
 use super::scopes::Facts;
 use super::{Amounts, amounts, pods};
@@ -6,26 +6,27 @@ use crate::at;
 use crate::json::{items, number, text};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::quantity::{Format, Quantity};
+use orlop_apimachinery::resources::is_native;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 const CLASS: &str = ".storageclass.storage.k8s.io/";
 const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
-/// The most devices that one claim can be allocated, which a request for all of them is charged.
+/// The maximum number of devices in one claim. A request for all devices is charged this number.
 const MAX_DEVICES: i64 = 32;
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
-/// Types of the core group that quotas count under their own name, too.
+/// Core resources that quotas also count under their plain name, without `count/`.
 const ALIASED: [&str; 4] = ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
 
-/// See the module.
+/// The quota usage of one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Footprint {
     pub(super) group: String,
     pub(super) resource: String,
     pub(super) amounts: Amounts,
-    /// Of pods and PersistentVolumeClaims alone.
+    /// The properties that scopes match. Only pods and PersistentVolumeClaims have them.
     pub(super) facts: Option<Facts>,
-    /// Resources that containers of a pod do not specify, with their names.
+    /// The resources that a pod's containers omit, each with the names of those containers.
     pub(super) unspecified: Vec<(&'static str, BTreeSet<String>)>,
 }
 
@@ -65,7 +66,7 @@ impl Footprint {
         out
     }
 
-    /// Whether what an object of this resource takes depends on more than that it is there.
+    /// Returns whether an object's usage depends on its content, and not only on its existence.
     #[must_use]
     pub fn varies(gvr: &Gvr) -> bool {
         is_resource_claim(gvr)
@@ -78,7 +79,8 @@ fn is_resource_claim(gvr: &Gvr) -> bool {
     gvr.group == "resource.k8s.io" && gvr.resource == "resourceclaims"
 }
 
-/// The devices that a ResourceClaim may get, by class. Of alternatives, each class counts with its largest.
+/// Returns the devices that a ResourceClaim may get, by class. Among alternatives, each class counts with its largest
+/// request.
 fn devices(claim: &Value) -> Amounts {
     let mut total = Amounts::new();
     for request in items(claim, &["spec", "devices", "requests"]) {
@@ -86,8 +88,8 @@ fn devices(claim: &Value) -> Amounts {
         for option in items(request, &["firstAvailable"]).iter().chain(request.get("exactly")) {
             let is_all = text(option, &["allocationMode"]) == "All";
             let count = if is_all { MAX_DEVICES } else { number(option, &["count"]) };
-            let most = largest.entry(text(option, &["deviceClassName"])).or_default();
-            *most = count.max(*most);
+            let maximum = largest.entry(text(option, &["deviceClassName"])).or_default();
+            *maximum = count.max(*maximum);
         }
         for (class, count) in largest {
             let sum = total.entry(format!("{class}{DEVICES}")).or_default();
@@ -118,7 +120,7 @@ fn service(service: &Value) -> Amounts {
 fn claim(claim: &Value) -> Amounts {
     let storage = |list: Option<&Value>| amounts(list).remove("storage");
     let requested = storage(at(claim, &["spec", "resources", "requests"]));
-    // While a volume grows, the larger of both counts.
+    // While a volume is being expanded, the larger of the two sizes counts.
     let size = requested
         .map(|asked| asked.max(storage(at(claim, &["status", "allocatedResources"])).unwrap_or(asked)));
     let size =
@@ -138,19 +140,7 @@ fn claim(claim: &Value) -> Amounts {
     out
 }
 
-/// Whether a name has a domain that is not Kubernetes' own.
-fn is_foreign(name: &str) -> bool {
-    name.contains('/') && !name.contains("kubernetes.io/")
-}
-
-/// Whether containers may ask for a resource of this name that somebody else than Kubernetes knows.
-pub(super) fn is_extended(name: &str) -> bool {
-    is_foreign(name)
-        && !name.starts_with("requests.")
-        && orlop_apimachinery::names::qualified_name(&format!("requests.{name}")).is_empty()
-}
-
-/// Group and resource of the objects that count towards a name; `None` for one that nobody knows.
+/// Returns the group and resource of the objects that count towards a quota name, or `None` for an unknown name.
 pub(super) fn counted(name: &str) -> Option<(&str, &str)> {
     let of_core = |resource| Some(("", resource));
     if let Some(counted) = name.strip_prefix("count/") {
@@ -170,7 +160,7 @@ pub(super) fn counted(name: &str) -> Option<(&str, &str)> {
     match name {
         "services" | "services.loadbalancers" | "services.nodeports" => of_core("services"),
         _ if super::is_standard(name) => of_core("pods"),
-        _ if is_foreign(name) && name.starts_with("requests.") => of_core("pods"),
+        _ if !is_native(name) && name.starts_with("requests.") => of_core("pods"),
         _ => None,
     }
 }

@@ -1,21 +1,23 @@
-//! What a pod takes.
+//! Computes the quota usage of a pod.
 //!
 //! Source: `pkg/quota/v1/evaluator/core/pods.go`, `component-helpers/resource`.
 
-use super::{Amounts, amounts, footprint};
+use super::{Amounts, amounts};
 use crate::at;
 use crate::json::{items, number, text};
 use orlop_apimachinery::quantity::{Format, Quantity};
+use orlop_apimachinery::resources::{is_extended, is_hugepages, is_pod_level, pod_limits, pod_requests};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// What containers must say where a quota counts it. Upstream calls it a mistake, which nothing else repeats.
-const DEMANDED: [&str; 6] =
+/// Resources that every container must specify if a quota tracks them. Upstream considers this a mistake and does not
+/// extend it to other resources.
+const REQUIRED_RESOURCES: [&str; 6] =
     ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
-/// What has ended takes nothing, and what should have been gone for as long as it was given does not either: its node may
-/// be lost.
-fn is_over(pod: &Value, now: jiff::Timestamp) -> bool {
+/// Returns whether a pod no longer counts: it has terminated, or its deletion is overdue by its grace period, because
+/// its node may be lost.
+fn is_terminal(pod: &Value, now: jiff::Timestamp) -> bool {
     if matches!(text(pod, &["status", "phase"]), "Failed" | "Succeeded") {
         return true;
     }
@@ -25,70 +27,24 @@ fn is_over(pod: &Value, now: jiff::Timestamp) -> bool {
 }
 
 pub(super) fn usage(pod: &Value, now: jiff::Timestamp) -> Amounts {
-    if is_over(pod, now) {
+    if is_terminal(pod, now) {
         return Amounts::new();
     }
-    let (requests, limits) = (effective(pod, "requests"), effective(pod, "limits"));
-    let mut out = named(&requests, &limits);
+    let spec = pod.get("spec").unwrap_or(&Value::Null);
+    let mut out = named(&pod_requests(spec), &pod_limits(spec));
     out.insert("pods".to_owned(), Quantity::new(1, Format::DecimalSi));
     out
 }
 
-fn add(sum: &mut Amounts, more: &Amounts) {
-    for (name, amount) in more {
-        sum.entry(name.clone()).and_modify(|sum| *sum = sum.add(*amount)).or_insert(*amount);
-    }
-}
-
-fn raise(to: &mut Amounts, least: &Amounts) {
-    for (name, amount) in least {
-        to.entry(name.clone()).and_modify(|to| *to = (*to).max(*amount)).or_insert(*amount);
-    }
-}
-
-fn is_set_for_pods(name: &str) -> bool {
-    matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
-}
-
-/// Requests or limits of a pod: the sum of what runs together, or what its init containers take where that is more.
-fn effective(pod: &Value, kind: &str) -> Amounts {
-    let of = |owner: &Value| amounts(at(owner, &["resources", kind]));
-    let (mut total, mut sidecars, mut peak) = (Amounts::new(), Amounts::new(), Amounts::new());
-    for container in items(pod, &["spec", "containers"]) {
-        add(&mut total, &of(container));
-    }
-    for container in items(pod, &["spec", "initContainers"]) {
-        let mut now = sidecars.clone();
-        add(&mut now, &of(container));
-        raise(&mut peak, &now);
-        if text(container, &["restartPolicy"]) == "Always" {
-            sidecars = now;
-        }
-    }
-    add(&mut total, &sidecars);
-    raise(&mut total, &peak);
-    // What is said of the pod as a whole stands for all containers.
-    let whole = at(pod, &["spec"]).map(of).unwrap_or_default();
-    total.extend(whole.into_iter().filter(|(name, _)| is_set_for_pods(name)));
-    let mut overhead = amounts(at(pod, &["spec", "overhead"]));
-    if kind == "limits" {
-        // Nothing limits what has no limit.
-        overhead.retain(|name, _| total.get(name).is_some_and(|limit| !limit.is_zero()));
-    }
-    add(&mut total, &overhead);
-    total
-}
-
-/// The names that quotas have for requests and limits.
+/// Maps requests and limits to quota resource names.
 fn named(requests: &Amounts, limits: &Amounts) -> Amounts {
     let mut out = Amounts::new();
     for (name, amount) in requests {
-        let is_own =
-            matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") || name.starts_with("hugepages-");
+        let is_own = matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") || is_hugepages(name);
         if is_own {
             out.insert(name.clone(), *amount);
         }
-        if is_own || footprint::is_extended(name) {
+        if is_own || is_extended(name) {
             out.insert(format!("requests.{name}"), *amount);
         }
     }
@@ -98,10 +54,10 @@ fn named(requests: &Amounts, limits: &Amounts) -> Amounts {
     out
 }
 
-/// Which of the demanded resources which containers leave out.
+/// Returns the required resources that containers omit, each with the names of those containers.
 pub(super) fn unspecified(pod: &Value) -> Vec<(&'static str, BTreeSet<String>)> {
     let whole = |kind| at(pod, &["spec", "resources", kind]).and_then(Value::as_object).into_iter().flatten();
-    if ["requests", "limits"].into_iter().flat_map(whole).any(|(name, _)| is_set_for_pods(name)) {
+    if ["requests", "limits"].into_iter().flat_map(whole).any(|(name, _)| is_pod_level(name)) {
         return Vec::new();
     }
     let containers =
@@ -111,7 +67,7 @@ pub(super) fn unspecified(pod: &Value) -> Vec<(&'static str, BTreeSet<String>)> 
         (text(container, &["name"]), named(&of("requests"), &of("limits")))
     });
     let said: Vec<(&str, Amounts)> = said.collect();
-    let lacking = DEMANDED.into_iter().map(|name| {
+    let lacking = REQUIRED_RESOURCES.into_iter().map(|name| {
         let lacks = said.iter().filter(|(_, said)| !said.contains_key(name));
         let containers: BTreeSet<String> = lacks.map(|(container, _)| (*container).to_owned()).collect();
         (name, containers)

@@ -23,11 +23,11 @@ const OPPOSITES: [[&str; 2]; 2] = [["BestEffort", "NotBestEffort"], ["Terminatin
 const COMPUTE: [&str; 6] =
     ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
 
-/// What scopes ask about an object.
+/// The properties of an object that scopes match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Facts {
     Pod(PodFacts),
-    /// The VolumeAttributesClasses that a PersistentVolumeClaim has, asks for or is changing to.
+    /// The current, requested and target VolumeAttributesClasses of a PersistentVolumeClaim.
     Claim(BTreeSet<String>),
 }
 
@@ -111,7 +111,7 @@ impl PodFacts {
     }
 }
 
-/// Whether the scopes of a quota take in an object; those without `facts` are in no scope.
+/// Returns whether an object matches all scopes of a quota. An object without `facts` matches no scope.
 pub(super) fn match_all(quota: &Value, facts: Option<&Facts>) -> bool {
     let matches = |scope: &str, operator: &str, values: &[Value]| {
         facts.is_some_and(|facts| facts.match_scope(scope, operator, values))
@@ -127,7 +127,7 @@ pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let list = at(spec, &["scopes"]).cloned().unwrap_or_default();
     let here = path.child("scopes");
     let mut all = |path: &Path, name_path: &Path, scopes: &[&str], shown: &Value| {
-        // Each error quotes the whole list, and each scope is compared with every resource.
+        // Skip duplicates, because each error quotes the whole list and each scope is compared with every resource.
         let mut seen = BTreeSet::new();
         for scope in scopes.iter().filter(|scope| seen.insert(**scope)) {
             if errors.len() >= MAX_CAUSES {
@@ -164,8 +164,8 @@ pub(super) fn errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
             && SCOPES.contains(&scope)
             && operator != "Exists"
         {
-            let why = "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
-            errors.push(invalid(&here.child("operator"), operator, why));
+            let reason = "must be 'Exist' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
+            errors.push(invalid(&here.child("operator"), operator, reason));
         }
         let values = items(one, &["values"]);
         match operator {

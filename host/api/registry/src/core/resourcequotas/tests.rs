@@ -26,7 +26,7 @@ fn takes(resource: &'static str, object: &Value, expected: Value) {
 }
 
 #[test]
-fn a_pod_takes_what_runs_at_the_same_time() {
+fn a_pod_uses_its_effective_requests() {
     let amount =
         |cpu: &str| json!({"requests": {"cpu": cpu}, "limits": {"cpu": cpu, "example.com/gpu": "1"}});
     let object = json!({"spec": {
@@ -45,7 +45,7 @@ fn a_pod_takes_what_runs_at_the_same_time() {
 }
 
 #[test]
-fn services_and_claims_take_more_than_their_number() {
+fn services_and_claims_use_more_than_their_count() {
     let service = |kind: &str| json!({"spec": {"type": kind, "ports": [{"port": 1}, {"port": 2}]}});
     takes(
         "services",
@@ -64,7 +64,7 @@ fn services_and_claims_take_more_than_their_number() {
 }
 
 #[test]
-fn refusals_are_in_upstreams_words() {
+fn error_messages_match_upstream() {
     let hard = json!({"pods": "2", "requests.cpu": "1", "limits.memory": "1Gi"});
     let used = json!({"pods": "2", "requests.cpu": "500m", "limits.memory": "0"});
     let full = quota(json!({}), hard.clone(), used);
@@ -72,22 +72,22 @@ fn refusals_are_in_upstreams_words() {
         new(footprint("pods", &pod(json!({"requests": {"cpu": "600m"}, "limits": {"memory": "1Mi"}}))));
     assert_eq!(demand(&full, &object), Ok(()));
     assert_eq!(
-        charge(&full, &object).unwrap_err(),
+        charge(&full, &object).unwrap_err().to_string(),
         "exceeded quota: q, requested: pods=1,requests.cpu=600m, used: pods=2,requests.cpu=500m, limited: pods=2,requests.cpu=1"
     );
     assert_eq!(
-        demand(&full, &new(footprint("pods", &pod(json!({}))))).unwrap_err(),
+        demand(&full, &new(footprint("pods", &pod(json!({}))))).unwrap_err().to_string(),
         "failed quota: q: must specify limits.memory for: c; requests.cpu for: c"
     );
     let unknown = quota(json!({}), hard, json!({"pods": "0"}));
     assert_eq!(
-        demand(&unknown, &object).unwrap_err(),
+        demand(&unknown, &object).unwrap_err().to_string(),
         "status unknown for quota: q, resources: limits.memory,pods,requests.cpu"
     );
 }
 
 #[test]
-fn what_goes_or_changes_is_counted_and_never_refused() {
+fn decreases_are_counted_and_never_rejected() {
     let over = quota(
         json!({}),
         json!({"services": "1", "services.nodeports": "1"}),
@@ -98,7 +98,7 @@ fn what_goes_or_changes_is_counted_and_never_refused() {
     let (plain, port) = (service("ClusterIP"), service("NodePort"));
     let gone = Consumption { old: Some(plain.clone()), new: None, is_limited: false };
     assert_eq!(charge(&over, &gone).unwrap(), Some(json!({"services": "2", "services.nodeports": "0"})));
-    // A quota that is exceeded already keeps nobody from changes that take no more of it.
+    // An exceeded quota does not block changes that do not increase the exceeded resource.
     let changed = Consumption { old: Some(plain.clone()), new: Some(port), is_limited: true };
     assert_eq!(charge(&over, &changed).unwrap(), Some(json!({"services": "3", "services.nodeports": "1"})));
     let same = Consumption { old: Some(plain.clone()), new: Some(plain), is_limited: true };
@@ -136,7 +136,7 @@ fn scopes_choose_pods() {
 }
 
 #[test]
-fn a_count_says_everything_that_is_asked() {
+fn a_recount_reports_every_resource_in_the_spec() {
     let hard =
         json!({"pods": "5", "count/deployments.apps": "5", "requests.cpu": "1", "example.com/odd": "1"});
     let mut asked = quota(json!({"hard": hard}), hard, json!({}));
@@ -160,7 +160,7 @@ fn check(spec: Value, expected: &[&str]) {
 }
 
 #[test]
-fn errors_are_named_in_upstreams_words() {
+fn validation_errors_match_upstream() {
     check(json!({"hard": {"pods": "1", "count/jobs.batch": "1", "requests.example.com/gpu": "1"}}), &[]);
     check(
         json!({"hard": {"gpus": "1", "pods": "1500m", "cpu": "-1"}}),

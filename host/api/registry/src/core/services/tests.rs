@@ -21,7 +21,7 @@ fn errors(spec: Value, expected: &[&str]) {
 }
 
 #[test]
-fn defaults_are_upstreams() {
+fn defaults_match_upstream() {
     let object = service(json!({"ports": [{"port": 80}]}));
     let spec = &object["spec"];
     assert_eq!(spec["type"], "ClusterIP");
@@ -36,7 +36,7 @@ fn defaults_are_upstreams() {
 }
 
 #[test]
-fn errors_have_upstreams_paths_and_words() {
+fn errors_match_upstream() {
     errors(json!({"ports": [{"port": 80}]}), &[]);
     errors(json!({"clusterIP": "None"}), &[]);
     errors(json!({}), &["spec.ports: Required value"]);
@@ -67,7 +67,7 @@ fn errors_have_upstreams_paths_and_words() {
 }
 
 #[test]
-fn the_address_is_fixed() {
+fn the_cluster_ip_is_immutable() {
     let old = service(json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]}));
     let new = service(json!({"clusterIP": "10.96.0.2", "ports": [{"port": 80}]}));
     let found = with(|cx| Services.validate_update(cx, &new, &old));
@@ -79,7 +79,7 @@ fn the_address_is_fixed() {
 }
 
 #[test]
-fn rows_are_kubectls() {
+fn table_rows_match_kubectl() {
     let row = |spec: Value| with(|cx| Services.cells(cx, &service(spec)));
     assert_eq!(
         row(json!({"type": "NodePort", "clusterIP": "10.96.0.1", "selector": {"app": "web"},
@@ -104,7 +104,7 @@ fn rows_are_kubectls() {
 }
 
 #[test]
-fn a_writer_that_names_no_address_keeps_the_allocated_ones() {
+fn an_update_without_addresses_keeps_the_allocated_ones() {
     let old = service(json!({"type": "NodePort", "clusterIP": "10.96.0.1", "clusterIPs": ["10.96.0.1"],
         "ports": [{"port": 80, "nodePort": 30080}]}));
     let mut new = service(json!({"type": "NodePort", "ports": [{"port": 80, "targetPort": 8080}]}));

@@ -66,7 +66,7 @@ fn backends_are_services_or_objects() {
 }
 
 #[test]
-fn paths_have_a_type_that_says_what_is_valid() {
+fn the_path_type_determines_valid_paths() {
     let at = "spec.rules[0].http.paths[0]";
     for (kind, path, expected) in [
         (json!("Prefix"), "/a", vec![]),
@@ -120,7 +120,7 @@ fn hosts_are_names() {
 }
 
 #[test]
-fn what_is_stored_may_stay() {
+fn stored_invalid_values_may_stay() {
     let old = ingress(json!({"tls": [{"secretName": "B"}], "rules": [{"host": "*.a.com", "http": {}}]}));
     assert_eq!(said(with(|cx| Ingresses.validate_update(cx, &old, &old))), [""; 0]);
     assert_eq!(with(|cx| Ingresses.validate(cx, &old)).len(), 2);
@@ -193,7 +193,7 @@ fn the_status_has_addresses() {
 }
 
 #[test]
-fn the_table_is_kubectls() {
+fn the_table_matches_kubectl() {
     let cells = |spec: Value, status: Value| {
         let mut object = ingress(spec);
         object["status"] = status;

@@ -1,4 +1,4 @@
-//! Faults of Ingresses. Source: `pkg/apis/networking/validation`.
+//! Validates Ingresses. Source: `pkg/apis/networking/validation`.
 
 use super::{CLASS_ANNOTATION, class};
 use crate::at;
@@ -14,7 +14,7 @@ const FORBIDDEN_AT_THE_END: [&str; 2] = ["/..", "/."];
 const NO_ADDRESS: &str = "must be a DNS name, not an IP address";
 const WILDCARD: &str = r"a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex used for validation is '\*\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
-/// What is let pass because the stored object has it already.
+/// Invalid values that are tolerated because the stored object already has them.
 struct Tolerated {
     secret_names: bool,
     wildcard_rules: bool,
@@ -35,7 +35,7 @@ impl Tolerated {
     }
 }
 
-/// Faults of an Ingress; `old` is the stored one, for an update.
+/// Validates an Ingress. For an update, `old` is the stored object.
 pub(super) fn errors(ingress: &Value, old: Option<&Value>) -> Vec<Cause> {
     let tolerated = old.map_or(Tolerated { secret_names: false, wildcard_rules: false }, Tolerated::of);
     let path = Path::new("spec");
@@ -70,12 +70,12 @@ pub(super) fn errors(ingress: &Value, old: Option<&Value>) -> Vec<Cause> {
         let name = text(tls, &["secretName"]);
         if !tolerated.secret_names {
             let path = path.child("secretName");
-            errors.extend(secret_name(name).iter().map(|why| invalid(&path, name, why)));
+            errors.extend(secret_name(name).iter().map(|reason| invalid(&path, name, reason)));
         }
     }
     if let Some(class) = class(ingress) {
         let path = path.child("ingressClassName");
-        errors.extend(names::dns1123_subdomain(class).iter().map(|why| invalid(&path, class, why)));
+        errors.extend(names::dns1123_subdomain(class).iter().map(|reason| invalid(&path, class, reason)));
     }
     let annotation = at(ingress, &["metadata", "annotations", CLASS_ANNOTATION]).and_then(Value::as_str);
     if let (None, Some(annotation), Some(class)) = (old, annotation, class(ingress))
@@ -87,7 +87,7 @@ pub(super) fn errors(ingress: &Value, old: Option<&Value>) -> Vec<Cause> {
     errors
 }
 
-/// Faults of a changed status. Addresses that are stored already stay valid.
+/// Validates a status update. Addresses that are already stored remain valid.
 pub(super) fn status_errors(new: &Value, old: &Value) -> Vec<Cause> {
     const POINTS: &[&str] = &["status", "loadBalancer", "ingress"];
     let path = Path::new("status").child("loadBalancer").child("ingress");
@@ -96,11 +96,13 @@ pub(super) fn status_errors(new: &Value, old: &Value) -> Vec<Cause> {
     for (i, point) in items(new, POINTS).iter().enumerate() {
         let (ip, hostname) = (text(point, &["ip"]), text(point, &["hostname"]));
         if !ip.is_empty() && !stored.contains(&ip) {
-            errors.extend(address_error(ip).map(|why| invalid(&path.index(i).child("ip"), ip, why)));
+            errors.extend(address_error(ip).map(|reason| invalid(&path.index(i).child("ip"), ip, reason)));
         }
         if !hostname.is_empty() {
             let path = path.index(i).child("hostname");
-            errors.extend(names::dns1123_subdomain(hostname).iter().map(|why| invalid(&path, hostname, why)));
+            errors.extend(
+                names::dns1123_subdomain(hostname).iter().map(|reason| invalid(&path, hostname, reason)),
+            );
             if is_address(hostname) {
                 errors.push(invalid(&path, hostname, NO_ADDRESS));
             }
@@ -130,7 +132,7 @@ fn is_address(text: &str) -> bool {
     text.parse::<IpAddr>().is_ok() || without_zeros().parse::<Ipv4Addr>().is_ok()
 }
 
-/// A field that is there and not null.
+/// Returns a field if it is present and not null.
 fn given<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
     value.get(key).filter(|value| !value.is_null())
 }
@@ -141,14 +143,14 @@ fn secret_name(name: &str) -> Vec<String> {
 
 fn host(name: &str, path: &Path, errors: &mut Vec<Cause>) {
     if !name.contains('*') {
-        errors.extend(names::dns1123_subdomain(name).iter().map(|why| invalid(path, name, why)));
+        errors.extend(names::dns1123_subdomain(name).iter().map(|reason| invalid(path, name, reason)));
         return;
     }
     if name.len() > names::SUBDOMAIN_MAX {
         let detail = format!("must be no more than {} bytes", names::SUBDOMAIN_MAX);
         errors.push(invalid(path, name, &detail));
     }
-    // The rest is shorter than what is allowed for the whole: its length is no fault of its own.
+    // The rest is shorter than the whole host, so its length needs no separate check.
     let is_subdomain = |rest: &str| !rest.is_empty() && rest.split('.').all(is_label);
     if !name.strip_prefix("*.").is_some_and(is_subdomain) {
         errors.push(invalid(path, name, WILDCARD));
@@ -219,34 +221,36 @@ fn backend(backend: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if name.is_empty() {
         errors.push(required(&at.child("name"), ""));
     } else {
-        errors.extend(names::dns1123_label(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+        errors
+            .extend(names::dns1123_label(name).iter().map(|reason| invalid(&at.child("name"), name, reason)));
     }
     let (name, number) = (text(service, &["port", "name"]), number(service, &["port", "number"]));
     let at = at.child("port");
     match (name, number) {
         ("", 0) => errors.push(required(path, "port name or number is required")),
         ("", number) => {
-            let why = names::port_number(number);
-            errors.extend(why.iter().map(|why| invalid(&at.child("number"), number, why)));
+            let reason = names::port_number(number);
+            errors.extend(reason.iter().map(|reason| invalid(&at.child("number"), number, reason)));
         }
         (name, 0) => {
-            errors.extend(names::port_name(name).iter().map(|why| invalid(&at.child("name"), name, why)));
+            errors
+                .extend(names::port_name(name).iter().map(|reason| invalid(&at.child("name"), name, reason)));
         }
         _ => errors.push(invalid(path, "", "cannot set both port name & port number")),
     }
 }
 
-/// Faults of a reference to an object by group, kind and name.
+/// Validates a reference to an object by group, kind and name.
 pub(in crate::networking) fn reference(reference: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(group) = given(reference, "apiGroup").and_then(Value::as_str) {
         let path = path.child("apiGroup");
-        errors.extend(names::dns1123_subdomain(group).iter().map(|why| invalid(&path, group, why)));
+        errors.extend(names::dns1123_subdomain(group).iter().map(|reason| invalid(&path, group, reason)));
     }
     for key in ["kind", "name"] {
         let (value, path) = (text(reference, &[key]), path.child(key));
         if value.is_empty() {
             errors.push(required(&path, ""));
         }
-        errors.extend(names::path_segment(value).iter().map(|why| invalid(&path, value, why)));
+        errors.extend(names::path_segment(value).iter().map(|reason| invalid(&path, value, reason)));
     }
 }

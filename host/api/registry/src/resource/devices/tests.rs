@@ -17,7 +17,7 @@ fn claim(requests: Value) -> Value {
 }
 
 #[test]
-fn one_device_is_asked_for_where_nothing_is_said() {
+fn a_request_defaults_to_one_device() {
     let claim = claim(json!([{"name": "gpu", "exactly": {"deviceClassName": "gpu.example.com"}}]));
     let exactly = &claim["spec"]["devices"]["requests"][0]["exactly"];
     assert_eq!((&exactly["allocationMode"], &exactly["count"]), (&json!("ExactCount"), &json!(1)));
@@ -25,7 +25,7 @@ fn one_device_is_asked_for_where_nothing_is_said() {
 }
 
 #[test]
-fn a_request_says_exactly_or_what_first() {
+fn a_request_needs_exactly_or_first_available() {
     let found =
         with(|cx| ResourceClaims.validate(cx, &claim(json!([{"name": "a"}, {"name": "a", "exactly": {}}]))));
     assert_eq!(
@@ -39,7 +39,7 @@ fn a_request_says_exactly_or_what_first() {
 }
 
 #[test]
-fn an_allocation_stays_and_only_an_allocated_claim_is_reserved() {
+fn an_allocation_is_immutable_and_required_for_reservations() {
     let mut new = claim(json!([{"name": "a", "exactly": {"deviceClassName": "x"}}]));
     let old = new.clone();
     new["status"] = json!({"reservedFor": [{"resource": "pods", "name": "p", "uid": "u"}]});
@@ -61,7 +61,7 @@ fn an_allocation_stays_and_only_an_allocated_claim_is_reserved() {
 }
 
 #[test]
-fn a_slice_says_where_its_devices_are() {
+fn a_slice_needs_a_node_selection() {
     let slice = json!({"spec": {"driver": "d", "pool": {"name": "p", "resourceSliceCount": 1}, "devices": [{"name": "a"}, {"name": "a"}]}});
     assert_eq!(
         words(&with(|cx| ResourceSlices.validate(cx, &slice))),

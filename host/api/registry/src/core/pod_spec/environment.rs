@@ -1,7 +1,7 @@
-//! Faults of what surrounds a pod's processes: security, DNS, hosts file, projected files.
+//! Validates a pod's environment: security contexts, DNS, host aliases and projected files.
 //!
-//! Source of the rules and of their words: `ValidatePodSecurityContext`,
-//! `ValidateSecurityContext`, `validatePodDNSConfig`, `validateLocalNonReservedPath`.
+//! Source of the rules and messages: `ValidatePodSecurityContext`, `ValidateSecurityContext`, `validatePodDNSConfig`,
+//! `validateLocalNonReservedPath`.
 
 use super::downward::{FILE_FIELDS, field_ref, resource_ref};
 use crate::at;
@@ -17,7 +17,7 @@ pub(crate) const MODE: &str = "must be a number between 0 and 0777 (octal), both
 const MAX_NAMESERVERS: usize = 3;
 const MAX_SEARCHES: usize = 32;
 const MAX_SEARCH_BYTES: usize = 2048;
-/// Bytes of a path without its end mark.
+/// Maximum length of a path, excluding the terminating NUL.
 const MAX_PATH: usize = 4095;
 
 fn flag(value: &Value, path: &[&str]) -> Option<bool> {
@@ -59,7 +59,7 @@ fn seccomp(context: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Faults of `spec.securityContext` and of the pod's namespaces.
+/// Validates `spec.securityContext` and the pod's Linux namespaces.
 pub(crate) fn pod_security(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if flag(spec, &["shareProcessNamespace"]) == Some(true) && flag(spec, &["hostPID"]) == Some(true) {
         let detail = "ShareProcessNamespace and HostPID cannot both be enabled";
@@ -167,7 +167,7 @@ fn app_armor(context: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// A user namespace of its own excludes the host's other namespaces.
+/// Checks that a pod with its own user namespace shares no other namespace with the host.
 fn host_users(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if flag(spec, &["hostUsers"]) != Some(false) {
         return;
@@ -187,7 +187,7 @@ fn host_users(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// Faults of a container's `securityContext`.
+/// Validates a container's `securityContext`.
 pub(crate) fn container_security(container: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let Some(context) = container.get("securityContext") else { return };
     let path = path.child("securityContext");
@@ -212,7 +212,7 @@ pub(crate) fn container_security(container: &Value, path: &Path, errors: &mut Ve
     app_armor(context, &path, errors);
 }
 
-/// Faults of `spec.dnsConfig` and `spec.hostAliases`.
+/// Validates `spec.dnsConfig` and `spec.hostAliases`.
 pub(crate) fn dns(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if text(spec, &["dnsPolicy"]) == "None" && items(spec, &["dnsConfig", "nameservers"]).is_empty() {
         let (at, detail) = if spec.get("dnsConfig").is_some() {
@@ -230,8 +230,8 @@ pub(crate) fn dns(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
         errors.push(invalid(&at_config.child("nameservers"), servers.to_vec(), &detail));
     }
     for (i, server) in servers.iter().filter_map(Value::as_str).enumerate() {
-        for why in names::ip(server) {
-            errors.push(invalid(&at_config.child("nameservers").index(i), server, &why));
+        for reason in names::ip(server) {
+            errors.push(invalid(&at_config.child("nameservers").index(i), server, &reason));
         }
     }
     let searches = items(spec, &["dnsConfig", "searches"]);
@@ -249,8 +249,8 @@ pub(crate) fn dns(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
     for (i, search) in searches.iter().filter_map(Value::as_str).enumerate() {
         let bare = if search == "." { "a" } else { search.strip_suffix('.').unwrap_or(search) };
-        for why in names::dns1123_subdomain(&bare.replace('_', "a")) {
-            errors.push(invalid(&at_searches.index(i), search, &why));
+        for reason in names::dns1123_subdomain(&bare.replace('_', "a")) {
+            errors.push(invalid(&at_searches.index(i), search, &reason));
         }
     }
     for (i, option) in items(spec, &["dnsConfig", "options"]).iter().enumerate() {
@@ -261,16 +261,16 @@ pub(crate) fn dns(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     for (i, alias) in items(spec, &["hostAliases"]).iter().enumerate() {
         let at = path.child("hostAliases").index(i);
         let ip = text(alias, &["ip"]);
-        errors.extend(names::ip(ip).iter().map(|why| invalid(&at.child("ip"), ip, why)));
+        errors.extend(names::ip(ip).iter().map(|reason| invalid(&at.child("ip"), ip, reason)));
         for (j, name) in items(alias, &["hostnames"]).iter().filter_map(Value::as_str).enumerate() {
-            for why in names::dns1123_subdomain(name) {
-                errors.push(invalid(&at.child("hostnames").index(j), name, &why));
+            for reason in names::dns1123_subdomain(name) {
+                errors.push(invalid(&at.child("hostnames").index(j), name, &reason));
             }
         }
     }
 }
 
-/// Faults of `items` of a configMap, secret or downwardAPI volume.
+/// Validates the `items` of a configMap, secret or downwardAPI volume.
 pub(crate) fn file_items(source: &Value, keyed: bool, path: &Path, errors: &mut Vec<Cause>) {
     for (i, item) in items(source, &["items"]).iter().enumerate() {
         let at = path.child("items").index(i);
@@ -310,7 +310,7 @@ pub(crate) fn file_items(source: &Value, keyed: bool, path: &Path, errors: &mut 
     }
 }
 
-/// A path below a mount: relative, without `..`.
+/// Validates a path inside a mount, which must be relative and must not contain `..`.
 pub(crate) fn relative_path(target: &str, path: &Path, errors: &mut Vec<Cause>) {
     if target.starts_with('/') {
         errors.push(invalid(path, target, "must be a relative path"));
