@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs or upgrades Orlop in /usr/local. With --remove, takes it away again.
+# Installs or upgrades Orlop in /usr/local. With --remove, uninstalls it.
 set -eu
 umask 022
 own=/usr/local/share/orlop
@@ -43,7 +43,7 @@ remove_all() {
     read -r answer || answer=
     case $answer in
     y | Y | yes) delete_data "$folder" && rm -rf /etc/orlop ;;
-    *) echo "The cluster's data stays in $folder." ;;
+    *) echo "The cluster's data is kept in $folder." ;;
     esac
 }
 

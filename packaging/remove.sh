@@ -1,6 +1,6 @@
-# What removing the Debian package and removing the tarball have in common.
+# Functions for removing both the Debian package and the tarball.
 
-# The data folder as the services know it. The file is systemd's and no script, so it is not sourced.
+# Prints the services' data directory. The settings file has systemd's syntax, so it cannot be sourced.
 data_dir() {
     settings=$(grep -s '^ORLOP_' /etc/orlop/orlop.env | tr -d "\"'\r")
     said=$(echo "$settings" | sed -n 's/^ORLOP_FLAGS=.*--data-dir[= ] *\([^ ]*\).*/\1/p' | tail -n 1)
@@ -8,7 +8,7 @@ data_dir() {
     echo "${said:-/var/lib/orlop}"
 }
 
-# Ends the node and its pods; objects, keys, images and volumes stay. $1 is the program.
+# Stops the node and its pods, and keeps objects, keys, images and volumes. $1 is the binary.
 stop_node() {
     if [ -d /run/systemd/system ]; then
         systemctl disable --quiet --now orlop-server.service orlop-agent.service orlop-supervisor.service
@@ -16,8 +16,8 @@ stop_node() {
     "$1" reset --keep-images --data-dir "$(data_dir)"
 }
 
-# Whether a node has kept its things in $1.
+# Whether $1 is a node's data directory.
 is_data() { [ -d "$1/pki" ]; }
 
-# What is mounted below it belongs to somebody else.
+# Does not descend into other file systems that are mounted below it.
 delete_data() { rm -rf --one-file-system -- "$1"; }

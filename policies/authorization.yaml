@@ -1,8 +1,8 @@
-# Who may do what, in the vocabulary of Kubernetes' ABAC.
-# An empty field matches nothing but empty, "*" matches everything.
-# Members of system:masters may do everything in any case; nodes may do what their agent needs.
+# Permissions in the style of Kubernetes' ABAC, in addition to RBAC.
+# An empty field matches only an empty value, and "*" matches everything.
+# Members of system:masters always have all permissions, and nodes have those that their agent needs.
 
-# Anybody may ask whether the server is well.
+# Anyone can check the server's health.
 apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:unauthenticated, readonly: true, nonResourcePath: "/healthz*"}
@@ -35,7 +35,7 @@ apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:authenticated, readonly: true, nonResourcePath: "/version*"}
 ---
-# Users may find out what there is, and what they may do.
+# Users can read discovery information, and check their own permissions.
 apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:authenticated, readonly: true, nonResourcePath: "/api*"}
@@ -56,7 +56,7 @@ apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:authenticated, apiGroup: authentication.k8s.io, resource: selfsubjectreviews, namespace: "*"}
 ---
-# Service accounts may check tokens' issuer.
+# ServiceAccounts can read the token issuer's discovery documents.
 apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:serviceaccounts, readonly: true, nonResourcePath: "/.well-known/openid-configuration*"}
@@ -65,7 +65,7 @@ apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:serviceaccounts, readonly: true, nonResourcePath: "/openid/v1/jwks*"}
 ---
-# The control plane's own parts.
+# The control plane's own components.
 apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {user: system:kube-scheduler, apiGroup: "*", resource: "*", namespace: "*"}

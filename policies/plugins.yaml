@@ -1,20 +1,20 @@
-# What plugins may do. A changed file takes effect at once; a file with a mistake is refused with a
-# warning, and what was in force before stays.
+# The plugin policy. The server reloads this file when it changes. An invalid file is rejected with a warning, and
+# the previous version stays in effect.
 apiVersion: orlop.dev/v1
 kind: PluginPolicy
 
-# Who wins. With `object`, the fields of the PluginPolicy object `default` replace those of this file. With
-# `file`, or without this line, that object has no effect: say so where this file is to bind those who
-# administer the cluster through its API.
+# With `object`, the fields of the PluginPolicy object `default` override those in this file. With `file`, or
+# without this line, that object has no effect. Use that if cluster administrators must not be able to override
+# this file through the API.
 precedence: object
 
-# Whether `Plugin` objects may bring code of their own. With false only built-in plugins run, and what
-# runs of others is ended: the built-in plugin of that name decides, or none.
+# Whether `Plugin` objects can supply their own code. With false, only built-in plugins run. A running custom
+# plugin is stopped, and replaced by the built-in plugin of the same name if there is one.
 userPlugins: true
 
 admission:
-  # The order of admission plugins, by the name in their manifest. The built-in plugins below are on
-  # even if you leave them out. DenyServiceExternalIPs is built in too, and is on only if it is listed.
+  # The order of admission plugins, by the name in their manifest. The built-in plugins below are enabled even if
+  # you omit them. DenyServiceExternalIPs is also built in, and is enabled only if it is listed.
   order:
     - NamespaceLifecycle
     - LimitRanger
@@ -30,28 +30,29 @@ admission:
     - DefaultIngressClass
     - NodeDeclaredFeatureValidator
     - PodResizeValidator
-  # To turn plugins off, name them:
+  # To disable plugins, list them:
   #   disabled: [DefaultTolerationSeconds]
-  # Whether your own admission plugins are called even if they are not listed: after the others, by name.
+  # Whether custom admission plugins are called even if they are not listed. They run after the others, in order
+  # of name.
   userPlugins: true
 
-# No plugin gets more than this, whatever its manifest or its object says.
+# Upper limits for all plugins, regardless of their manifests and objects.
 limits:
   memoryBytes: 268435456
   deadlineMilliseconds: 10000
 
-# By name: failurePolicy (Fail or Ignore; Fail where nothing is said), limits (memoryBytes,
+# Settings for each plugin, by name: failurePolicy (Fail, the default, or Ignore), limits (memoryBytes,
 # deadlineMilliseconds) and config.
 plugins: {}
 
-# Who must have signed the modules of `Plugin` objects. The first rule that names plugin and source
-# decides; without a rule no signature is needed, and built-in plugins never need one. What runs and is
-# not signed as a changed policy wants it is ended, too.
+# Signature requirements for the modules of `Plugin` objects. The first rule that matches the plugin and its
+# source applies. Without a matching rule no signature is needed, and built-in plugins never need one. A running
+# plugin that does not satisfy a changed policy is stopped.
 #   keys:  [{name: release, publicKey: <32 bytes in base64, or PEM>}]
 #   rules: [{plugins: ["team-*"], sources: [image, file, inline], requireSignature: true, keys: [release]}]
-# A module is signed by ed25519 over `orlop.dev/v1 Plugin sha256`, a zero byte, and the 32 bytes of its
-# SHA-256; the signature's base64 stands in `spec.signature`, or in the annotation
-# `dev.orlop.plugin.signature` of an OCI artifact.
+# The signature is Ed25519 over `orlop.dev/v1 Plugin sha256`, a zero byte, and the 32 bytes of the module's
+# SHA-256. It is stored in base64 in `spec.signature`, or in the annotation `dev.orlop.plugin.signature` of an OCI
+# artifact.
 signatures:
   keys: []
   rules: []

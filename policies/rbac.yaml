@@ -1,8 +1,8 @@
-# Roles and bindings that every cluster has, in Kubernetes' own form and by Kubernetes' own names.
-# When the server starts it makes what is missing, and gives back what was taken from those whose
-# annotation rbac.authorization.kubernetes.io/autoupdate is "true"; what was added to them stays.
+# The default roles and bindings, with the same names as in Kubernetes. At startup, the server creates those that
+# are missing, and restores removed rules and subjects in those whose annotation
+# rbac.authorization.kubernetes.io/autoupdate is "true". Additions are kept.
 
-# Everything.
+# All permissions.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "cluster-admin"}
@@ -10,7 +10,7 @@ rules:
   - {apiGroups: ["*"], resources: ["*"], verbs: ["*"]}
   - {nonResourceURLs: ["*"], verbs: ["*"]}
 ---
-# What there is, and what one may do.
+# Discovery and self-reviews.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "system:discovery"}
@@ -42,7 +42,7 @@ metadata: {name: "system:service-account-issuer-discovery"}
 rules:
   - {nonResourceURLs: ["/.well-known/openid-configuration", "/.well-known/openid-configuration/", "/openid/v1/jwks", "/openid/v1/jwks/"], verbs: [get]}
 ---
-# What people do in a namespace. The rules are gathered from the roles with these labels.
+# User-facing roles. Their rules are aggregated from the roles with these labels.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "admin"}
@@ -107,7 +107,7 @@ rules:
   - {apiGroups: [networking.k8s.io], resources: [ingresses, ingresses/status, networkpolicies], verbs: [get, list, watch]}
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status, resourceclaimtemplates], verbs: [get, list, watch]}
 ---
-# The parts of a control plane and the agents of nodes.
+# Control plane components and node agents.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "system:kube-scheduler"}
@@ -227,7 +227,7 @@ rules:
   - {apiGroups: [""], resources: [events], verbs: [watch]}
   - {apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch, update]}
 ---
-# Who has what from the beginning.
+# Default bindings.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: "cluster-admin"}
@@ -300,7 +300,7 @@ metadata: {name: "system:node"}
 roleRef: {kind: ClusterRole, name: "system:node"}
 subjects: []
 ---
-# For servers that extend the API.
+# For aggregated API servers.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: "extension-apiserver-authentication-reader", namespace: kube-system}
@@ -313,7 +313,7 @@ metadata: {name: "system::extension-apiserver-authentication-reader", namespace:
 roleRef: {kind: Role, name: "extension-apiserver-authentication-reader"}
 subjects: [{kind: User, name: "system:kube-controller-manager"}, {kind: User, name: "system:kube-scheduler"}]
 ---
-# Every node answers names for its pods, and asks other name servers as this ConfigMap says.
+# Every node serves DNS for its pods, and reads the upstream servers from this ConfigMap.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: "system:orlop:cluster-dns", namespace: kube-system}
@@ -326,7 +326,7 @@ metadata: {name: "system:orlop:cluster-dns", namespace: kube-system}
 roleRef: {kind: Role, name: "system:orlop:cluster-dns"}
 subjects: [{kind: Group, name: "system:nodes"}]
 ---
-# Machines that join: they see which CA the cluster has, and ask for certificates. A token of another kind brings a master.
+# Joining hosts read the cluster's CA and request certificates. Masters join with a different kind of token.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {name: "system:orlop:cluster-info", namespace: kube-public}
@@ -363,7 +363,7 @@ metadata: {name: "system:orlop:master-bootstrapper"}
 roleRef: {kind: ClusterRole, name: "system:orlop:master-bootstrapper"}
 subjects: [{kind: Group, name: "system:bootstrappers:orlop:masters"}]
 ---
-# Whose requests for certificates are approved, and by whom.
+# Which certificate requests are approved, and by whom.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "system:certificates.k8s.io:certificatesigningrequests:nodeclient"}
@@ -400,7 +400,8 @@ metadata: {name: "system:certificates.k8s.io:legacy-unknown-approver"}
 rules:
   - {apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve], resourceNames: [kubernetes.io/legacy-unknown]}
 ---
-# Controllers: the built-in ones, which the host holds to their manifests, and the accounts of Kubernetes' own controller manager.
+# The built-in controllers, which the host restricts to their manifests, and the ServiceAccounts of Kubernetes'
+# controller manager.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: "system:orlop:controllers"}

@@ -1,17 +1,17 @@
-# Scheduler profiles, in Kubernetes' own vocabulary. A changed file takes effect between two
-# scheduling cycles; a file with a mistake is refused with a warning, and what ran before goes on.
+# Scheduler profiles, in the format of KubeSchedulerConfiguration. A change takes effect between two scheduling
+# cycles. An invalid file is rejected with a warning, and the previous version stays in effect.
 #
-# A SchedulerProfile object, which `orlop plugin enable` writes, adds to the profile of its name. Where both
-# name a plugin, this file wins.
+# A SchedulerProfile object, which `orlop plugin enable` writes, extends the profile of the same name. If both
+# configure a plugin, this file takes precedence.
 #
-# The default plugins are part of every profile, in this order, with these weights of scores:
+# Every profile starts with the default plugins, in this order and with these score weights:
 #   SchedulingGates, PrioritySort, NodeUnschedulable, NodeName, TaintToleration (3), NodeAffinity (2),
 #   NodePorts, NodeResourcesFit (1), VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone,
 #   PodTopologySpread (2), InterPodAffinity (2), DynamicResources (2), DefaultPreemption,
 #   NodeResourcesBalancedAllocation (1), ImageLocality (1), DefaultBinder, NodeDeclaredFeatures
-# `plugins` enables more of them, changes weights, or disables some, at `multiPoint` or at single
-# extension points (preEnqueue, queueSort, preFilter, filter, postFilter, preScore, score, reserve,
-# permit, preBind, bind, postBind); `pluginConfig` holds arguments.
+# `plugins` enables more plugins, changes weights or disables plugins, at `multiPoint` or at individual extension
+# points (preEnqueue, queueSort, preFilter, filter, postFilter, preScore, score, reserve, permit, preBind, bind,
+# postBind). `pluginConfig` holds their arguments.
 apiVersion: kubescheduler.config.k8s.io/v1
 kind: KubeSchedulerConfiguration
 podInitialBackoffSeconds: 1

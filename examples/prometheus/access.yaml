@@ -1,4 +1,4 @@
-# Who Prometheus is, and what it may: read the metrics of masters and nodes.
+# A ServiceAccount for Prometheus, with permission to read the metrics of masters and nodes.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: prometheus, namespace: kube-system}

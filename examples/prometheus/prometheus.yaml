@@ -1,5 +1,5 @@
-# List the addresses of all masters for MASTER, and those of all machines for NODE.
-# `token` and `ca.crt` lie beside this file: see docs/operating/metrics.md.
+# List the addresses of all masters for MASTER, and those of all nodes for NODE.
+# `token` and `ca.crt` must be next to this file: see docs/operating/metrics.md.
 global:
   scrape_interval: 30s
   evaluation_interval: 30s

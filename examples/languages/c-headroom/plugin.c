@@ -1,16 +1,16 @@
 /* Headroom: a share of every node's CPU and memory stays free, 20 % of what is allocatable unless the configuration has
- * another `percent`. Pods that request neither go anywhere.
+ * another `percent`. Pods that request neither fit every node.
  *
  * The filter runs over all nodes at once, 64 to a word, without a branch. */
 #include "scheduler.h"
 
 static int64_t percent = 20;
 
-/* The mirror: what is left of each slot before its headroom begins; milli-CPU and bytes. */
+/* The mirror: each slot's free capacity outside its headroom, in milli-CPU and bytes. */
 static int64_t *cpu, *memory;
 static uint32_t slots, cpu_room, memory_room;
 
-/* What the pods of a class request, by class; NONE fits wherever. */
+/* The requests of each pod class. NONE fits every node. */
 #define NONE INT64_MIN
 typedef struct {
     int64_t cpu, memory;

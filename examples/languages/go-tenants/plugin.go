@@ -1,5 +1,5 @@
 // Tenants: a pod with the label `tenant` fits only nodes that run no pod of another tenant. Pods without the label fit
-// everywhere, and keep nobody away.
+// every node, and do not exclude other pods.
 package main
 
 import (
@@ -9,7 +9,7 @@ import (
 	"example.com/go-tenants/orlop"
 )
 
-// Tenants are numbered; these two are none.
+// Tenants are numbered. These two values are special.
 const (
 	nobody int32 = iota
 	several
@@ -18,7 +18,7 @@ const (
 type plugin struct {
 	orlop.Defaults
 	numbers map[string]int32
-	// The mirror: whose each entry of the dictionary of placed pods is, and whose each slot.
+	// The mirror: the tenant of each entry in the dictionary of placed pods, and of each slot.
 	ofPod, ofSlot []int32
 	// What Filter and Explain compare with.
 	ofClass map[uint32]tenant
@@ -89,7 +89,7 @@ func (p *plugin) Sync(delta *orlop.Delta) orlop.Synced {
 	return orlop.Synced{}
 }
 
-// Whose a node with these pods is.
+// The tenant that occupies a node with these pods.
 func (p *plugin) whose(pods []uint64) int32 {
 	whose := nobody
 	for _, pod := range pods {

@@ -1,4 +1,4 @@
-// time-to-live: a Pod with the annotation `time-to-live: SECONDS` is deleted so many seconds after it was created.
+// time-to-live: a Pod with the annotation `time-to-live: SECONDS` is deleted that many seconds after it was created.
 
 import { fromBytes, toBytes } from "./orlop.js";
 
@@ -21,7 +21,7 @@ function plan({ key, object }, now) {
   const text = annotations?.[ANNOTATION];
   if (text === undefined || deletionTimestamp) return {};
   if (!/^\d{1,9}$/.test(text)) {
-    const message = `annotation ${ANNOTATION}: \`${text}\` is no number of seconds; the Pod stays`;
+    const message = `annotation ${ANNOTATION}: \`${text}\` is not a number of seconds; the Pod stays`;
     return { writes: [{ op: "event", event: { type: "Warning", reason: "InvalidTimeToLive", message } }] };
   }
   const left = Date.parse(creationTimestamp) + Number(text) * 1000 - now;

@@ -6,7 +6,7 @@ import re
 from wit_world import exports
 from wit_world.exports.plugin import Verdict
 
-# A name, whose last part has no colon but that of the tag; the host before it may have a port.
+# In the last part of an image name, a colon starts the tag. An earlier colon belongs to the registry's port.
 IMAGE = re.compile(r"(?:.*/)?[^/:@]+(?::(?P<tag>[^/@]+))?(?P<digest>@sha256:[0-9a-f]{64})?")
 
 exempt = set()

@@ -23,8 +23,8 @@ spec:
               type: object
               required: [page]
               properties:
-                page: {type: string, minLength: 1, description: What visitors get.}
-                replicas: {type: integer, minimum: 0, maximum: 10, default: 1, description: How many servers there are.}
+                page: {type: string, minLength: 1, description: The content of the page.}
+                replicas: {type: integer, minimum: 0, maximum: 10, default: 1, description: The number of web servers.}
             status:
               type: object
               properties:

@@ -1,4 +1,4 @@
-# What the plugin asks for in its manifest, given to it. `website-controller` is the name of its Plugin object.
+# Grants the permissions that the plugin's manifest requests. `website-controller` is the name of its Plugin object.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

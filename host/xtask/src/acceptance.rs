@@ -1,4 +1,4 @@
-//! `acceptance`: the slow tier of tests. Each directory of `tests/acceptance/tests` is a part, and so is the long simulation.
+//! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests` and the long simulation.
 
 use crate::shell::{self, root, step};
 use crate::{prerequisites, suite};
@@ -30,7 +30,7 @@ pub(crate) fn list() -> Result<()> {
 pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
     let mut parts = parts()?;
     if let Some(part) = part {
-        ensure!(parts.contains(&part), "there is no part `{part}`; choose one of: {}", parts.join(", "));
+        ensure!(parts.contains(&part), "unknown part `{part}`; choose one of: {}", parts.join(", "));
         parts = vec![part];
     }
     suite::prepare()?;

@@ -1,28 +1,29 @@
-//! `docs/reference/api-support.md`: what is served of Kubernetes' API.
+//! The generated pages in `docs/reference`: API support, differences from Kubernetes, `orlop.dev` types and the CLI.
 //!
-//! The types know it, so a test of theirs writes the page and compares it.
+//! Unit tests of the crates that hold the definitions generate each page, and compare it with the committed file.
 
 use crate::shell::{cargo, run, step};
 use anyhow::Result;
 use std::process::Command;
 
-/// Makes the test write what it would compare.
+/// Makes the tests write the pages instead of comparing them.
 const WRITE: &str = "ORLOP_WRITE_API_SUPPORT";
 
-fn test() -> Command {
+fn registry_tests() -> Command {
     let mut command = cargo();
     command.args(["test", "--quiet", "-p", "orlop-registry", "--lib", "support::"]);
     command
 }
 
-/// Writes the page anew.
+/// Regenerates all pages.
 pub(crate) fn write() -> Result<()> {
-    step("writing docs/reference/api-support.md");
-    run(test().env(WRITE, "1"))
+    step("writing the generated pages in docs/reference");
+    run(registry_tests().env(WRITE, "1"))?;
+    run(cargo().args(["test", "--quiet", "-p", "orlop", "--bin", "orlop", "reference::"]).env(WRITE, "1"))
 }
 
-/// Fails where the page says something else than what is served.
+/// Fails if a page about the API is out of date. The CLI reference needs the whole binary, so only the tests check it.
 pub(crate) fn check() -> Result<()> {
-    step("comparing docs/reference/api-support.md with what is served");
-    run(&mut test())
+    step("checking the generated pages in docs/reference");
+    run(&mut registry_tests())
 }

@@ -1,8 +1,8 @@
-//! What the `orlop` binary embeds, and what the tests feed it, under `target/orlop/`.
+//! The artifacts under `target/orlop/` that the `orlop` binary embeds and the tests use.
 //!
 //! - `plugins/<name>.wasm`: the built-in plugins, one core module each
-//! - `orlop-shim`: the supervisor of a pod
-//! - `busybox.tar`: a small OCI image, made from Debian's busybox-static
+//! - `orlop-shim`: the per-pod shim
+//! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
 use crate::progress;
 use crate::shell::{cargo, root, run, step, target, which};
@@ -15,7 +15,7 @@ use std::thread;
 
 const KINDS: [&str; 4] = ["scheduler", "controllers", "admission", "clouds"];
 
-/// The folder of all artifacts.
+/// The directory of all artifacts.
 pub(crate) fn directory() -> PathBuf {
     target().join("orlop")
 }
@@ -30,11 +30,11 @@ pub(crate) fn image_file() -> PathBuf {
 pub(crate) enum Profile {
     /// For users and benchmarks.
     Release,
-    /// For tests: takes less than half the time to compile, and looks at overflows.
+    /// For tests: compiles in less than half the time, and has overflow checks.
     Dev,
 }
 
-/// Where the binary is left.
+/// The path of the built binary.
 pub(crate) fn binary(profile: Profile) -> PathBuf {
     target().join(match profile {
         Profile::Release => "release/orlop",
@@ -47,29 +47,29 @@ pub(crate) fn example(name: &str) -> PathBuf {
     target().join("release/examples").join(name)
 }
 
-/// Builds what the binary embeds and what the tests feed it, and runs `libraries`, a call of cargo, beside that: a few large
-/// crates stand before all plugins and would leave a processor idle for minutes.
+/// Builds the artifacts while `libraries` runs cargo in parallel. All plugins wait for a few large dependencies, which
+/// would otherwise leave a CPU idle for minutes.
 pub(crate) fn embedded_beside(libraries: impl FnOnce() -> Result<()>) -> Result<()> {
     thread::scope(|scope| {
         let embedded = scope.spawn(embedded);
         let libraries = libraries();
-        embedded.join().unwrap_or_else(|_| bail!("the build of the plugins panicked")).and(libraries)
+        embedded.join().unwrap_or_else(|_| bail!("the plugin build panicked")).and(libraries)
     })
 }
 
-/// Builds what the binary embeds and what the tests feed it.
+/// Builds the artifacts that the binary embeds, and the test image.
 pub(crate) fn embedded() -> Result<()> {
-    carried()?;
+    embedded_files()?;
     test_image()
 }
 
-/// Builds what the binary embeds.
-pub(crate) fn carried() -> Result<()> {
+/// Builds the artifacts that the binary embeds.
+pub(crate) fn embedded_files() -> Result<()> {
     guests()?;
     shim()
 }
 
-/// Builds a release of the binary and of all that it embeds.
+/// Builds the release binary and the artifacts that it embeds.
 pub(crate) fn release() -> Result<()> {
     step("building orlop (release)");
     let packages = release_packages()?;
@@ -78,7 +78,7 @@ pub(crate) fn release() -> Result<()> {
     progress::build("orlop", &packages, &["--release", "--bin", "orlop"])
 }
 
-/// The binary and its libraries, as arguments of cargo. Calls with the same packages share their dependencies' features.
+/// The cargo arguments that select the binary and its libraries. Builds of the same packages resolve the same features.
 fn release_packages() -> Result<Vec<String>> {
     let metadata = crate::shell::output(cargo().args(["metadata", "--format-version", "1", "--no-deps"]))?;
     let metadata: serde_json::Value = serde_json::from_str(&metadata)?;
@@ -109,7 +109,7 @@ fn guests() -> Result<()> {
         copy_if_changed(&from, &out.join(&name))?;
         current.insert(name);
     }
-    // A plugin that left the tree must leave the binary too.
+    // A plugin that was deleted from the tree must not stay in the binary.
     for entry in fs::read_dir(&out)? {
         let entry = entry?;
         if !current.contains(entry.file_name().to_string_lossy().as_ref()) {
@@ -119,18 +119,18 @@ fn guests() -> Result<()> {
     Ok(())
 }
 
-/// Builds the supervisor of a pod.
+/// Builds the per-pod shim.
 fn shim() -> Result<()> {
-    step("building the pod supervisor");
+    step("building the shim");
     run(cargo().args(["build", "--quiet", "--profile", "shim", "-p", "orlop-shim"]))?;
     fs::create_dir_all(directory())?;
     copy_if_changed(&target().join("shim/orlop-shim"), &directory().join("orlop-shim"))
 }
 
-/// Builds the binary for tests; needs [`carried`].
+/// Builds the binary for tests; needs [`embedded_files`].
 pub(crate) fn for_tests() -> Result<()> {
-    step("building orlop (for tests; the first time this takes some minutes)");
-    // Features as the whole workspace asks for them: the tests then need none of the dependencies twice.
+    step("building orlop for the tests (the first build takes several minutes)");
+    // Use the features of the whole workspace, so that the tests do not compile any dependency twice.
     run(cargo().args(["build", "--workspace", "--bin", "orlop"]))
 }
 
@@ -151,7 +151,7 @@ fn guest_packages() -> Result<Vec<String>> {
     Ok(all)
 }
 
-/// The packages in a folder of the tree, named after their own folders.
+/// The packages in a directory of the tree, which are named after their subdirectories.
 fn packages(directory: &str, prefix: &str) -> Result<Vec<String>> {
     let directory = root().join(directory);
     let mut packages = Vec::new();
@@ -171,7 +171,7 @@ fn copy_if_changed(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the time of an unchanged file alone, so that cargo does not rebuild what embeds it.
+/// Keeps the modification time of an unchanged file, so that cargo does not rebuild the crate that embeds it.
 fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
     if fs::read(to).is_ok_and(|old| old == bytes) {
         return Ok(());

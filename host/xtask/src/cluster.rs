@@ -1,6 +1,6 @@
-//! `up` and `down`: a cluster in the background, its data and logs under `target/up/`.
+//! `up` and `down`: a background cluster with its data and logs under `target/up/`.
 //!
-//! One node is this very machine; several are [machines](machine) that share its kernel.
+//! A single node runs directly on this host. Several nodes run in [network namespaces](machine).
 
 mod machine;
 mod process;
@@ -20,30 +20,29 @@ use std::time::{Duration, Instant};
 
 const EXAMPLE: &str = "docs/examples/web.yaml";
 
-/// Sets up, starts, shows.
+/// Installs prerequisites, builds and starts the cluster, and prints a summary.
 pub(crate) fn up(size: Size) -> Result<()> {
     prerequisites::packages_to_run()?;
     prerequisites::wasm_target()?;
     artifacts::release()?;
     if !prerequisites::is_root()? {
         bail!(
-            "everything is built, but a node makes containers and networks, which takes root. Run:\n\n    \
-             sudo -E env PATH=\"$PATH\" {} xtask up\n",
+            "the build is complete, but running a node requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" {} xtask up\n",
             std::env::var("CARGO").unwrap_or_else(|_| "cargo".into())
         );
     }
 
     let server = Process::new(target().join("up"));
     let other = if size.is_one() { several::exists() } else { server.data().exists() };
-    ensure!(!other, "a cluster of another kind is up: remove it with `cargo xtask down` first");
+    ensure!(!other, "a cluster of a different size is running; remove it with `cargo xtask down` first");
     if !size.is_one() {
         return several::up(size);
     }
     fs::create_dir_all(server.directory())?;
     match server.running() {
-        Some(running) if running.current => step(&format!("orlop runs already (pid {})", running.pid)),
+        Some(running) if running.current => step(&format!("orlop is already running (pid {})", running.pid)),
         Some(running) => {
-            step("restarting orlop with the new build (containers run on)");
+            step("restarting orlop with the new build (containers keep running)");
             running.stop()?;
             start(&server)?;
         }
@@ -55,26 +54,28 @@ pub(crate) fn up(size: Size) -> Result<()> {
     step("importing the example's image");
     server.import(&artifacts::image_file())?;
     step(&format!("applying {EXAMPLE}, once the plugins are compiled"));
-    // A small machine takes a second for each, the first time.
+    // On the first start, a small host needs about a second to compile each plugin.
     wait("the namespace's ServiceAccount", Duration::from_mins(5), || {
         Ok(server.kubectl().args(["get", "serviceaccount", "default"]).output()?.status.success())
     })?;
     run(server.kubectl().args(["apply", "-f"]).arg(root().join(EXAMPLE)))?;
     run(server.kubectl().args(["rollout", "status", "deployment/web", "--timeout=120s"]))?;
     let url = service_url(&server)?;
-    wait(&format!("{url} to answer"), Duration::from_secs(30), || Ok(fetch(url).is_ok()))?;
+    wait(&format!("{url} to respond"), Duration::from_secs(30), || Ok(fetch(url).is_ok()))?;
     summary(&server, url)
 }
 
-/// Stops and removes all that `up` made.
+/// Stops the cluster, and removes everything that `up` created.
 pub(crate) fn down() -> Result<()> {
     let server = Process::new(target().join("up"));
     if !server.directory().exists() {
-        eprintln!("nothing to do: there is no {}", server.directory().display());
+        eprintln!("nothing to do: {} does not exist", server.directory().display());
         return Ok(());
     }
     if !prerequisites::is_root()? {
-        bail!("removing containers and networks takes root: run it as the user that ran `cargo xtask up`");
+        bail!(
+            "removing containers and networks requires root; run this as the user that ran `cargo xtask up`"
+        );
     }
     if let Some(running) = server.running() {
         step(&format!("stopping orlop (pid {})", running.pid));
@@ -112,7 +113,7 @@ fn service_url(server: &Process) -> Result<SocketAddr> {
     let address =
         output(server.kubectl().args(["get", "service", "web", "-o", "jsonpath={.spec.clusterIP}"]))?;
     let address: Ipv4Addr =
-        address.trim().parse().with_context(|| format!("the Service has no address: `{address}`"))?;
+        address.trim().parse().with_context(|| format!("the Service has no cluster IP: `{address}`"))?;
     Ok(SocketAddr::from((address, 80)))
 }
 
@@ -123,7 +124,7 @@ fn fetch(address: SocketAddr) -> Result<String> {
     write!(stream, "GET / HTTP/1.0\r\nHost: {address}\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let Some((head, body)) = answer.split_once("\r\n\r\n") else { bail!("no HTTP answer") };
+    let Some((head, body)) = answer.split_once("\r\n\r\n") else { bail!("invalid HTTP response") };
     if !head.contains(" 200 ") {
         bail!("{}", head.lines().next().unwrap_or_default());
     }
@@ -134,7 +135,7 @@ fn wait(what: &str, limit: Duration, mut done: impl FnMut() -> Result<bool>) -> 
     let start = Instant::now();
     while !done()? {
         if start.elapsed() > limit {
-            bail!("waited {} s for {what}, in vain", limit.as_secs());
+            bail!("timed out after {} s waiting for {what}", limit.as_secs());
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -158,7 +159,9 @@ fn summary(server: &Process, url: SocketAddr) -> Result<()> {
     println!("  export KUBECONFIG={} ORLOP_DATA_DIR={}", kubeconfig.display(), server.data().display());
     println!("  export PATH={}:$PATH", target().join("release").display());
     println!("  kubectl scale deployment web --replicas=5 && kubectl get pods --watch");
-    println!("  kubectl get plugins                  # everything that decides in this cluster");
-    println!("  kubectl logs deployment/web -f       # `cargo xtask down` removes it all again");
+    println!(
+        "  kubectl get plugins                  # the scheduler plugins, controllers and admission checks"
+    );
+    println!("  kubectl logs deployment/web -f       # `cargo xtask down` removes the cluster");
     Ok(())
 }

@@ -1,19 +1,19 @@
-//! The dashboard's files, which are built once per change of their sources and not once per build: whoever only builds
-//! the program needs no Node.js. The tests see to it that they are those of the sources.
+//! Builds the dashboard. The output is committed, so that building Orlop does not need Node.js. A test checks that it
+//! matches the sources.
 
 use crate::shell::{root, run, step, which};
 use anyhow::{Result, ensure};
 use std::process::Command;
 
-/// Formats and checks `host/ops/dashboard/web`, and writes `host/ops/dashboard/dist` anew.
+/// Formats and checks `host/ops/dashboard/web`, and regenerates `host/ops/dashboard/dist`.
 pub(crate) fn write() -> Result<()> {
     ensure!(
         which("node").and(which("npm")).is_some(),
-        "building the dashboard's pages takes Node.js and npm (Debian: apt-get install nodejs npm); \
-         the program builds without them, with the pages as they are in host/ops/dashboard/dist"
+        "building the dashboard requires Node.js and npm (Debian: apt-get install nodejs npm); orlop itself \
+         builds without them, using the files in host/ops/dashboard/dist"
     );
     let web = root().join("host/ops/dashboard/web");
-    step("building the dashboard's pages");
+    step("building the dashboard");
     run(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]).current_dir(&web))?;
     run(Command::new("node").arg("build.mjs").current_dir(&web))
 }

@@ -1,5 +1,4 @@
-//! A small OCI image made from Debian's busybox-static, because a test machine may reach no
-//! registry. The same busybox gives the same bytes.
+//! Builds a small, reproducible OCI image from Debian's busybox-static, because a test host may not reach any registry.
 
 use crate::shell::output;
 use anyhow::{Context, Result};
@@ -9,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 use tar::{Builder, EntryType, Header};
 
-/// What the image is called once imported.
+/// The image's name after it is imported.
 pub(crate) const REFERENCE: &str = "docker.io/library/busybox:latest";
 
 /// The image as an OCI layout in a tar.

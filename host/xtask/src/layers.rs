@@ -8,7 +8,6 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/durable",
         "host/lib/preflight",
         "host/lib/serving",
-        "host/lib/shared",
         "host/lib/telemetry",
         "host/lib/yaml",
     ],

@@ -1,6 +1,6 @@
-//! `cargo xtask`: every command that the project needs, on a fresh Debian machine.
+//! `cargo xtask`: the commands to build, run and test the project on a fresh Debian host.
 //!
-//! Light on dependencies, because it is compiled before anything else is.
+//! It has few dependencies, because it is compiled before everything else.
 #![forbid(unsafe_code)]
 
 mod acceptance;
@@ -34,18 +34,18 @@ struct Args {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Set up this machine, start a cluster in the background and run an example on it
+    /// Install prerequisites, start a cluster in the background and deploy an example
     ///
-    /// Without options this machine is its only node. Otherwise each node is a network namespace of this machine.
+    /// Without options, this host is the only node. Otherwise each node runs in a network namespace of this host.
     Up {
         #[command(flatten)]
         size: cluster::Size,
     },
-    /// Stop the cluster of `up` and remove everything that it made
+    /// Stop the cluster that `up` started, and remove everything that it created
     Down,
-    /// Set up this machine, then run every check and the main tier of tests
+    /// Install prerequisites, then run all checks and the main test tier
     Test {
-        /// All of it, by the shortest way for a machine that will not build this again, such as one of a CI
+        /// Run everything in the fastest way for a one-off build, such as in CI
         #[arg(long, conflicts_with = "filter")]
         once: bool,
         /// Passed on to the test runner, such as the name of a test
@@ -61,27 +61,27 @@ enum Command {
         /// Passed on to the test runner, such as the name of a test
         filter: Vec<String>,
     },
-    /// Check formatting, lints and the rules of the tree; writes nothing
+    /// Check formatting, lints and the direction of dependencies, without changing anything
     Verify,
     /// Format the code and apply the lints' suggestions
     Fix,
-    /// Build the WebAssembly plugins, the pod supervisor and the test image into target/orlop/
+    /// Build the WebAssembly plugins, the shim and the test image into target/orlop/
     Plugins {
-        /// Without the image, which takes busybox
+        /// Skip the test image, which needs busybox
         #[arg(long)]
         no_image: bool,
     },
-    /// Make a Debian package and a tarball
+    /// Build a Debian package and a tarball
     Package(package::Args),
-    /// Write the SDK's bindings, after a change in wit/
+    /// Regenerate the SDK's bindings after a change in wit/
     Bindings,
-    /// Build the pages of the dashboard, after a change in host/ops/dashboard/web
+    /// Build the dashboard after a change in host/ops/dashboard/web
     Dashboard,
-    /// Write docs/reference/api-support.md, after a change of what the API serves
+    /// Regenerate the generated pages in docs/reference after a change to the API or the command line
     ApiSupport,
-    /// Run the benchmarks against a release build and print their figures
+    /// Run the benchmarks against a release build and print the results
     Bench {
-        /// Names of benchmarks; all of them where none is given
+        /// Names of the benchmarks to run; all by default
         names: Vec<String>,
     },
 }
@@ -109,7 +109,7 @@ fn run(command: Command) -> Result<()> {
         Command::Package(args) => package::make(args),
         Command::Plugins { no_image } => {
             prerequisites::wasm_target()?;
-            if no_image { artifacts::carried() } else { artifacts::embedded() }
+            if no_image { artifacts::embedded_files() } else { artifacts::embedded() }
         }
         Command::Bindings => bindings::write(),
         Command::Dashboard => dashboard::write(),

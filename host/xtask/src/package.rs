@@ -1,4 +1,5 @@
-//! `package`: one tree of files, packed for dpkg and as a tarball. What is no program lies in `packaging/`.
+//! `package`: assembles one file tree, and packs it as a Debian package and as a tarball. Its static files are in
+//! `packaging/`.
 
 use crate::artifacts::{self, Profile};
 use crate::prerequisites;
@@ -12,10 +13,10 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Pack this program and build none; compresses less, to be quick
+    /// Package this binary instead of building one, with faster compression
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// Where the packages go [default: target/package]
+    /// Output directory [default: target/package]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
@@ -45,12 +46,12 @@ pub(crate) fn make(args: Args) -> Result<()> {
     println!("{}", tarball.display());
     match which("dpkg-deb") {
         Some(_) => println!("{}", debian(&tree, &work.join("deb"), &out, level)?.display()),
-        None => eprintln!("no Debian package was made: this machine has no dpkg-deb"),
+        None => eprintln!("skipping the Debian package, because dpkg-deb is not installed"),
     }
     Ok(fs::remove_dir_all(work)?)
 }
 
-/// Fills `tree` as `/usr` or `/usr/local` will be.
+/// Fills `tree` with the files for `/usr` or `/usr/local`.
 fn gather(binary: &Path, tree: &Path) -> Result<()> {
     let program = tree.join("bin/orlop");
     copy(binary, &program)?;
@@ -86,7 +87,7 @@ fn gather(binary: &Path, tree: &Path) -> Result<()> {
     for name in ["README.md", "CHANGELOG.md", "docs", "wit", "policies"] {
         copy(&root().join(name), &docs.join(name))?;
     }
-    // Machines that drop documentation keep these.
+    // These are outside share/doc, because some systems exclude documentation.
     for name in ["authorization.yaml", "plugins.yaml", "scheduler.yaml"] {
         copy(&root().join("policies").join(name), &tree.join("share/orlop/policies").join(name))?;
     }
@@ -113,7 +114,7 @@ fn debian(tree: &Path, deb: &Path, out: &Path, level: u8) -> Result<PathBuf> {
         .replace("@LIBC@", &word(Command::new("getconf").arg("GNU_LIBC_VERSION"), 1)?)
         .replace("@SIZE@", &word(Command::new("du").arg("-sk").arg(deb), 0)?);
     write(&deb.join("DEBIAN/control"), &control)?;
-    // Their functions must be there when the files of the package are gone.
+    // The scripts must contain their functions, because they also run after the package's files are removed.
     for script in ["prerm", "postrm"] {
         write(
             &deb.join("DEBIAN").join(script),

@@ -1,17 +1,17 @@
-//! What a fresh Debian machine lacks: the WebAssembly target and some packages.
+//! Installs what a fresh Debian host lacks: the WebAssembly target and some packages.
 
 use crate::shell::{output, run, step, which};
 use anyhow::{Result, bail};
 use orlop_preflight::{WASM, has_wasm_target};
 use std::process::Command;
 
-/// A program and the Debian package that brings it.
+/// A program and the Debian package that provides it.
 struct Need {
     program: &'static str,
     package: &'static str,
 }
 
-/// What the node needs to run containers and Services, and `up` to show them.
+/// Programs that the node and `up` need.
 const TO_RUN: &[Need] = &[
     Need { program: "cc", package: "gcc" },
     Need { program: "runc", package: "runc" },
@@ -22,7 +22,7 @@ const TO_RUN: &[Need] = &[
     Need { program: "kubectl", package: "kubernetes-client" },
 ];
 
-/// What the tests need on top.
+/// Additional programs for the main test tier.
 const TO_TEST: &[Need] = &[
     Need { program: "docker-registry", package: "docker-registry" },
     Need { program: "containerd", package: "containerd" },
@@ -47,7 +47,7 @@ const TO_TEST: &[Need] = &[
     Need { program: "npm", package: "npm" },
 ];
 
-/// What the acceptance tier needs on top of that. Its parts install their large programs themselves.
+/// Additional programs for the acceptance tier. Its parts install their large programs themselves.
 const TO_ACCEPT: &[Need] = &[
     Need { program: "debootstrap", package: "debootstrap" },
     Need { program: "/usr/sbin/sshd", package: "openssh-server" },
@@ -56,26 +56,26 @@ const TO_ACCEPT: &[Need] = &[
     Need { program: "wasm-ld", package: "lld" },
 ];
 
-/// What the benches need on top of that.
+/// Additional programs for the benchmarks.
 const TO_BENCH: &[Need] =
     &[Need { program: "nginx", package: "nginx" }, Need { program: "wrk", package: "wrk" }];
 
-/// Installs the packages that `up` needs; as a user without rights, says how.
+/// Installs the packages that `up` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_run() -> Result<()> {
     install(&[TO_RUN])
 }
 
-/// Installs the packages that `test` needs; as a user without rights, says how.
+/// Installs the packages that `test` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_test() -> Result<()> {
     install(&[TO_RUN, TO_TEST])
 }
 
-/// Installs the packages that `acceptance` needs; as a user without rights, says how.
+/// Installs the packages that `acceptance` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_accept() -> Result<()> {
     install(&[TO_ACCEPT])
 }
 
-/// Installs the packages that `bench` needs; as a user without rights, says how.
+/// Installs the packages that `bench` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_bench() -> Result<()> {
     install(&[TO_RUN, TO_TEST, TO_BENCH])
 }
@@ -89,14 +89,14 @@ fn install(lists: &[&[Need]]) -> Result<()> {
     let packages = missing.join(" ");
     if which("apt-get").is_none() {
         bail!(
-            "this machine lacks {packages} (names of Debian's packages), and has no apt-get: \
-             install them with its own package manager, then try again"
+            "these Debian packages are missing, and apt-get is not available: {packages}. Install their \
+             equivalents with your package manager, then try again"
         );
     }
     let by_hand =
         format!("sudo apt-get update && sudo apt-get install -y --no-install-recommends {packages}");
     if !is_root()? {
-        bail!("this machine lacks some packages. Install them, then try again:\n\n    {by_hand}\n");
+        bail!("some packages are missing. Install them, then try again:\n\n    {by_hand}\n");
     }
     step(&format!("installing Debian packages: {packages}"));
     let apt = || {
@@ -110,7 +110,7 @@ fn install(lists: &[&[Need]]) -> Result<()> {
     let installed = run(apt().args(args).args(&missing))
         .or_else(|_| run(apt().args(["update", "-q"])).and_then(|()| run(apt().args(args).args(&missing))));
     if let Err(error) = installed {
-        bail!("{error}\n\ncould not install the packages; try it by hand:\n\n    {by_hand}\n");
+        bail!("{error}\n\ncannot install the packages; try this command yourself:\n\n    {by_hand}\n");
     }
     Ok(())
 }
@@ -124,7 +124,7 @@ pub(crate) fn wasm_target() -> Result<()> {
     run(Command::new("rustup").args(["target", "add", WASM]).current_dir(crate::shell::root()))
 }
 
-/// Whether we run as root, without which no container, network or cgroup can be made.
+/// Whether the process runs as root, which creating containers, networks and cgroups requires.
 pub(crate) fn is_root() -> Result<bool> {
     Ok(output(Command::new("id").arg("-u"))?.trim() == "0")
 }

@@ -1,4 +1,4 @@
-//! How far a build is. Cargo's own bar knows one call, and several run at once.
+//! Build progress. Cargo's own progress bar does not work with several parallel invocations.
 
 use crate::shell::{cargo, output};
 use anyhow::{Context, Result, ensure};
@@ -9,9 +9,10 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Time between two lines.
-const PACE: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs `cargo build` with `packages` (`-p …`, `--target …`) and `more`, and says now and then how many crates are done.
+/// Runs `cargo build` with `packages` (`-p …`, `--target …`) and `more`, and periodically prints how many crates are
+/// done.
 pub(crate) fn build(what: &str, packages: &[String], more: &[&str]) -> Result<()> {
     let tree = output(cargo().args(["tree", "--edges=normal,build", "--prefix=none"]).args(packages))?;
     let total = tree
@@ -33,11 +34,11 @@ pub(crate) fn build(what: &str, packages: &[String], more: &[&str]) -> Result<()
 fn follow(what: &str, total: usize, command: &mut Command) -> Result<()> {
     let mut child = command.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
     let (begun, mut said, mut done) = (Instant::now(), Instant::now(), BTreeSet::new());
-    for line in BufReader::new(child.stdout.take().context("cargo has no output")?).lines() {
+    for line in BufReader::new(child.stdout.take().context("cannot read cargo's output")?).lines() {
         let message: Value = serde_json::from_str(&line?).unwrap_or_default();
         let is_crate =
             message["reason"] == "compiler-artifact" && message["target"]["kind"][0] != "custom-build";
-        if is_crate && done.insert(message["package_id"].to_string()) && said.elapsed() >= PACE {
+        if is_crate && done.insert(message["package_id"].to_string()) && said.elapsed() >= INTERVAL {
             said = Instant::now();
             let (seconds, name) =
                 (begun.elapsed().as_secs(), message["target"]["name"].as_str().unwrap_or_default());
@@ -49,6 +50,6 @@ fn follow(what: &str, total: usize, command: &mut Command) -> Result<()> {
             );
         }
     }
-    ensure!(child.wait()?.success(), "{what} could not be built");
+    ensure!(child.wait()?.success(), "cannot build {what}");
     Ok(())
 }

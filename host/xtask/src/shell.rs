@@ -17,12 +17,12 @@ pub(crate) fn root() -> PathBuf {
     manifest.ancestors().nth(2).unwrap_or(manifest).to_path_buf()
 }
 
-/// Cargo's target folder.
+/// Cargo's target directory.
 pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
-/// Runs a command to its end with our own standard streams.
+/// Runs a command to completion, with inherited standard streams.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let shown = shown(command);
     let status = command.status().with_context(|| format!("cannot run `{shown}`"))?;
@@ -45,10 +45,10 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
 /// `cargo` at the root of the workspace.
 pub(crate) fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // The build script of the binary then leaves the plugins to us.
+    // Tells the binary's build script that xtask builds the plugins.
     command.current_dir(root()).env("ORLOP_XTASK", "1");
-    // What cargo told us of our own package. Build scripts look at such variables, and where we passed them on, every change
-    // between `cargo xtask` and plain cargo would compile half of the dependencies again.
+    // Remove the variables that cargo set for xtask's own package. Build scripts watch some of them, so passing them
+    // on would recompile half of the dependencies on every switch between `cargo xtask` and plain cargo.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|ours| name.to_string_lossy().starts_with(ours)) {
             command.env_remove(name);

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
 
-/// Sets up the machine, then runs every check and the main tier of tests; or, with a `filter`, only the tests that it names.
+/// Installs prerequisites, then runs all checks and the main test tier. With a `filter`, runs only the matching tests.
 pub(crate) fn test(filter: &[String]) -> Result<()> {
     prepare()?;
     if filter.is_empty() {
@@ -26,12 +26,12 @@ pub(crate) fn prepare() -> Result<()> {
     artifacts::for_tests()
 }
 
-/// As [`test`] without a filter, on a machine that will not build the workspace again.
+/// Like [`test`] without a filter, for a host that builds the workspace only once.
 pub(crate) fn test_once() -> Result<()> {
     ensure!(prerequisites::is_root()?, "{ROOT}");
     prerequisites::packages_to_test()?;
     prerequisites::wasm_target()?;
-    texts()?;
+    static_checks()?;
     let lints = Alongside::new()?;
     step("building the libraries, with their lints");
     artifacts::embedded_beside(|| run(lints.tell(cargo().args(["build", "--workspace", "--lib"]))))?;
@@ -40,9 +40,9 @@ pub(crate) fn test_once() -> Result<()> {
     tests(&[], Some(&lints))
 }
 
-const ROOT: &str = "the tests make containers and networks, which takes root: run them with sudo -E";
+const ROOT: &str = "the tests create containers and networks, which requires root; run them with sudo -E";
 
-/// The test runner, with the paths of the artifacts. Plain `cargo test` has no use for a nextest `profile`.
+/// Returns the test runner, with the paths of the artifacts. Plain `cargo test` ignores `profile`.
 pub(crate) fn runner(profile: &str, threads: usize) -> Command {
     let mut command = cargo();
     if which("cargo-nextest").is_some() {
@@ -67,7 +67,7 @@ pub(crate) fn processors() -> usize {
 
 fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
     step("running the tests");
-    // Most tests wait for a server or a kubelet half of their time.
+    // Most tests spend half of their time waiting for a server or a node.
     let mut command = runner("default", processors() + processors().div_ceil(2).min(4));
     command.args(["--exclude=orlop-acceptance", "--lib", "--bins", "--tests"]);
     if let Some(lints) = lints {
@@ -80,7 +80,7 @@ fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
     }
     step("running the examples in the documentation");
     let mut command = cargo();
-    // The SDK's; with the binary and its tests named, too, the dependencies have the features that they are compiled with.
+    // Only the SDK has doc tests. Selecting the binary and its tests too keeps the dependencies' features the same.
     command.args(["test", "--doc", "-p", "orlop-sdk", "-p", "orlop", "-p", "orlop-tests"]);
     if let Some(lints) = lints {
         lints.tell(&mut command);
@@ -88,30 +88,30 @@ fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
     run(&mut command)
 }
 
-/// Checks formatting, lints and the rules of the tree; writes nothing.
+/// Checks formatting, lints and the workspace rules, without changing anything.
 pub(crate) fn verify() -> Result<()> {
-    texts()?;
+    static_checks()?;
     lints::check()?;
     api_support::check()
 }
 
-/// Checks what takes no compiler.
-fn texts() -> Result<()> {
+/// Runs the checks that need no compiler.
+fn static_checks() -> Result<()> {
     step("checking the formatting");
     run(cargo().args(["fmt", "--all", "--check"]))?;
-    step("checking the rules of the tree");
+    step("checking the workspace rules");
     tidy::check()?;
     bindings::check()?;
     dependencies::check()
 }
 
-/// Formats, and applies what the lints can repair.
+/// Formats the code, and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"]))?;
     run(cargo().args(["fmt", "--all"]))
 }
 
-/// Runs the benches of `tests/bench` against a release build.
+/// Runs the benchmarks in `tests/bench` against a release build.
 pub(crate) fn bench(names: &[String]) -> Result<()> {
     prerequisites::packages_to_bench()?;
     prerequisites::wasm_target()?;
@@ -130,7 +130,7 @@ pub(crate) fn bench(names: &[String]) -> Result<()> {
     if !names.is_empty() && !names.iter().any(|name| of_scheduler.contains(&name.as_str())) {
         return Ok(());
     }
-    // An example of the binary, because it includes the binary's adapter.
+    // This benchmark is an example of the binary's package, because it includes the binary's adapter.
     run(cargo().args(["build", "--release", "--workspace", "--example", "scheduler_bench"]))?;
     run(Command::new(artifacts::example("scheduler_bench")).current_dir(root()).args(names))
 }

@@ -1,5 +1,5 @@
-//! The rules of the tree that no lint knows: which crate may depend on which, who alone may know
-//! a heavy library, that every crate takes the workspace's lints, and that each release has its own version.
+//! Workspace rules that no lint checks: the direction of dependencies, which crate may use each heavy library, that
+//! every crate inherits the workspace's lints, and that each release has its own version.
 
 use crate::layers;
 use crate::shell::{cargo, output, root};
@@ -8,7 +8,7 @@ use serde_json::Value;
 use std::fs;
 use std::path::Path;
 
-/// Libraries that one crate alone may know.
+/// Libraries that only one crate may depend on.
 const WRAPPED: &[(&str, &str)] = &[
     ("wasmtime", "orlop-plugin"),
     ("openraft", "orlop-raft"),
@@ -17,51 +17,54 @@ const WRAPPED: &[(&str, &str)] = &[
     ("tonic", "orlop-grpc"),
 ];
 
-/// Lists every breach, then fails where there was one.
+/// Fails with a list of all violations.
 pub(crate) fn check() -> Result<()> {
     let metadata = output(cargo().args(["metadata", "--format-version", "1", "--no-deps"]))?;
     let metadata: Value = serde_json::from_str(&metadata)?;
-    let mut breaches = Vec::new();
+    let mut violations = Vec::new();
     for package in metadata["packages"].as_array().context("cargo metadata lists no packages")? {
         let name = package["name"].as_str().unwrap_or_default();
         let manifest = package["manifest_path"].as_str().unwrap_or_default();
         let text = fs::read_to_string(manifest).with_context(|| format!("cannot read {manifest}"))?;
         if !text.contains("[lints]\nworkspace = true") {
-            breaches.push(format!("{name}: Cargo.toml lacks `[lints] workspace = true`"));
+            violations.push(format!("{name}: Cargo.toml lacks `[lints] workspace = true`"));
         }
-        breaches.extend(unit_test_breach(package)?);
+        violations.extend(unit_test_violation(package)?);
         let normal = package["dependencies"].as_array().into_iter().flatten().filter(|d| d["kind"].is_null());
         let directory = relative(Path::new(manifest).parent().unwrap_or(Path::new("")));
-        breaches.extend(layers::unlisted(&directory));
+        violations.extend(layers::unlisted(&directory));
         for dependency in normal {
             if let Some(path) = dependency["path"].as_str() {
-                breaches.extend(layers::violation(&directory, &relative(Path::new(path))));
+                violations.extend(layers::violation(&directory, &relative(Path::new(path))));
             }
             let dependency = dependency["name"].as_str().unwrap_or_default();
             if let Some((_, owner)) = WRAPPED.iter().find(|(library, _)| *library == dependency)
                 && *owner != name
             {
-                breaches.push(format!("{name}: only {owner} may depend on {dependency}"));
+                violations.push(format!("{name}: only {owner} may depend on {dependency}"));
             }
         }
     }
-    breaches
-        .extend(version_breach(&fs::read_to_string(root().join("CHANGELOG.md"))?, env!("CARGO_PKG_VERSION")));
-    if breaches.is_empty() {
+    violations.extend(version_violation(
+        &fs::read_to_string(root().join("CHANGELOG.md"))?,
+        env!("CARGO_PKG_VERSION"),
+    ));
+    if violations.is_empty() {
         return Ok(());
     }
-    bail!("the rules of the tree are broken:\n  {}", breaches.join("\n  "));
+    bail!("the workspace rules are violated:\n  {}", violations.join("\n  "));
 }
 
 /// `test = false` saves an executable without tests, but would hide the tests that the crate gets later.
-fn unit_test_breach(package: &Value) -> Result<Option<String>> {
+fn unit_test_violation(package: &Value) -> Result<Option<String>> {
     let is_library =
         |target: &&Value| target["src_path"].as_str().is_some_and(|path| path.ends_with("src/lib.rs"));
     let library = package["targets"].as_array().into_iter().flatten().find(is_library);
     let Some(library) = library.filter(|library| library["test"] == false) else { return Ok(None) };
     let sources = Path::new(library["src_path"].as_str().unwrap_or_default()).with_file_name("");
-    let breach = format!("{} has unit tests: remove `test = false` from its Cargo.toml", sources.display());
-    Ok(has_tests(&sources)?.then_some(breach))
+    let violation =
+        format!("{} has unit tests: remove `test = false` from its Cargo.toml", sources.display());
+    Ok(has_tests(&sources)?.then_some(violation))
 }
 
 fn has_tests(path: &Path) -> Result<bool> {
@@ -77,7 +80,7 @@ fn relative(path: &Path) -> String {
 }
 
 /// Changes are listed under the version that will carry them, so two releases cannot share one.
-fn version_breach(changelog: &str, version: &str) -> Option<String> {
+fn version_violation(changelog: &str, version: &str) -> Option<String> {
     let mut headings = changelog.lines().filter_map(|line| line.strip_prefix("## "));
     let is_own = headings.next() == Some(version) && headings.all(|heading| heading != version);
     (!is_own).then(|| {
@@ -91,8 +94,8 @@ mod tests {
 
     #[test]
     fn new_changes_need_a_new_version() {
-        assert_eq!(version_breach("# Changelog\n## 0.2.0\n## 0.1.0\n", "0.2.0"), None);
-        assert!(version_breach("## Unreleased\n## 0.1.0\n", "0.1.0").is_some());
-        assert!(version_breach("## 0.1.0\n## 0.1.0\n", "0.1.0").is_some());
+        assert_eq!(version_violation("# Changelog\n## 0.2.0\n## 0.1.0\n", "0.2.0"), None);
+        assert!(version_violation("## Unreleased\n## 0.1.0\n", "0.1.0").is_some());
+        assert!(version_violation("## 0.1.0\n## 0.1.0\n", "0.1.0").is_some());
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn reported(work: impl FnOnce() -> Result<()>) -> Result<()> {
     for ((what, begin), end) in steps.iter().zip(ends) {
         report += &format!("{:7}  {what}\n", (end - *begin).as_secs());
     }
-    report += &format!("{:7}  in all\n", start.elapsed().as_secs());
+    report += &format!("{:7}  total\n", start.elapsed().as_secs());
 
     let junit = root().join("target/nextest/default/junit.xml");
     if fs::metadata(&junit).and_then(|file| file.modified()).is_ok_and(|written| written > started_at) {

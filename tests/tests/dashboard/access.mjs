@@ -76,7 +76,7 @@ async function byToken() {
   const page = await visit(dashboard);
   await page.getByLabel("Or paste a token").fill("wrong");
   await page.presses("Log in");
-  await page.sees("The cluster does not know this token.");
+  await page.sees("The cluster rejected this token.");
   await look(page, "login");
   await page.getByLabel("Or paste a token").fill(token);
   await page.presses("Log in");
@@ -88,7 +88,7 @@ async function byToken() {
   await page.sees("cannot list resource");
   await page.goes("#/core/pods/team/site/terminal");
   await page.presses("Connect");
-  await page.sees("You may not create pods/exec here.");
+  await page.sees("You do not have permission to create pods/exec here.");
 
   assert.deepEqual(Object.keys(await answer("api/overview?namespace=team", token)), ["pods"]);
   assert.deepEqual(await answer("api/overview?namespace=kube-system", token), {});
@@ -116,7 +116,7 @@ async function byToken() {
   await kubectl("delete serviceaccount reader -n team");
   await eventually("the login to end", async () => (await ask("api/user", session)).startsWith("401"));
   await page.goes("#/");
-  await page.sees("The login has ended.");
+  await page.sees("Your session has expired.");
 }
 
 async function byCommand() {
@@ -127,7 +127,7 @@ async function byCommand() {
   const token = await page.evaluate("sessionStorage.token");
 
   await page.goes("#/core/pods/team/site");
-  await page.presses("Make a link");
+  await page.presses("Create link");
   const [site] = await Promise.all([page.context().waitForEvent("page"), page.follows("Open site:8080")]);
   await site.getByText("Hello from the pod").waitFor();
   assert.deepEqual(await tries(site), { origin: "null", enters: false });
@@ -151,7 +151,7 @@ async function byCertificate() {
     Buffer.from(config.match(`client-${name}-data: (.*)`)[1], "base64"),
   );
   const page = await visit(dashboard, { clientCertificates: [{ origin: server, cert, key }] });
-  await page.sees("by certificate");
+  await page.sees("Client certificate");
   await page.goes("#/core/pods/team/site/terminal");
   await page.presses("Connect");
   await page.sees("Connected.");
@@ -171,7 +171,7 @@ async function byCertificate() {
 async function byIssuer(token) {
   await eventually("the issuer's keys to be known", async () => (await ask("api/user", token())).startsWith("200"));
   const page = await visit(`${dashboard}?code=c&state=foreign`);
-  await page.sees("This login was not begun here.");
+  await page.sees("This login was not started in this tab.");
   await page.goes("#/core/pods/team/site");
   await page.presses("Log in with 10.214.0.1:9443");
   await page.getByText("ada", { exact: true }).waitFor();

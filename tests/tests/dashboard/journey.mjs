@@ -34,7 +34,7 @@ async function creates(page) {
   await editor.fill(WEB.replace("replicas: 2", "replicas: two\n  replica: 2"));
   await page.sees("Line 5: integer expected, not string");
   await page.sees("Line 6: unknown field “replica”");
-  await page.presses("Review the changes");
+  await page.presses("Review changes");
   await page.getByRole("alert").waitFor();
 
   await editor.fill(`${WEB}          `);
@@ -77,14 +77,14 @@ async function operates(page) {
   await page.sees(`42 on ${names[0]}`);
   await look(page, "terminal");
   await page.keyboard.type("exit\n");
-  await page.sees("The command has ended.");
+  await page.sees("The command exited.");
 
   await page.goes("#/apps/deployments/default/web/yaml");
   await page.role("textbox", "YAML").focus();
   await page.keyboard.press("Control+End");
   await page.keyboard.insertText("  minReadySeconds: 1\n");
   await kubectl("scale deployment web --replicas=1");
-  await page.presses("Review the changes");
+  await page.presses("Review changes");
   await page.sees(/\+ +minReadySeconds: 1/);
   await look(page, "diff");
   await page.presses("Apply");
@@ -104,7 +104,7 @@ async function operates(page) {
   await page.presses("Roll back");
   await page.sees(/- +kubectl.kubernetes.io\/restartedAt/);
   await page.presses("Roll back");
-  await page.sees("web goes back to revision 1.");
+  await page.sees("web is rolling back to revision 1.");
   assert.equal(await restarted(), "");
 }
 
@@ -126,7 +126,7 @@ async function defines(page) {
   const editor = page.role("textbox", "YAML");
   await editor.fill(`apiVersion: v1\nkind: Namespace\nmetadata: { name: port }\n---
 apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: { name: boats.example.com }\nspec: ${JSON.stringify(type)}`);
-  await page.presses("Review the changes");
+  await page.presses("Review changes");
   await page.presses("Apply");
   await page.role("rowheader", "Established").waitFor();
   await page.goes("#/create");
@@ -134,7 +134,7 @@ apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {
   await page.sees("Line 5: one of sloop, ketch expected");
   await page.keyboard.press("Control+Space");
   await takes(page, "ketch");
-  await page.presses("Review the changes");
+  await page.presses("Review changes");
   await page.presses("Apply");
   await page.presses("Delete");
   assert.equal(await field("boat b -n port", ".spec.rig"), "ketch");
@@ -164,10 +164,10 @@ async function promotes(page) {
   await page.presses("Stop");
   await page.getByLabel("Revision").selectOption("guard-1");
   await page.presses("Replay");
-  await page.sees("guard-1 answers the same");
+  await page.sees("guard-1 responds identically");
   await page.getByLabel("Revision").selectOption("guard-2");
   await page.presses("Replay");
-  await page.sees("guard-2 answers differently");
+  await page.sees("guard-2 responds differently");
   await look(page, "replay");
   await kubectl("delete pods -l run --grace-period=0 --force");
 
@@ -197,10 +197,10 @@ async function asksWhy(page) {
   await page.role("link", "default/late").waitFor();
   await look(page, "overview-trouble");
   await page.follows("default/late");
-  await page.sees("No node was found");
-  const then = page.role("group", "Verdicts then");
+  await page.sees("No feasible node");
+  const then = page.role("group", "Recorded results");
   await then.getByRole("columnheader", { name: /Guard.*rejects 2 of 2/ }).waitFor();
-  await page.role("group", "Verdicts now").getByText("were unschedulable").waitFor();
+  await page.role("group", "Current results").getByText("were unschedulable").waitFor();
   await look(page, "why-nowhere");
 
   await page.goes("#/orlop.dev/plugins/-/guard");
@@ -213,7 +213,7 @@ async function asksWhy(page) {
     .waitFor();
   await page.presses("Replay now");
   await page.sees("1 of 2 nodes fits now.");
-  await page.presses("Switch between dark and light");
+  await page.presses("Toggle dark mode");
   await look(page, "why-dark");
 }
 
@@ -253,7 +253,7 @@ async function pagesOnAPhone(page) {
 
 await scenario(async () => {
   const page = await visit(await orlop("dashboard --no-browser"));
-  await page.sees("All is well");
+  await page.sees("Healthy");
   assert(!page.url().includes("login"));
   await page.sees("History");
   await look(page, "overview");

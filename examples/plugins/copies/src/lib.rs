@@ -21,7 +21,7 @@ impl Controller for Copies {
 
 fn writes(item: &Item<'_>) -> Result<Vec<Write>, String> {
     let (name, metas) = (&item.key.name, item.metas("copies"));
-    // Every namespace has its own.
+    // Every namespace already has its own.
     if name == "kube-root-ca.crt" {
         return Ok(Vec::new());
     }
@@ -46,7 +46,7 @@ fn writes(item: &Item<'_>) -> Result<Vec<Write>, String> {
     }
     for namespace in lacking {
         let copy = filled(json!({"metadata": {"name": name, "labels": {"copy-of": name}}}));
-        // One of that name without the label is somebody else's, and stays.
+        // A ConfigMap with that name but without the label is not a copy, and is left unchanged.
         writes.push(
             Write::create("v1", "configmaps", &namespace, copy)
                 .ignoring("AlreadyExists")

@@ -1,20 +1,20 @@
-//! CostAware: pods go to the cheapest nodes.
+//! CostAware: prefers the cheapest nodes.
 //!
-//! What a node costs is said by a ConfigMap in `kube-system`: one entry for each value of a node label,
-//! such as `m5.large: "0.096"`. A node without a price counts as dear as the dearest of the list.
+//! Prices come from a ConfigMap in `kube-system`, with one entry for each value of a node label, such as `m5.large:
+//! "0.096"`. A node without a price gets the highest price in the list.
 
 use orlop_sdk::scheduler::{Node, NodePlugin, Objects, Preparation};
 use orlop_sdk::serde::Deserialize;
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
-/// Where the ConfigMap lies; the manifest watches no other namespace.
+/// The ConfigMap's namespace. The manifest watches no other.
 const NAMESPACE: &str = "kube-system";
 
 #[derive(Deserialize)]
 #[serde(crate = "orlop_sdk::serde", rename_all = "camelCase", deny_unknown_fields, default)]
 struct Arguments {
-    /// The label of nodes that prices refer to.
+    /// The node label whose values have prices.
     label: String,
     /// Name of the ConfigMap.
     config_map: String,
@@ -29,15 +29,15 @@ impl Default for Arguments {
 /// The plugin.
 pub struct CostAware {
     arguments: Arguments,
-    /// Millionths of the list's unit, by value of the label.
+    /// Prices in millionths of the list's unit, by label value.
     prices: HashMap<String, i64>,
     dearest: i64,
 }
 
-/// A price in millionths; `None` where the text is no price.
+/// Parses a price into millionths, or returns `None` if it is invalid.
 fn price(text: &str) -> Option<i64> {
     let number: f64 = text.trim().parse().ok()?;
-    // Beyond this range no sum of money is meant, and the number would not fit.
+    // Larger values are not plausible prices, and would overflow.
     (0.0..=1e12).contains(&number).then(|| (number * 1e6).round() as i64)
 }
 
@@ -48,8 +48,7 @@ impl NodePlugin for CostAware {
         Ok(Self { arguments: orlop_sdk::parse_config(args)?, prices: HashMap::new(), dearest: 0 })
     }
 
-    // Called when the price list is first known and whenever it changes; all pods that wait are then
-    // judged anew.
+    // Called when the price list is first received and whenever it changes. All pending pods are then scored again.
     fn objects(&mut self, objects: &Objects) {
         self.prices.clear();
         let list = objects.get(0, NAMESPACE, &self.arguments.config_map);
@@ -59,7 +58,7 @@ impl NodePlugin for CostAware {
                 Some(price) => _ = self.prices.insert(kind.clone(), price),
                 None => orlop_sdk::log::write(
                     orlop_sdk::log::Level::Warn,
-                    &format!("ConfigMap {}: the price of {kind} is no number", self.arguments.config_map),
+                    &format!("ConfigMap {}: the price of {kind} is not a number", self.arguments.config_map),
                 ),
             }
         }
@@ -71,8 +70,8 @@ impl NodePlugin for CostAware {
         Ok(if indifferent || self.prices.is_empty() { Preparation::Skip } else { Preparation::ScoreOnly(()) })
     }
 
-    // The price itself: the manifest says `normalize: reverse`, so the host makes the dearest
-    // node 0 and a free one 100.
+    // The raw score is the price. With `normalize: reverse`, the host maps the most expensive node to 0 and a free one
+    // to 100.
     fn score(&self, _: &(), node: &Node<'_>) -> i64 {
         let known = node.label(&self.arguments.label).and_then(|kind| self.prices.get(kind));
         known.copied().unwrap_or(self.dearest)
@@ -98,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_list_makes_new_scores() {
+    fn a_new_price_list_changes_the_scores() {
         let mut cluster = Cluster::default();
         cluster.node("small", &[("kind", "s")]);
         cluster.node("large", &[("kind", "l")]);

@@ -1,23 +1,23 @@
-//! DefaultRegistry: an image that names no registry, such as `nginx:1.27`, comes from the configured
-//! one: `registry.example.com/nginx:1.27`. An image that names one is left alone.
+//! DefaultRegistry: prefixes an image that has no registry with the configured one, so `nginx:1.27` becomes
+//! `registry.example.com/nginx:1.27`. Other images are unchanged.
 
 use orlop_sdk::admission::{AdmissionPlugin, Patch, Request, Response};
 use orlop_sdk::serde::Deserialize;
 use orlop_sdk::serde_json::{Value, json};
 
-/// Where a pod has containers.
+/// The fields of a pod spec that list containers.
 const LISTS: [&str; 3] = ["containers", "initContainers", "ephemeralContainers"];
 
-/// The plugin, which is its configuration.
+/// The plugin's only state is its configuration.
 #[derive(Deserialize)]
 #[serde(crate = "orlop_sdk::serde", deny_unknown_fields)]
 pub struct DefaultRegistry {
-    /// Put before the image and a slash; it may have a path of its own.
+    /// The prefix, which can include a path.
     registry: String,
 }
 
-/// Whether an image's name begins with a registry, by the rule that all clients follow: what is before
-/// the first slash is one if it has a dot or a colon, or is `localhost`.
+/// Whether an image name starts with a registry. As in all clients, the part before the first slash is a registry if it
+/// has a dot or a colon, or is `localhost`.
 fn names_registry(image: &str) -> bool {
     let first = image.split_once('/').map(|(first, _)| first);
     first.is_some_and(|first| first == "localhost" || first.contains(['.', ':']))
@@ -29,14 +29,13 @@ impl AdmissionPlugin for DefaultRegistry {
         let registry = this.registry.trim_end_matches('/').to_owned();
         if !names_registry(&format!("{registry}/")) {
             return Err(format!(
-                "config: registry `{registry}` is no host name; write it like registry.example.com"
+                "config: registry `{registry}` is not a host name; use a value such as registry.example.com"
             ));
         }
         Ok(Self { registry })
     }
 
-    // Called again for what it changed itself, it changes nothing more. Containers that are there already
-    // keep the image that they have: another one would restart them.
+    // This is idempotent. Existing containers keep their image, because changing it would restart them.
     fn mutate(&self, request: &Request) -> Response {
         let mut patch = Patch::new();
         for list in LISTS {
@@ -65,7 +64,7 @@ mod tests {
     use orlop_sdk::apimachinery::Gvr;
 
     #[test]
-    fn registries_are_told_from_paths() {
+    fn registries_are_distinguished_from_paths() {
         for with in ["docker.io/library/nginx", "localhost/nginx", "host:5000/nginx", "a.b/c/d@sha256:00"] {
             assert!(names_registry(with), "{with}");
         }
@@ -75,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_time_changes_nothing() {
+    fn mutation_is_idempotent() {
         let plugin = DefaultRegistry::new(br#"{"registry": "registry.example.com/mirror/"}"#).unwrap();
         let pods = Gvr::new("", "v1", "pods");
         let ask = |image: &str| {
@@ -92,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_must_be_one() {
+    fn an_invalid_registry_is_rejected() {
         assert!(DefaultRegistry::new(br#"{"registry": "mirror"}"#).is_err());
     }
 }

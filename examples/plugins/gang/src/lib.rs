@@ -1,8 +1,8 @@
-//! Gang: pods with the label `gang: NAME` and the annotation `gang-size: N` are bound when N pods of
-//! the gang have a node, and until then wait with their node kept for them.
+//! Gang: pods with the label `gang: NAME` and the annotation `gang-size: N` are bound once N pods of the gang have a
+//! node. Until then they wait, with their nodes reserved.
 //!
-//! Where one of them gives up, by the timeout or for any other reason, all that wait go back to the
-//! queue together, so that two gangs that are each half placed do not block one another for ever.
+//! If one of them times out or is unreserved for another reason, all waiting pods return to the queue together, so that
+//! two half-placed gangs do not block each other forever.
 
 mod members;
 
@@ -32,18 +32,18 @@ impl Default for Arguments {
 pub struct Gang {
     timeout: Duration,
     mirror: Mirror,
-    /// Those that have a node.
+    /// The pods that have a node.
     members: Members,
-    /// Numbers of the pods that wait, by gang.
+    /// The numbers of the waiting pods, by gang.
     waiting: HashMap<Name, Vec<u64>>,
 }
 
-/// How many pods make the gang.
+/// Returns the size of the pod's gang.
 fn size(pod: &Value) -> Result<u64, String> {
     let text = pod.pointer("/metadata/annotations/gang-size").and_then(Value::as_str);
-    let text = text.ok_or("it has the label gang, but no annotation gang-size")?;
+    let text = text.ok_or("the pod has the label gang, but no annotation gang-size")?;
     let size = text.parse().ok().filter(|size| *size > 0);
-    size.ok_or_else(|| format!("annotation gang-size: `{text}` is no number above 0"))
+    size.ok_or_else(|| format!("annotation gang-size: `{text}` is not a positive number"))
 }
 
 impl BatchPlugin for Gang {
@@ -62,7 +62,7 @@ impl BatchPlugin for Gang {
         Synced::rows(self.mirror.checksum())
     }
 
-    // Pods without a gang are let through here, and the host does not call `permit` for them.
+    // Pods without a gang are skipped here, so the host does not call `permit` for them.
     fn prepare(&mut self, _class: u32, pod: &Value) -> Result<Prepared, String> {
         if gang(pod).is_none() {
             return Ok(Prepared::skip());
@@ -79,7 +79,7 @@ impl BatchPlugin for Gang {
         Asked::new(rows, self.mirror.slots()).mask(|slot| self.mirror.is_live(slot))
     }
 
-    // The pod itself, and those that wait, are among the members already: the host placed them.
+    // This pod and the waiting pods already count as members, because the host has placed them.
     fn permit(&mut self, placement: Placement) -> (Verdict, Vec<Decision>) {
         let Some(name) = gang(&placement.fields) else { return (Verdict::Allow, Vec::new()) };
         let wanted = match size(&placement.fields) {
@@ -91,7 +91,7 @@ impl BatchPlugin for Gang {
             let waiting = self.waiting.remove(&name).unwrap_or_default();
             return (Verdict::Allow, waiting.into_iter().map(Decision::allow).collect());
         }
-        let why = format!("waits for its gang {}: {there} of {wanted} pods have a node", name.1);
+        let why = format!("waiting for gang {}: {there} of {wanted} pods have a node", name.1);
         self.waiting.entry(name).or_default().push(placement.pod);
         (Verdict::wait(self.timeout, why), Vec::new())
     }
@@ -99,7 +99,7 @@ impl BatchPlugin for Gang {
     fn unreserve(&mut self, placement: Placement) -> Vec<Decision> {
         let Some(name) = gang(&placement.fields) else { return Vec::new() };
         let waiting = self.waiting.remove(&name).unwrap_or_default();
-        let why = format!("its gang {} did not get together: {} gave up", name.1, placement.name);
+        let why = format!("gang {} is incomplete: {} was unreserved", name.1, placement.name);
         let others = waiting.into_iter().filter(|pod| *pod != placement.pod);
         others.map(|pod| Decision::reject(pod, why.clone())).collect()
     }

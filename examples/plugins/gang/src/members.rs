@@ -27,7 +27,7 @@ impl Members {
         self.placed.get(name).copied().unwrap_or(0)
     }
 
-    /// Takes in the rows that `mirror` has just exchanged for `before`.
+    /// Applies the rows that `mirror` has just received; `before` has their previous values.
     pub(crate) fn update(&mut self, before: &Replaced, mirror: &Mirror) {
         for (position, slot) in before.rows.iter().enumerate() {
             let slot = *slot as usize;

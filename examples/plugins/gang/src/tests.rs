@@ -6,7 +6,7 @@ fn pod(gang: &str) -> Value {
     json!({"metadata": {"namespace": "lab", "labels": {"gang": gang}, "annotations": {"gang-size": "3"}}})
 }
 
-/// A pod of the gang is placed, as the host does it, and asks for permission.
+/// Places a pod of the gang as the host would, and calls `permit`.
 fn place(bench: &mut Bench<Gang>, cluster: &mut Cluster, number: u64) -> (Verdict, Vec<Decision>) {
     cluster.place(0, json!({"metadata": {"namespace": "lab", "labels": {"gang": "a"}}}));
     bench.sync(cluster);
@@ -23,29 +23,29 @@ fn bench(cluster: &mut Cluster) -> Bench<Gang> {
 }
 
 #[test]
-fn the_last_pod_lets_all_go() {
+fn the_last_pod_allows_all() {
     let mut cluster = Cluster::default();
     let mut bench = bench(&mut cluster);
     let five = Duration::from_secs(5);
     let (first, others) = place(&mut bench, &mut cluster, 1);
-    assert_eq!(first, Verdict::wait(five, "waits for its gang a: 1 of 3 pods have a node"));
+    assert_eq!(first, Verdict::wait(five, "waiting for gang a: 1 of 3 pods have a node"));
     assert_eq!(others, []);
     assert!(matches!(place(&mut bench, &mut cluster, 2).0, Verdict::Wait { .. }));
     let (last, others) = place(&mut bench, &mut cluster, 3);
     assert_eq!(last, Verdict::Allow);
     assert_eq!(others, [Decision::allow(1), Decision::allow(2)]);
-    // One that is made anew joins those that run.
+    // A replacement pod joins the running members.
     assert_eq!(place(&mut bench, &mut cluster, 4), (Verdict::Allow, vec![]));
 }
 
 #[test]
-fn one_that_gives_up_takes_the_others_along() {
+fn unreserving_one_pod_rejects_the_others() {
     let mut cluster = Cluster::default();
     let mut bench = bench(&mut cluster);
     place(&mut bench, &mut cluster, 1);
     place(&mut bench, &mut cluster, 2);
     let others = bench.plugin.unreserve(placement(1));
-    assert_eq!(others, [Decision::reject(2, "its gang a did not get together: p1 gave up")]);
+    assert_eq!(others, [Decision::reject(2, "gang a is incomplete: p1 was unreserved")]);
     assert_eq!(bench.plugin.unreserve(placement(2)), [], "nobody waits any more");
 }
 
@@ -62,13 +62,13 @@ fn pods_that_leave_and_gangs_of_other_namespaces_do_not_count() {
 }
 
 #[test]
-fn a_size_is_needed_and_other_pods_are_left_alone() {
+fn a_size_is_required_and_other_pods_are_skipped() {
     let mut cluster = Cluster::default();
     let mut bench = bench(&mut cluster);
     for (size, why) in [
-        (Value::Null, "it has the label gang, but no annotation gang-size"),
-        (json!("many"), "annotation gang-size: `many` is no number above 0"),
-        (json!("0"), "annotation gang-size: `0` is no number above 0"),
+        (Value::Null, "the pod has the label gang, but no annotation gang-size"),
+        (json!("many"), "annotation gang-size: `many` is not a positive number"),
+        (json!("0"), "annotation gang-size: `0` is not a positive number"),
     ] {
         let pod = json!({"metadata": {"labels": {"gang": "a"}, "annotations": {"gang-size": size}}});
         let rejected = bench.plugin.prepare(2, &pod).unwrap().rejected;

@@ -1,22 +1,22 @@
-//! LicenceCount: a pod with the annotation `licence: NAME` is placed only while fewer such pods are
-//! placed in the cluster than the configuration has licences of that name.
+//! LicenceCount: a pod with the annotation `licence: NAME` is placed only while fewer such pods are placed in the
+//! cluster than the configured number of licences.
 //!
-//! The count is the plugin's own book, kept from column `node.pods`. The host puts a pod there as soon
-//! as a node was chosen for it, and takes it out again when it ended or its binding failed: so the
-//! book is right at every question, and right again after a restart.
+//! The plugin derives its counts from the column `node.pods`. The host adds a pod there as soon as its node is chosen,
+//! and removes it when it terminates or its binding fails. The counts are therefore correct at every call, and after a
+//! restart.
 
-mod books;
+mod usage;
 
-use books::Books;
 use orlop_sdk::scheduler::{Asked, BatchPlugin, Delta, Explanation, Mirror, Prepared, Reason, Stale, Synced};
 use orlop_sdk::serde::Deserialize;
 use orlop_sdk::serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
+use usage::Usage;
 
 #[derive(Default, Deserialize)]
 #[serde(crate = "orlop_sdk::serde", deny_unknown_fields, default)]
 struct Arguments {
-    /// How many there are, by name. Of a licence that is not named there is none.
+    /// The number of licences, by name. An unlisted licence has none.
     licences: BTreeMap<String, u64>,
 }
 
@@ -24,12 +24,12 @@ struct Arguments {
 pub struct LicenceCount {
     arguments: Arguments,
     mirror: Mirror,
-    books: Books,
-    /// The licence that each class wants.
+    usage: Usage,
+    /// The licence that each class needs.
     classes: HashMap<u32, String>,
 }
 
-/// The licence that a pod, or the entry of a placed pod, is about.
+/// Returns the licence that a pod, or a placed pod's entry, needs.
 fn licence(pod: &Value) -> Option<&str> {
     pod.pointer("/metadata/annotations/licence").and_then(Value::as_str)
 }
@@ -40,25 +40,25 @@ impl LicenceCount {
     }
 
     fn is_free(&self, licence: &str) -> bool {
-        self.books.used(licence) < self.total(licence)
+        self.usage.used(licence) < self.total(licence)
     }
 }
 
 impl BatchPlugin for LicenceCount {
     fn new(args: &[u8]) -> Result<Self, String> {
         let arguments = orlop_sdk::parse_config(args)?;
-        let (mirror, books, classes) = (Mirror::default(), Books::default(), HashMap::new());
-        Ok(Self { arguments, mirror, books, classes })
+        let (mirror, usage, classes) = (Mirror::default(), Usage::default(), HashMap::new());
+        Ok(Self { arguments, mirror, usage, classes })
     }
 
     fn sync(&mut self, delta: Delta) -> Synced {
         let was: Vec<(u32, bool)> = self.classes.iter().map(|(c, name)| (*c, self.is_free(name))).collect();
         if delta.full {
-            self.books = Books::default();
+            self.usage = Usage::default();
         }
         let before = self.mirror.exchange(delta);
-        self.books.update(&before, &self.mirror, licence);
-        // The last licence that is taken or given back concerns every node, not only those of the delta.
+        self.usage.update(&before, &self.mirror, licence);
+        // Taking the last licence, or releasing one, affects every node, not only those in the delta.
         let turned = |(class, was): (u32, bool)| {
             let name = self.classes.get(&class)?;
             (self.is_free(name) != was).then_some(class)
@@ -91,7 +91,7 @@ impl BatchPlugin for LicenceCount {
         let mut explanation = Explanation::default();
         for _ in rows {
             if let Some(name) = self.classes.get(&class).filter(|name| !self.is_free(name)) {
-                // Evicting a pod that holds one would help: `overlay` says where.
+                // Preempting a pod that holds one would help; `overlay` shows on which nodes.
                 explanation.because(Reason::new(format!("no free licence {name}")));
             }
             explanation.end_row();
@@ -99,8 +99,7 @@ impl BatchPlugin for LicenceCount {
         explanation
     }
 
-    // The count if one node had other pods: what is used, without what this node has now, with what it
-    // would have.
+    // Counts as if one node had different pods: the total, minus the node's current pods, plus its hypothetical ones.
     fn overlay(&mut self, class: u32, delta: Delta) -> Vec<u64> {
         let Some(name) = self.classes.get(&class) else { return vec![0; delta.rows.len().div_ceil(64)] };
         let count = |mirror: &Mirror, slot| {
@@ -108,7 +107,7 @@ impl BatchPlugin for LicenceCount {
         };
         let now: HashMap<usize, u64> =
             delta.rows.iter().map(|slot| (*slot as usize, count(&self.mirror, *slot as usize))).collect();
-        let (used, total) = (self.books.used(name), self.total(name));
+        let (used, total) = (self.usage.used(name), self.total(name));
         self.mirror.overlay(delta, |mirror, slot| {
             let elsewhere = used.saturating_sub(now.get(&slot).copied().unwrap_or(0));
             mirror.is_live(slot) && elsewhere + count(mirror, slot) < total

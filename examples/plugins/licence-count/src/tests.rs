@@ -14,7 +14,7 @@ fn bench(cluster: &mut Cluster) -> Bench<LicenceCount> {
 }
 
 #[test]
-fn the_last_licence_closes_every_node_and_one_given_back_opens_them() {
+fn the_last_licence_rejects_every_node_until_one_is_released() {
     let mut cluster = Cluster::default();
     let mut bench = bench(&mut cluster);
     assert_eq!(bench.fits(2), [true, true]);
@@ -32,7 +32,7 @@ fn the_last_licence_closes_every_node_and_one_given_back_opens_them() {
 }
 
 #[test]
-fn an_eviction_helps_where_a_licence_is_held() {
+fn preemption_helps_on_a_node_that_holds_a_licence() {
     let mut cluster = Cluster::default();
     let mut bench = bench(&mut cluster);
     cluster.place(0, pod("cad"));
@@ -44,14 +44,14 @@ fn an_eviction_helps_where_a_licence_is_held() {
 }
 
 #[test]
-fn a_licence_that_nobody_has_is_refused_for_good() {
+fn an_unknown_licence_is_unresolvable() {
     let mut cluster = Cluster::default();
     let bench = Bench::<LicenceCount>::in_cluster(&json!({}), &mut cluster, &pod("cad")).unwrap();
     assert_eq!(bench.prepared.rejected, Some(Reason::unresolvable("the cluster has no licence cad")));
 }
 
 #[test]
-fn other_pods_cost_nothing() {
+fn other_pods_are_skipped() {
     let mut cluster = Cluster::default();
     let bench = Bench::<LicenceCount>::in_cluster(&json!({}), &mut cluster, &json!({})).unwrap();
     assert_eq!(bench.prepared, Prepared::skip());

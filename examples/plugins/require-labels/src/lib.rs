@@ -1,15 +1,15 @@
-//! RequireLabels: a Deployment, StatefulSet or DaemonSet without the labels that the configuration
-//! names, or with a value that it does not list, is refused, with all that is wrong in one message.
+//! RequireLabels: rejects a Deployment, StatefulSet or DaemonSet that lacks a configured label or has a value that is
+//! not listed. One message reports all violations.
 
 use orlop_sdk::admission::{AdmissionPlugin, Request, Response};
 use orlop_sdk::serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// The plugin, which is its configuration.
+/// The plugin's only state is its configuration.
 #[derive(Deserialize)]
 #[serde(crate = "orlop_sdk::serde", rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct RequireLabels {
-    /// Keys, each with the values that are allowed; any, where none is listed.
+    /// The required keys, each with its allowed values. An empty list allows any value.
     labels: BTreeMap<String, Vec<String>>,
     exempt_namespaces: Vec<String>,
 }
@@ -23,8 +23,8 @@ impl Default for RequireLabels {
     }
 }
 
-/// What is wrong with one label, if anything is.
-fn fault(key: &str, allowed: &[String], value: Option<&str>) -> Option<String> {
+/// Returns the violation for one label, if there is one.
+fn violation(key: &str, allowed: &[String], value: Option<&str>) -> Option<String> {
     match value {
         None | Some("") => Some(format!("label {key} is missing")),
         Some(value) if allowed.is_empty() || allowed.iter().any(|a| a == value) => None,
@@ -39,7 +39,7 @@ impl AdmissionPlugin for RequireLabels {
 
     fn validate(&self, request: &Request) -> Response {
         let metadata = &request.object["metadata"];
-        // What is on its way out must not be kept from losing its last finalizer.
+        // An object that is being deleted must be able to lose its last finalizer.
         if self.exempt_namespaces.contains(&request.namespace) || !metadata["deletionTimestamp"].is_null() {
             return Response::allow();
         }
@@ -47,7 +47,7 @@ impl AdmissionPlugin for RequireLabels {
         let faults: Vec<String> = self
             .labels
             .iter()
-            .filter_map(|(key, allowed)| fault(key, allowed, labels[key].as_str()))
+            .filter_map(|(key, allowed)| violation(key, allowed, labels[key].as_str()))
             .collect();
         if faults.is_empty() {
             return Response::allow();
@@ -65,8 +65,8 @@ mod tests {
     use orlop_sdk::apimachinery::Gvr;
     use orlop_sdk::serde_json::{Value, json};
 
-    /// The message of the refusal of a Deployment in `namespace`; nothing where it passes.
-    fn refusal(config: &Value, namespace: &str, metadata: Value) -> Option<String> {
+    /// Returns the denial message for a Deployment in `namespace`, or `None` if it is allowed.
+    fn denial(config: &Value, namespace: &str, metadata: Value) -> Option<String> {
         let plugin = RequireLabels::new(config.to_string().as_bytes()).unwrap();
         let gvr = Gvr::new("apps", "v1", "deployments");
         let object = json!({ "metadata": metadata });
@@ -75,28 +75,28 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_wrong_is_said_at_once() {
+    fn all_violations_are_reported_together() {
         let config = json!({"labels": {"team": [], "tier": ["front", "back"]}});
-        let told = refusal(&config, "shop", json!({"name": "web", "labels": {"tier": "middle"}})).unwrap();
+        let told = denial(&config, "shop", json!({"name": "web", "labels": {"tier": "middle"}})).unwrap();
         assert!(
             told.ends_with("label team is missing; label tier is `middle`, not one of front, back"),
             "{told}"
         );
         let good = json!({"name": "web", "labels": {"team": "sales", "tier": "back"}});
-        assert_eq!(refusal(&config, "shop", good), None);
+        assert_eq!(denial(&config, "shop", good), None);
     }
 
     #[test]
-    fn exempt_namespaces_and_what_is_being_deleted_pass() {
+    fn exempt_namespaces_and_terminating_objects_are_allowed() {
         let config = json!({"exemptNamespaces": ["infra"]});
-        assert!(refusal(&config, "shop", json!({"name": "web"})).is_some());
-        assert_eq!(refusal(&config, "infra", json!({"name": "web"})), None);
+        assert!(denial(&config, "shop", json!({"name": "web"})).is_some());
+        assert_eq!(denial(&config, "infra", json!({"name": "web"})), None);
         let going = json!({"name": "web", "deletionTimestamp": "2026-01-01T00:00:00Z"});
-        assert_eq!(refusal(&config, "shop", going), None);
+        assert_eq!(denial(&config, "shop", going), None);
     }
 
     #[test]
-    fn an_unknown_field_of_the_configuration_is_refused() {
+    fn an_unknown_configuration_field_is_rejected() {
         let error = RequireLabels::new(br#"{"label": {}}"#).err().unwrap();
         assert!(error.contains("unknown field `label`"), "{error}");
     }

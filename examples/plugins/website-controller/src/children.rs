@@ -1,12 +1,12 @@
-//! What a Website consists of.
+//! The child objects of a Website.
 
 use orlop_sdk::controller::{Meta, OwnerReference};
 use orlop_sdk::serde_json::{Value, json};
 
-/// Where the server listens, in its pod.
+/// The server's port in its pod.
 const PORT: u16 = 8080;
 
-/// A Website, as far as its children depend on it.
+/// The parts of a Website that its children depend on.
 pub(crate) struct Site<'a> {
     pub(crate) meta: &'a Meta,
     pub(crate) page: &'a str,
@@ -18,14 +18,14 @@ pub(crate) struct Child {
     pub(crate) api_version: &'static str,
     pub(crate) kind: &'static str,
     pub(crate) resource: &'static str,
-    /// What the controller insists on; everything else is the cluster's or somebody else's business.
+    /// The fields that the controller manages. It ignores all others.
     pub(crate) content: Value,
     name: String,
     owner: OwnerReference,
 }
 
 impl Child {
-    /// The whole object, to create it.
+    /// Returns the complete object, for creating it.
     pub(crate) fn object(&self) -> Value {
         let mut object = self.content.clone();
         object["apiVersion"] = json!(self.api_version);
@@ -50,7 +50,7 @@ impl Site<'_> {
                 "replicas": self.replicas,
                 "selector": { "matchLabels": labels },
                 "template": {
-                    // Another page makes other pods, so a new page is served as soon as they run.
+                    // A new page changes the pod template, so new pods serve it as soon as they run.
                     "metadata": { "labels": labels, "annotations": { "example.org/page": digest(self.page) } },
                     "spec": {
                         "terminationGracePeriodSeconds": 1,
@@ -86,8 +86,8 @@ impl Site<'_> {
     }
 }
 
-/// Whether an object has all that is wanted of it. What the cluster filled in does not count as a
-/// difference, or the controller would write for ever.
+/// Whether an object has all the desired fields. Defaults that the API server added do not count as a difference, or
+/// the controller would write forever.
 pub(crate) fn covers(there: &Value, wanted: &Value) -> bool {
     match (there, wanted) {
         (Value::Object(there), Value::Object(wanted)) => {
@@ -100,7 +100,7 @@ pub(crate) fn covers(there: &Value, wanted: &Value) -> bool {
     }
 }
 
-/// FNV-1a of the page: the same on every machine and in every version.
+/// The FNV-1a hash of the page, which is stable across hosts and versions.
 fn digest(page: &str) -> String {
     let hash = page
         .bytes()

@@ -1,7 +1,8 @@
-//! A controller with a custom resource: a Website (`crd.yaml`) becomes a ConfigMap with its page, a
-//! Deployment that serves it and a Service in front, all three named and owned by it.
+//! A controller for a custom resource. For each Website (`crd.yaml`), it creates a ConfigMap with the page, a
+//! Deployment that serves it and a Service, all named after and owned by the Website.
 //!
-//! What it owns goes with it, by the garbage collector; what somebody changes or deletes comes back.
+//! The garbage collector deletes them with the Website. The controller reverts changes to them, and recreates them if
+//! they are deleted.
 
 mod children;
 
@@ -13,7 +14,7 @@ use orlop_sdk::serde_json::{Value, json};
 #[derive(Deserialize)]
 #[serde(crate = "orlop_sdk::serde", deny_unknown_fields, default)]
 struct Config {
-    /// Something with busybox's `httpd` in it.
+    /// An image that contains busybox's `httpd`.
     image: String,
 }
 
@@ -28,7 +29,7 @@ pub struct WebsiteController {
     config: Config,
 }
 
-/// `spec` of a Website; the CRD says what may be in it.
+/// The `spec` of a Website, as validated by the CRD.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(crate = "orlop_sdk::serde", default)]
 struct Spec {
@@ -47,7 +48,7 @@ impl Controller for WebsiteController {
 }
 
 impl WebsiteController {
-    /// Everything that is missing or different is written; then the status says what is there.
+    /// Writes every child that is missing or different, and then updates the status.
     fn plan(&self, item: &Item<'_>) -> Result<Plan, String> {
         let Some(website) = item.object::<Object<Spec>>()? else { return Ok(Plan::default()) };
         if website.metadata.is_being_deleted() {
@@ -65,18 +66,18 @@ impl WebsiteController {
     }
 }
 
-/// The child as it is, if it is there.
+/// Returns the existing child, if there is one.
 fn existing(item: &Item<'_>, child: &Child, website: &Meta) -> Result<Option<Value>, String> {
     let owned = item.input::<Value>(child.resource)?;
     Ok(owned.into_iter().find(|o| o["metadata"]["name"] == website.name.as_str()))
 }
 
-/// What has to be written so that the child is as it should be.
+/// Returns the write that brings the child to its desired state.
 fn write(child: &Child, there: Option<&Value>, website: &Meta) -> Option<Write> {
     let Some(there) = there else {
         let create = Write::create(child.api_version, child.resource, &website.namespace, child.object());
         let told = Event::normal("Created", format!("created {} {{name}}", child.kind));
-        // Most likely somebody else has an object of this name, and the author of the Website must know.
+        // Most likely another object already has this name, which the Website's author needs to know.
         let why = Event::warning("CannotCreate", format!("cannot create {}: {{error}}", child.kind));
         return Some(create.then(told).or_else(why));
     };
@@ -88,7 +89,7 @@ fn write(child: &Child, there: Option<&Value>, website: &Meta) -> Option<Write> 
     Some(Write::patch(child.api_version, child.resource, &meta, child.content.clone()).ignoring("NotFound"))
 }
 
-/// The new status, where it differs.
+/// Returns a status update if the status has changed.
 fn status(item: &Item<'_>, website: &Object<Spec>) -> Result<Option<Write>, String> {
     let meta = &website.metadata;
     let named = |name: &str| -> Result<Option<Value>, String> {

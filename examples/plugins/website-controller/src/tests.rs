@@ -1,7 +1,7 @@
 use super::*;
 use orlop_sdk::serde_json::{from_slice, from_str};
 
-/// The plan for a Website and what there is of it.
+/// Returns the plan for a Website and its existing children.
 fn plan(website: Value, inputs: Value) -> Value {
     let plugin = WebsiteController::new(b"{}").unwrap();
     let item = json!({"key": {"namespace": "shop", "name": "home"}, "object": website, "inputs": inputs});
@@ -17,7 +17,7 @@ fn website() -> Value {
     })
 }
 
-/// Plays the cluster: does what the plan says, until it says nothing.
+/// Simulates the cluster: applies the plans until one is empty.
 fn settle(website: &mut Value, inputs: &mut Value) -> usize {
     for round in 0..10 {
         let plan = plan(website.clone(), inputs.clone());
@@ -44,14 +44,14 @@ fn settle(website: &mut Value, inputs: &mut Value) -> usize {
 }
 
 #[test]
-fn it_makes_what_is_missing_and_comes_to_rest() {
+fn missing_children_are_created_and_the_plan_converges() {
     let (mut website, mut inputs) = (website(), json!({}));
     settle(&mut website, &mut inputs);
     assert_eq!(inputs["configmaps"][0]["data"]["index.html"], "hello");
     assert_eq!(inputs["deployments"][0]["spec"]["replicas"], 2);
     assert_eq!(inputs["deployments"][0]["metadata"]["ownerReferences"][0]["uid"], "u1");
     assert_eq!(website["status"]["observedGeneration"], 1);
-    // What the cluster fills in is no reason to write.
+    // Server-side defaults must not cause a write.
     inputs["services"][0]["spec"]["clusterIP"] = json!("10.96.0.7");
     inputs["services"][0]["spec"]["type"] = json!("ClusterIP");
     inputs["deployments"][0]["status"] = json!({"readyReplicas": 2});
@@ -61,7 +61,7 @@ fn it_makes_what_is_missing_and_comes_to_rest() {
 }
 
 #[test]
-fn what_somebody_changed_is_put_right() {
+fn manual_changes_are_reverted() {
     let (mut website, mut inputs) = (website(), json!({}));
     settle(&mut website, &mut inputs);
     inputs["deployments"][0]["spec"]["replicas"] = json!(9);
@@ -72,7 +72,7 @@ fn what_somebody_changed_is_put_right() {
 }
 
 #[test]
-fn a_new_page_makes_new_pods() {
+fn a_new_page_replaces_the_pods() {
     let (mut website, mut inputs) = (website(), json!({}));
     settle(&mut website, &mut inputs);
     let before = inputs["deployments"][0]["spec"]["template"].clone();
@@ -83,7 +83,7 @@ fn a_new_page_makes_new_pods() {
 }
 
 #[test]
-fn a_website_on_its_way_out_is_left_alone() {
+fn a_terminating_website_is_ignored() {
     let mut website = website();
     website["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
     assert_eq!(plan(website, json!({})), json!({}));
@@ -91,7 +91,7 @@ fn a_website_on_its_way_out_is_left_alone() {
 }
 
 #[test]
-fn the_manifest_asks_for_what_the_plans_need() {
+fn the_manifest_permits_all_planned_writes() {
     let manifest: Value = from_str(MANIFEST).unwrap();
     let may = |resource: &str| {
         manifest["permissions"]

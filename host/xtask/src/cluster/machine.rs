@@ -1,7 +1,7 @@
-//! Machines that are network namespaces, joined by a bridge that this machine is on, too.
+//! Simulated hosts: network namespaces that are connected to each other and to this host by a bridge.
 //!
-//! Everything but the network they share with this machine. Its own network gets one device, the bridge, and one rule,
-//! by which their pods reach the world.
+//! They share everything but the network with this host. This host's network gets only the bridge, and one rule that
+//! lets their pods reach external networks.
 
 use crate::shell::{output, run};
 use anyhow::{Context, Result};
@@ -15,29 +15,29 @@ const GATEWAY: Ipv4Addr = Ipv4Addr::new(10, 214, 0, 1);
 const SUBNET: &str = "10.214.0.0/24";
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 
-/// What a machine does in the cluster.
+/// A host's role in the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Master,
     Worker,
 }
 
-/// One of them, whether it exists or not.
+/// A simulated host, which may not exist yet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Machine {
     pub(super) role: Role,
-    /// From 1.
+    /// Starts at 1.
     pub(super) number: u8,
 }
 
 impl Machine {
-    /// What its node and its folder are called.
+    /// The name of its node and its directory.
     pub(super) fn name(self) -> String {
         let role = if self.role == Role::Master { "master" } else { "worker" };
         format!("{role}-{}", self.number)
     }
 
-    /// The machine of a folder.
+    /// Parses the name of a host's directory.
     pub(super) fn named(name: &str) -> Option<Self> {
         let (role, number) = name.split_once('-')?;
         let role = match role {
@@ -57,13 +57,13 @@ impl Machine {
         format!("{BRIDGE}-{}", self.name())
     }
 
-    /// Makes its network, unless it is there.
+    /// Creates its network namespace if that does not exist.
     pub(super) fn make(self) -> Result<()> {
         let name = self.namespace();
         if Path::new("/run/netns").join(&name).exists() {
             return Ok(());
         }
-        // Names of devices have 15 bytes at most.
+        // Device names are limited to 15 bytes.
         let role = if self.role == Role::Master { "m" } else { "w" };
         let link = format!("{BRIDGE}-{role}{}", self.number);
         ip(&["netns", "add", &name])?;
@@ -75,12 +75,12 @@ impl Machine {
         ip(&["-n", &name, "route", "add", "default", "via", &GATEWAY.to_string()])
     }
 
-    /// Removes its network.
+    /// Removes its network namespace.
     pub(super) fn remove(self) -> Result<()> {
         ip(&["netns", "delete", &self.namespace()])
     }
 
-    /// A command on this machine.
+    /// Returns a command that runs on this host.
     pub(super) fn command(self, program: impl AsRef<std::ffi::OsStr>) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{}", self.namespace())).arg("--").arg(program);
@@ -88,7 +88,7 @@ impl Machine {
     }
 }
 
-/// Makes the bridge, unless it is there. What must be put back is noted in `directory`.
+/// Creates the bridge if it does not exist. Settings to restore later are saved in `directory`.
 pub(super) fn connect(directory: &Path) -> Result<()> {
     if Path::new("/sys/class/net").join(BRIDGE).exists() {
         return Ok(());
@@ -102,7 +102,7 @@ pub(super) fn connect(directory: &Path) -> Result<()> {
     run(&mut masquerade("-A"))
 }
 
-/// Takes back what [`connect`] did.
+/// Undoes [`connect`].
 pub(super) fn disconnect(directory: &Path) -> Result<()> {
     if !Path::new("/sys/class/net").join(BRIDGE).exists() {
         return Ok(());

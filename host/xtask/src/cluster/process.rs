@@ -1,4 +1,4 @@
-//! A process of `orlop` in the background: its data, its log and its process id lie in one folder.
+//! A background `orlop` process, with its data, log and process ID in one directory.
 
 use super::wait;
 use crate::artifacts::{self, Profile};
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// Where a process has its things, whether it runs or not.
+/// The files of a process, whether or not it is running.
 pub(super) struct Process {
     directory: PathBuf,
 }
@@ -58,7 +58,7 @@ impl Process {
         (exe.strip_suffix(" (deleted)") == Some(binary.as_ref())).then_some(Running { pid, current: false })
     }
 
-    /// Starts `command`, which becomes the binary, in a session of its own, and hands it to `ready` until that is content.
+    /// Starts `command`, which must exec the binary, in a new session, and waits with `ready`.
     pub(super) fn start(
         &self,
         mut command: Command,
@@ -92,7 +92,7 @@ impl Process {
         command
     }
 
-    /// Makes images known to this node.
+    /// Imports images into this node.
     pub(super) fn import(&self, images: &Path) -> Result<()> {
         run(Command::new(artifacts::binary(Profile::Release))
             .args(["image", "import"])
@@ -102,7 +102,7 @@ impl Process {
             .stdout(Stdio::null()))
     }
 
-    /// Resident memory, where it runs.
+    /// Resident memory, if the process is running.
     pub(super) fn resident_mib(&self) -> Option<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.running()?.pid)).ok()?;
         let line = status.lines().find(|l| l.starts_with("VmRSS:"))?;
@@ -111,26 +111,26 @@ impl Process {
     }
 }
 
-/// A process that may still end at once.
+/// A process that has just started, and may still exit immediately.
 pub(super) struct Started<'p> {
     child: Child,
     process: &'p Process,
 }
 
 impl Started<'_> {
-    /// Fails where it has ended, with the end of its log.
+    /// Fails with the end of the log if the process has exited.
     pub(super) fn check_alive(&mut self) -> Result<()> {
         let Some(status) = self.child.try_wait()? else { return Ok(()) };
         let file = self.process.log();
         let log = fs::read_to_string(&file).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         let tail = lines.get(lines.len().saturating_sub(15)..).unwrap_or_default().join("\n");
-        bail!("orlop ended at once ({status}). The end of {}:\n\n{tail}", file.display());
+        bail!("orlop exited during startup ({status}). The end of {}:\n\n{tail}", file.display());
     }
 }
 
 impl Running {
-    /// Ends it; its containers run on.
+    /// Stops the process. Its containers keep running.
     pub(super) fn stop(&self) -> Result<()> {
         let pid = self.pid.to_string();
         run(Command::new("kill").arg(&pid))?;

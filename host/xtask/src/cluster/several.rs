@@ -1,4 +1,4 @@
-//! `up --masters --workers`: a cluster of several machines, each with a folder under `target/up/machines/`.
+//! `up --masters --workers`: a cluster of several simulated hosts, each with a directory under `target/up/machines/`.
 
 use super::machine::{self, Machine, Role};
 use super::process::{Process, Started};
@@ -13,19 +13,19 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How many machines of each role.
+/// The number of hosts in each role.
 #[derive(clap::Args, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Size {
-    /// Machines that decide, each with its copy of all objects; an odd number survives the loss of most. They run pods, too
+    /// Number of control plane nodes, which also run pods. Use an odd number for high availability
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub(crate) masters: u8,
-    /// Machines that only run pods
+    /// Number of nodes that only run pods
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=99))]
     pub(crate) workers: u8,
 }
 
 impl Size {
-    /// Whether this machine alone will do, without a network of machines.
+    /// Whether the cluster is a single node, which needs no simulated hosts.
     pub(crate) fn is_one(self) -> bool {
         self == Self { masters: 1, workers: 0 }
     }
@@ -42,7 +42,7 @@ fn directory() -> PathBuf {
     target().join("up/machines")
 }
 
-/// Whether `up` made machines here that `down` has not removed.
+/// Whether `up` created hosts that `down` has not removed.
 pub(super) fn exists() -> bool {
     directory().exists()
 }
@@ -51,7 +51,7 @@ fn process(machine: Machine) -> Process {
     Process::new(directory().join(machine.name()))
 }
 
-/// The machines that have a folder, the first master first.
+/// The hosts that have a directory, starting with the first master.
 fn present() -> Result<Vec<Machine>> {
     let mut machines = Vec::new();
     for entry in fs::read_dir(directory())? {
@@ -61,7 +61,7 @@ fn present() -> Result<Vec<Machine>> {
     Ok(machines)
 }
 
-/// Starts what does not run, and shows it. Machines beyond `size` that an earlier call made stay.
+/// Starts the hosts that are not running, and prints a summary. Additional hosts from an earlier call are kept.
 pub(super) fn up(size: Size) -> Result<()> {
     let begin = Instant::now();
     fs::create_dir_all(directory())?;
@@ -75,11 +75,11 @@ pub(super) fn up(size: Size) -> Result<()> {
     };
     let (for_masters, for_workers) = (token(Role::Master)?, token(Role::Worker)?);
     if !others.is_empty() {
-        step(&format!("starting {} more, which join it", others.len()));
+        step(&format!("starting and joining {} more nodes", others.len()));
     }
     let (masters, workers): (Vec<Machine>, Vec<Machine>) =
         others.into_iter().partition(|machine| machine.role == Role::Master);
-    // A store takes one new member at a time; workers do not wait for one another.
+    // The store adds one member at a time, but workers can join in parallel.
     let mut tasks: Vec<Box<dyn FnOnce() -> Result<()> + Send>> =
         vec![Box::new(move || masters.into_iter().try_for_each(|m| start(m, for_masters.as_deref())))];
     for worker in workers {
@@ -87,14 +87,14 @@ pub(super) fn up(size: Size) -> Result<()> {
         tasks.push(Box::new(move || start(worker, token.as_deref())));
     }
     at_once(tasks)?;
-    step("importing the example's image on every machine");
+    step("importing the example's image on every node");
     let import = |machine| move || process(machine).import(&artifacts::image_file());
     at_once(present()?.into_iter().map(import).collect())?;
     example()?;
     summary(begin)
 }
 
-/// Whether this machine was Ready before, so that it knows its cluster.
+/// Whether this host has been Ready before, and therefore needs no token.
 fn has_joined(machine: Machine) -> bool {
     process(machine).directory().join("joined").exists()
 }
@@ -108,7 +108,7 @@ fn create_token(role: Role) -> Result<String> {
     Ok(output(&mut command)?.trim().to_owned())
 }
 
-/// Starts a machine, or starts it again where the binary has changed, and waits until its node is Ready.
+/// Starts a host, or restarts it if the binary has changed, and waits until its node is Ready.
 fn start(machine: Machine, token: Option<&str>) -> Result<()> {
     let process = process(machine);
     fs::create_dir_all(process.directory())?;
@@ -136,7 +136,7 @@ fn start(machine: Machine, token: Option<&str>) -> Result<()> {
     if let Some(token) = token.filter(|_| !has_joined(machine)) {
         command.arg(if machine.role == Role::Master { "--join" } else { "--server" });
         command.arg(format!("https://{}:6443", FIRST.address()));
-        // Arguments can be read by every user of this machine.
+        // Every local user can read a process's arguments.
         command.env("ORLOP_TOKEN", token);
     }
     process.start(command, |started| {
@@ -145,7 +145,7 @@ fn start(machine: Machine, token: Option<&str>) -> Result<()> {
         }
         wait_for_node(machine, started)
     })?;
-    fs::write(process.directory().join("joined"), "").context("cannot note that the machine has joined")
+    fs::write(process.directory().join("joined"), "").context("cannot record that the node has joined")
 }
 
 fn wait_for_node(machine: Machine, started: &mut Started<'_>) -> Result<()> {
@@ -169,11 +169,11 @@ fn example() -> Result<()> {
     run(kubectl().args(["rollout", "status", "deployment/web", "--timeout=120s"]))
 }
 
-/// What the example's Service answers on `machine`.
+/// Returns the response of the example's Service on `machine`.
 fn answer(machine: Machine) -> Result<String> {
     let mut get = process(FIRST).kubectl();
     let address = output(get.args(["get", "service", "web", "-o", "jsonpath={.spec.clusterIP}"]))?;
-    // Debian's busybox is linked statically, and its wget crashes where it looks for names.
+    // Debian's busybox is statically linked, and its wget crashes when it resolves names.
     let mut command = machine.command("busybox");
     command.args(["nc", "-w", "2", address.trim(), "80"]).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut asked = command.spawn().context("cannot run busybox")?;
@@ -191,16 +191,13 @@ fn answer(machine: Machine) -> Result<String> {
 fn summary(begin: Instant) -> Result<()> {
     let machines = present()?;
     for machine in &machines {
-        wait(&format!("the Service to answer on {}", machine.name()), Duration::from_secs(30), || {
+        wait(&format!("the Service to respond on {}", machine.name()), Duration::from_secs(30), || {
             Ok(answer(*machine).is_ok())
         })?;
     }
     println!();
     run(process(FIRST).kubectl().args(["get", "nodes,deployments,pods,services", "-o", "wide"]))?;
-    println!(
-        "\n  cluster      up after {} s; the Service answers on every machine",
-        begin.elapsed().as_secs()
-    );
+    println!("\n  cluster      up after {} s; the Service responds on every node", begin.elapsed().as_secs());
     for machine in &machines {
         let process = process(*machine);
         let memory = process.resident_mib().map(|m| format!("{m} MiB")).unwrap_or_default();
@@ -215,14 +212,14 @@ fn summary(begin: Instant) -> Result<()> {
     println!("\nTry next:");
     println!("  export KUBECONFIG={}", kubeconfig.display());
     println!("  kubectl scale deployment web --replicas=9 && kubectl get pods -o wide --watch");
-    println!("  cargo xtask down                     # removes it all again");
+    println!("  cargo xtask down                     # removes the cluster");
     Ok(())
 }
 
-/// Stops all machines and removes what they made.
+/// Stops all hosts, and removes what they created.
 pub(super) fn down() -> Result<()> {
     let machines = present()?;
-    step(&format!("stopping {} machines", machines.len()));
+    step(&format!("stopping {} nodes", machines.len()));
     at_once(
         machines
             .iter()
@@ -235,14 +232,14 @@ pub(super) fn down() -> Result<()> {
 }
 
 fn remove(machine: Machine) -> Result<()> {
-    // It may be gone since the machine was started anew; `reset` shall not look at the network of this one instead.
+    // The namespace may be gone after a reboot, and `reset` must not run in this host's network instead.
     machine.make()?;
     let data = process(machine).data();
     run(machine.command(artifacts::binary(Profile::Release)).arg("reset").arg("--data-dir").arg(data))?;
     machine.remove()
 }
 
-/// Does all at the same time, and fails with the first failure when all have ended.
+/// Runs all tasks in parallel, waits for them, and returns the first error.
 fn at_once<T: FnOnce() -> Result<()> + Send>(tasks: Vec<T>) -> Result<()> {
     thread::scope(|scope| {
         let running: Vec<_> = tasks.into_iter().map(|task| scope.spawn(task)).collect();

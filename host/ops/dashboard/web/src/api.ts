@@ -1,10 +1,10 @@
-// Requests, as the user. The token lives in this tab and goes into a header: no other page can send it.
+// API requests as the logged-in user. The token stays in this tab and is sent in a header, so no other page can use it.
 
 /** An object of the API, or a part of one. */
 export type Json = any;
 export type Query = Record<string, string | number | undefined>;
 
-export class Refusal extends Error {
+export class ApiError extends Error {
   constructor(
     readonly code: number,
     message: string,
@@ -13,7 +13,7 @@ export class Refusal extends Error {
   }
 }
 
-export const hasCode = (error: unknown, ...codes: number[]) => error instanceof Refusal && codes.includes(error.code);
+export const hasCode = (error: unknown, ...codes: number[]) => error instanceof ApiError && codes.includes(error.code);
 
 export const token = () => sessionStorage.getItem("token");
 
@@ -25,7 +25,7 @@ export function withQuery(path: string, query: Query = {}) {
 export interface Options {
   method?: string;
   query?: Query;
-  /** Texts and blobs go as they are, all else as JSON. */
+  /** Strings and blobs are sent unchanged, and everything else as JSON. */
   body?: Json;
   type?: string;
   accept?: string;
@@ -39,13 +39,13 @@ export async function request(path: string, { method, query, body, type, accept,
   if (body !== undefined && typeof body !== "string" && !(body instanceof Blob)) body = JSON.stringify(body);
   const response = await fetch(withQuery(path, query), { method, headers, body, signal, cache: "no-store" }).catch(
     () => {
-      throw new Refusal(0, "The cluster does not answer.");
+      throw new ApiError(0, "The cluster is not responding.");
     },
   );
   if (response.ok) return response;
   const status = await response.json().catch(() => ({}));
   if (response.status === 401) dispatchEvent(new Event("unauthorized"));
-  throw new Refusal(response.status, status.message ?? `The cluster answered ${response.status}.`);
+  throw new ApiError(response.status, status.message ?? `The request failed with status ${response.status}.`);
 }
 
 export const call = async (path: string, options?: Options): Promise<Json> => (await request(path, options)).json();
@@ -55,7 +55,7 @@ export const MANAGER = { fieldManager: "orlop-dashboard" };
 export const patch = (path: string, body: Json, kind = "merge", query: Query = {}) =>
   call(path, { method: "PATCH", type: `application/${kind}-patch+json`, body, query: { ...MANAGER, ...query } });
 
-/** The lines of an answer as they come; one that is longer than `longest` comes in pieces. */
+/** Streams the lines of a response. A line longer than `longest` is split. */
 export async function* lines(response: Response, longest = 32 << 20) {
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
@@ -85,7 +85,7 @@ export const base64url = (bytes: Uint8Array | string) =>
 
 const loaded: Record<string, Promise<Json>> = {};
 
-/** Fetches a part of the dashboard that the first view does without. */
+/** Loads a part of the dashboard that the first view does not need. */
 export const load = <T>(name: "editor" | "terminal"): Promise<T> =>
   (loaded[name] ??= new Promise((resolve, reject) => {
     const script = document.createElement("script");
@@ -93,7 +93,7 @@ export const load = <T>(name: "editor" | "terminal"): Promise<T> =>
     script.onload = () => resolve((window as Json)[`orlop-${name}`]);
     script.onerror = () => {
       delete loaded[name];
-      reject(new Error(`The ${name} cannot be fetched.`));
+      reject(new Error(`Cannot load the ${name}.`));
     };
     document.head.append(script);
   }));

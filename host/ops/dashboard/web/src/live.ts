@@ -1,17 +1,17 @@
-// What a page shows, kept current: a page of a list, one object, or an answer that is asked for again.
+// Live data: a page of a list, one object, or a polled response.
 import { useLayoutEffect, useState } from "preact/hooks";
-import { base64url, call, hasCode, lines, Refusal, request, sleep, type Json, type Options } from "./api";
+import { base64url, call, hasCode, lines, ApiError, request, sleep, type Json, type Options } from "./api";
 import { pathOf, type Resource } from "./resources";
 
 export interface Live<T> {
   value?: T;
-  /** With a value: that is as it was last seen. */
+  /** If there is also a value, it is the last known state. */
   error?: Error;
 }
 
 type Show<T> = (state: Live<T>) => void;
 
-/** Runs `follow` for as long as `key` stays. A burst of changes is drawn five times a second. */
+/** Runs `follow` until `key` changes. A burst of changes is rendered five times a second. */
 export function useFollowed<T>(key: unknown[], follow: (show: Show<T>, signal: AbortSignal) => Promise<unknown>) {
   const id = JSON.stringify(key);
   const [state, setState] = useState<Live<T> & { id?: string }>({});
@@ -33,7 +33,7 @@ export function useFollowed<T>(key: unknown[], follow: (show: Show<T>, signal: A
   return (state.id === id ? state : {}) as Live<T>;
 }
 
-/** Does `round` again and again; it returns the milliseconds until the next one. */
+/** Repeats `round`, which returns the milliseconds until the next run. */
 function useRounds<T>(key: unknown[], round: (show: Show<T>, signal: AbortSignal) => Promise<number>) {
   return useFollowed<T>(key, async (show, signal) => {
     for (let failures = 0; !signal.aborted;) {
@@ -41,8 +41,8 @@ function useRounds<T>(key: unknown[], round: (show: Show<T>, signal: AbortSignal
         await sleep(await round(show, signal));
         failures = 0;
       } catch (error) {
-        const isKnown = error instanceof Refusal || !(error instanceof TypeError);
-        show({ error: isKnown ? (error as Error) : new Refusal(0, "The connection to the cluster broke off.") });
+        const isKnown = error instanceof ApiError || !(error instanceof TypeError);
+        show({ error: isKnown ? (error as Error) : new ApiError(0, "The connection to the cluster was lost.") });
         if (hasCode(error, 400, 401, 403)) return;
         await sleep(Math.min(10_000, 500 << Math.min(failures++, 5)));
       }
@@ -61,7 +61,7 @@ export const usePolled = (path: string, query: Options["query"], pause: (value: 
     return pause(value);
   });
 
-/** Tells of changes until the watch ends or `tell` names a pause; returns the pause before it is all read again. */
+/** Reports changes until the watch ends or `tell` returns a delay. Returns the delay before the next list. */
 async function watch(path: string, options: Options, tell: (type: string, object: Json) => number | void) {
   try {
     for await (const line of lines(await request(path, { ...options, query: { ...options.query, watch: 1 } }))) {
@@ -71,7 +71,7 @@ async function watch(path: string, options: Options, tell: (type: string, object
     }
     return 1000;
   } catch (error) {
-    // Who may read but not watch, reads again.
+    // Poll if the user can read but not watch.
     if (hasCode(error, 403, 405)) return 5000;
     throw error;
   }
@@ -106,7 +106,7 @@ export function useList(resource: Resource, selection: Selection) {
     const path = pathOf(resource, namespace);
     const accept = asTable ? "application/json;as=Table;v=v1;g=meta.k8s.io" : undefined;
     const query = { labelSelector: labels, fieldSelector: fields };
-    // A token without a revision goes on in the state of the moment, so that a page can be an address.
+    // A continue token without a revision reads the current state, so that a page can have a URL.
     const from = after && base64url(JSON.stringify({ v: "meta.k8s.io/v1", rv: -1, start: `${after}\0` }));
     const list = await call(path, { accept, signal, query: { ...query, limit, continue: from } });
     const rows = (table: Json): Json[] => (table.rows ?? []).map(({ cells, object }: Json) => ({ ...object, cells }));
@@ -120,7 +120,7 @@ export function useList(resource: Resource, selection: Selection) {
     return watch(path, { accept, signal, query: { ...query, resourceVersion } }, (type, object) => {
       const [item] = asTable ? rows(object) : [object];
       const key = item && keyOf(item);
-      // A watch tells of all pages. Where the others are busy, it is cheaper to read this one again.
+      // A watch covers all pages. If the other pages change often, polling this one is cheaper.
       if (!key || key <= after || (next && key > next)) return ++others > 30 + (Date.now() - began) / 100 ? 4000 : 0;
       if (type === "DELETED") items.delete(key);
       else items.set(key, item);
@@ -135,6 +135,6 @@ export const useObject = (resource: Resource, namespace: string, name: string) =
     show({ value: await call(pathOf(resource, namespace, name), { signal }) });
     const query = { fieldSelector: `metadata.name=${name.replace(/[\\,=]/g, "\\$&")}` };
     return watch(pathOf(resource, namespace), { signal, query }, (type, value) => {
-      show({ value, error: type === "DELETED" ? new Refusal(404, "It was deleted.") : undefined });
+      show({ value, error: type === "DELETED" ? new ApiError(404, "The object was deleted.") : undefined });
     });
   });

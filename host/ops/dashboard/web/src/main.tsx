@@ -1,4 +1,4 @@
-// The frame of all pages, and which page an address means.
+// The page layout and the router.
 import { render } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useState } from "preact/hooks";
 import { call, hasCode, token, type Json } from "./api";
@@ -52,7 +52,7 @@ function Page({ address, namespace }: { address: string; namespace: string }) {
     <Loaded live={found}>
       {(resource) =>
         !resource ? (
-          <Head title="There is no such page" />
+          <Head title="Page not found" />
         ) : name ? (
           <ObjectPage key={`${scope}/${name}`} {...{ resource, name, tab }} namespace={scope === "-" ? "" : scope} />
         ) : (
@@ -63,14 +63,14 @@ function Page({ address, namespace }: { address: string; namespace: string }) {
   );
 }
 
-/** An object that is not as a page expects it spoils that page alone. */
+/** An error boundary, so that an unexpected object breaks only its own page. */
 function Guarded(props: { address: string; namespace: string }) {
   const [error, reset] = useErrorBoundary();
   useEffect(() => void (error && reset()), [props.address]);
   return error ? <Failed error={error} /> : <Page {...props} />;
 }
 
-/** A field, not a menu: who may not list namespaces still knows his own. */
+/** A text field rather than a menu, because a user may not be allowed to list namespaces. */
 function Namespace({ value, onChange }: { value: string; onChange: (name: string) => void }) {
   const [names, setNames] = useState<string[]>([]);
   const accept = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
@@ -120,7 +120,7 @@ function Keys({ onClose }: { onClose: () => void }) {
   return (
     <Dialog label="Keys" onClose={onClose}>
       <div class="stack">
-        <h2>Keys</h2>
+        <h2>Keyboard shortcuts</h2>
         <dl class="keys">
           {keys.map(([keys, meaning]) => (
             <div>
@@ -134,10 +134,10 @@ function Keys({ onClose }: { onClose: () => void }) {
           ))}
         </dl>
         <label class="row">
-          <input type="checkbox" checked={areOff} onChange={toggle} /> Switch single keys off
+          <input type="checkbox" checked={areOff} onChange={toggle} /> Disable single-key shortcuts
         </label>
         <div class="row spread">
-          <a href="licenses.txt">Licences of the libraries</a>
+          <a href="licenses.txt">Third-party licences</a>
           <button onClick={onClose}>Close</button>
         </div>
       </div>
@@ -195,7 +195,7 @@ function Frame({ user }: { user?: Json }) {
     <div class="frame">
       <header>
         <button class="skip" onClick={() => document.querySelector<HTMLElement>("main h1")?.focus()}>
-          Skip to the content
+          Skip to content
         </button>
         <button
           class="quiet narrow"
@@ -217,7 +217,7 @@ function Frame({ user }: { user?: Json }) {
         <a class="button primary" href="#/create" aria-label="Create">
           <Icon name="plus" /> <span class="wide">Create</span>
         </a>
-        <button class="quiet" aria-label="Switch between dark and light" onClick={switchTheme}>
+        <button class="quiet" aria-label="Toggle dark mode" onClick={switchTheme}>
           <Icon name="theme" />
         </button>
       </header>
@@ -233,8 +233,8 @@ function Frame({ user }: { user?: Json }) {
         <div class="user">
           <strong title={user?.groups.join("\n")}>{user?.name}</strong>
           <div class="row">
-            {token() ? <button onClick={logOut}>Log out</button> : <span>by certificate</span>}
-            <button onClick={() => setOpen("keys")}>Keys</button>
+            {token() ? <button onClick={logOut}>Log out</button> : <span>Client certificate</span>}
+            <button onClick={() => setOpen("keys")}>Shortcuts</button>
           </div>
         </div>
       </nav>
@@ -248,12 +248,12 @@ function Frame({ user }: { user?: Json }) {
   );
 }
 
-/** The frame does not wait to hear who the user is: its page asks at the same time. */
+/** The page loads its data in parallel with the request for the user's identity. */
 function App({ failure }: { failure?: Error }) {
   const [user, setUser] = useState<Json>();
   const [out, setOut] = useState(failure && { error: failure as Error | undefined });
   useEvent("unauthorized", () => {
-    if (!out) setOut({ error: token() ? new Error("The login has ended.") : undefined });
+    if (!out) setOut({ error: token() ? new Error("Your session has expired.") : undefined });
     sessionStorage.removeItem("token");
   });
   useLayoutEffect(() => {

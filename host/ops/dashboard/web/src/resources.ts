@@ -1,4 +1,4 @@
-// The types of the API, their paths, and the addresses of their pages.
+// The types of the API, their paths, and the URLs of their pages.
 import { call, withQuery, type Json, type Query } from "./api";
 
 export interface Resource {
@@ -8,7 +8,7 @@ export interface Resource {
   kind: string;
   namespaced: boolean;
   title: string;
-  /** It is not the version that its group prefers. */
+  /** True if this is not the group's preferred version. */
   isOther?: boolean;
 }
 
@@ -17,7 +17,7 @@ function of(path: string, kind: string, title: string, namespaced = true): Resou
   return { group, version, name, kind, title, namespaced };
 }
 
-/** Known without asking. */
+/** Built-in types, which need no discovery request. */
 export const MENU: Record<string, Resource[]> = {
   Workloads: [
     of("v1/pods", "Pod", "Pods"),
@@ -56,7 +56,7 @@ export const apiVersion = ({ group, version }: Resource) => (group ? `${group}/$
 
 let discovered: { at: number; all: Promise<Resource[]> } | undefined;
 
-/** All that can be listed, as of at most so many milliseconds ago. */
+/** All listable resources, from a cache of the given maximum age in milliseconds. */
 export function discover(age = 10_000) {
   if (discovered && Date.now() - discovered.at < age) return discovered.all;
   const accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
@@ -86,9 +86,9 @@ export async function find(is: (resource: Resource) => boolean) {
 
 export const ofKind = (version: string, kind: string) => find((r) => apiVersion(r) === version && r.kind === kind);
 
-/** Names come from addresses that anybody can write; none leads to another path. */
+/** Names come from untrusted URLs, and must not change the request's path. */
 function segment(name: string) {
-  if (/^\.\.?$|[/%]/.test(name)) throw new Error(`“${name}” is no name.`);
+  if (/^\.\.?$|[/%]/.test(name)) throw new Error(`“${name}” is not a valid name.`);
   return encodeURIComponent(name);
 }
 
@@ -109,11 +109,11 @@ export const listPage = ({ group, name }: Named, query?: Query) => withQuery(`#/
 export const objectPage = (resource: Named, { namespace, name }: Json, tab = "") =>
   `${listPage(resource)}/${namespace || "-"}/${encodeURIComponent(name)}${tab && `/${tab}`}`;
 
-/** The page of what an event or an owner reference names. */
+/** The page of the object that an Event or an owner reference refers to. */
 export const referencePage = ({ apiVersion = "v1", kind, name, namespace }: Json) =>
   withQuery("#/find", { apiVersion, kind, name, namespace });
 
-/** A label selector as a query takes it. */
+/** Formats a label selector for a query string. */
 export function selectorText(selector: Json = {}) {
   const pairs = (labels: Json = {}) => Object.entries(labels).map(([key, value]) => `${key}=${value}`);
   if (Object.values(selector).every((value) => typeof value === "string")) return pairs(selector).join(",");

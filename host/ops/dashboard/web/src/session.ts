@@ -1,4 +1,4 @@
-// Ways to a token: the address of `orlop dashboard`, and OpenID Connect's code flow with PKCE.
+// Obtains a token: from the URL of `orlop dashboard`, or through the OpenID Connect code flow with PKCE.
 import { base64url, call, token, withQuery } from "./api";
 
 export interface Issuer {
@@ -15,12 +15,13 @@ async function ofIssuer(url: string, body?: URLSearchParams) {
   });
   const answer = await response.json().catch(() => ({}));
   if (response.ok) return answer;
-  throw new Error(`The issuer refuses: ${answer.error_description ?? answer.error ?? response.status}`);
+  throw new Error(`The issuer rejected the login: ${answer.error_description ?? answer.error ?? response.status}`);
 }
 
 export async function leaveFor({ url, clientId }: Issuer) {
   const found = await ofIssuer(`${url.replace(/\/$/, "")}/.well-known/openid-configuration`);
-  if (!found.authorization_endpoint?.startsWith("https://")) throw new Error(`${url} names no page for logins.`);
+  if (!found.authorization_endpoint?.startsWith("https://"))
+    throw new Error(`${url} has no HTTPS authorization endpoint.`);
   const [state, nonce, verifier] = [random(), random(), random()];
   const begun = { state, nonce, verifier, clientId, endpoint: found.token_endpoint, back: location.hash };
   sessionStorage.setItem("oidc", JSON.stringify(begun));
@@ -46,8 +47,9 @@ async function comeBack(told: URLSearchParams) {
   const begun = JSON.parse(sessionStorage.getItem("oidc") ?? "{}");
   sessionStorage.removeItem("oidc");
   history.replaceState(null, "", here() + (begun.back ?? ""));
-  if (told.get("state") !== begun.state) throw new Error("This login was not begun here.");
-  if (told.has("error")) throw new Error(`The issuer refuses: ${told.get("error_description") ?? told.get("error")}`);
+  if (told.get("state") !== begun.state) throw new Error("This login was not started in this tab.");
+  if (told.has("error"))
+    throw new Error(`The issuer rejected the login: ${told.get("error_description") ?? told.get("error")}`);
   const exchange = new URLSearchParams({
     grant_type: "authorization_code",
     code: told.get("code") ?? "",
@@ -57,11 +59,11 @@ async function comeBack(told: URLSearchParams) {
   });
   const { id_token } = await ofIssuer(begun.endpoint, exchange);
   const claims = JSON.parse(atob(id_token?.split(".")[1].replace(/-/g, "+").replace(/_/g, "/") ?? btoa("{}")));
-  if (claims.nonce !== begun.nonce) throw new Error("The issuer gave no token for this login.");
+  if (claims.nonce !== begun.nonce) throw new Error("The issuer's token does not belong to this login.");
   sessionStorage.setItem("token", id_token);
 }
 
-/** Takes the login out of the page's address, if there is one. */
+/** Completes a login from the page's URL, if it has one. */
 export async function arrive() {
   const told = new URLSearchParams(location.search);
   if (told.has("state")) return comeBack(told);

@@ -1,4 +1,4 @@
-// The screen of a terminal. It is fetched when one is opened.
+// The terminal emulator, which is loaded on demand.
 import { FitAddon } from "@xterm/addon-fit";
 import { Terminal } from "@xterm/xterm";
 

@@ -1,4 +1,4 @@
-// Small parts that all pages use.
+// Small components that all pages use.
 import type { ComponentChildren as Children } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasCode } from "./api";
@@ -61,21 +61,24 @@ export const Problem = ({ error, children }: { error?: Error; children?: Childre
     </p>
   ) : null;
 
-/** Shows what is there, and says where it is not, or not current. */
+/** Renders live data, or says that it is missing or stale. */
 export function Loaded<T>({ live, children }: { live: Live<T>; children: (value: T) => Children }) {
   const isStale = live.value !== undefined;
   return (
     <>
       <Problem error={live.error}>
-        {isStale && "This is how it was last seen."}
-        {!isStale && hasCode(live.error, 403) && /cluster scope/.test(live.error!.message) && "Try a namespace."}
+        {isStale && "Showing the last known state."}
+        {!isStale &&
+          hasCode(live.error, 403) &&
+          /cluster scope/.test(live.error!.message) &&
+          "Try selecting a namespace."}
       </Problem>
       {live.value !== undefined ? children(live.value) : !live.error && <p class="empty">Loading…</p>}
     </>
   );
 }
 
-/** The head of a page. It takes the focus, so that a screen reader says where it is. */
+/** A page heading. It takes the focus, so that a screen reader announces the page. */
 export function Head({ title, above, children }: { title: string; above?: Children; children?: Children }) {
   const heading = useRef<HTMLHeadingElement>(null);
   useLayoutEffect(() => {
@@ -120,7 +123,7 @@ export const Table = (props: { label: string; heads: Children[]; children: Child
   </div>
 );
 
-/** Those without a value are left out. */
+/** Entries without a value are omitted. */
 export const Facts = ({ of }: { of: Record<string, Children> }) => (
   <dl class="facts">
     {Object.entries(of)
@@ -149,7 +152,7 @@ export function Dialog(props: { label: string; onClose: () => void; class?: stri
   );
 }
 
-/** Says what was done. */
+/** Announces a completed action. */
 export const tell = (text: string) => dispatchEvent(new CustomEvent("told", { detail: text }));
 
 export function useEvent(name: string, listener: (event: any) => void) {
@@ -173,7 +176,7 @@ export function Told() {
   );
 }
 
-/** Work that a user starts: one at a time, with its failure. */
+/** An action that the user starts. It runs one at a time, and keeps its error. */
 export function useWork() {
   const [state, setState] = useState<{ isBusy?: boolean; error?: Error }>({});
   const run = async (work: () => Promise<unknown>) => {
@@ -190,13 +193,13 @@ export function useWork() {
 interface ActionProps {
   label: string;
   question: string;
-  /** Does it, and says what it did. */
+  /** Runs the action, and announces its result. */
   act: (form: FormData) => Promise<string>;
   class?: string;
   children?: Children;
 }
 
-/** A button that asks first. */
+/** A button that asks for confirmation. */
 export function Action({ label, question, act, class: kind, children }: ActionProps) {
   const [isOpen, setOpen] = useState(false);
   const work = useWork();

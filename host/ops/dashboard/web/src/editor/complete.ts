@@ -1,11 +1,11 @@
-// Suggests fields and values. It goes by indentation, for a text that is being typed does not parse.
+// Suggests fields and values. It uses indentation, because incomplete YAML does not parse.
 import { startCompletion, type Completion, type CompletionContext } from "@codemirror/autocomplete";
 import type { EditorView } from "@codemirror/view";
 import { Schema, type Types } from "./schema";
 
 const LINE = /^( *(?:- +)*)([\w./-]*)(: *)?(.*)$/;
 
-/** The keys above a line with this indentation, and those beside it. */
+/** The parent and sibling keys of a line with this indentation. */
 function surroundings(lines: string[], at: number, indent: number) {
   const [parents, siblings]: string[][] = [[], []];
   for (const step of [-1, 1]) {

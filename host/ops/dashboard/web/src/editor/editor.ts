@@ -1,4 +1,4 @@
-// The editor of YAML. It is fetched when it is opened.
+// The YAML editor, which is loaded on demand.
 import { acceptCompletion, autocompletion } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { yamlLanguage } from "@codemirror/lang-yaml";
@@ -12,7 +12,7 @@ import type { Json } from "../api";
 import { completion } from "./complete";
 import { Schema, type Types } from "./schema";
 
-/** As kubectl reads it: version 1.1, in which times are texts. */
+/** Parses like kubectl: YAML 1.1, with timestamps as strings. */
 const customTags = (all: Tags) =>
   all.filter((tag) => typeof tag === "string" || !(tag.tag.endsWith(":timestamp") || tag.format === "TIME"));
 const read = (text: string) => parseAllDocuments(text, { version: "1.1", customTags });
@@ -31,7 +31,7 @@ const stringify = (object: Json) => write(object, { version: "1.1", lineWidth: 0
 
 export type DiffLine = [sign: string, text: string];
 
-/** The lines that differ, with three around them. */
+/** The lines that differ, with three lines of context. */
 function diff(from: Json, to: Json): DiffLine[] {
   const all = diffLines(from ? stringify(from) : "", stringify(to)).flatMap(({ added, removed, value }) =>
     value
@@ -81,16 +81,16 @@ interface Options {
   text: string;
   types: Types;
   onText: (text: string) => void;
-  onFaults: (faults: string[]) => void;
+  onErrors: (faults: string[]) => void;
   onSubmit: () => void;
 }
 
-/** Returns what takes it away again. */
-function mount(parent: HTMLElement, { text, types, onText, onFaults, onSubmit }: Options) {
+/** Returns a function that removes the editor. */
+function mount(parent: HTMLElement, { text, types, onText, onErrors, onSubmit }: Options) {
   const check = async ({ state: { doc } }: EditorView) => {
     const found = await faults(doc.toString(), types);
     if (doc === view.state.doc)
-      onFaults(found.map(({ from, message }) => `Line ${doc.lineAt(from).number}: ${message}`));
+      onErrors(found.map(({ from, message }) => `Line ${doc.lineAt(from).number}: ${message}`));
     return found;
   };
   const keys = [

@@ -1,8 +1,8 @@
-// What the API's OpenAPI documents say of a place in an object.
+// The OpenAPI schema of a position in an object.
 import { isMap, isScalar, isSeq, type Node, type Scalar } from "yaml";
 import type { Json } from "../api";
 
-/** Where types come from. */
+/** The source of schemas. */
 export interface Types {
   all(): Promise<{ apiVersion: string; kind: string }[]>;
   /** `components.schemas` of the document that has the kind. */
@@ -33,7 +33,7 @@ export class Schema {
     return found ? new Schema(found, all) : undefined;
   }
 
-  /** Of the items of a list; anything else stands for itself. */
+  /** The schema of a list's items, or this schema if it is not a list. */
   get item(): Schema {
     return this.node.items ? new Schema(this.node.items, this.all) : this;
   }
@@ -47,14 +47,14 @@ export class Schema {
     return typeof node === "object" ? new Schema(node, this.all) : undefined;
   }
 
-  /** Empty where anything goes. */
+  /** Empty if any type is allowed. */
   get types(): string[] {
     const { type, format, oneOf } = this.node;
     if (format === "int-or-string" || this.node["x-kubernetes-int-or-string"]) return ["integer", "string"];
     return type ? [type] : (oneOf ?? []).flatMap((one: Json) => one.type ?? []);
   }
 
-  /** `name` is where faults of the whole are shown. */
+  /** Errors about the whole value are shown at `name`. */
   *faults(value: unknown, name: Node): Generator<Fault> {
     const error = (at: Node, message: string): Fault => ({ at, message, severity: "error" });
     const is = typeOf(value);
@@ -82,7 +82,7 @@ export class Schema {
   }
 }
 
-/** Nothing for null and for aliases, which stand for anything. */
+/** Undefined for null and for aliases, which match any type. */
 function typeOf(node: unknown) {
   if (isMap(node)) return "object";
   if (isSeq(node)) return "array";

@@ -1,4 +1,4 @@
-// The figures that the masters keep of the last month.
+// Charts of the metrics that the masters keep for a month.
 import { useState } from "preact/hooks";
 import type { Json } from "../api";
 import { usePolled } from "../live";
@@ -60,14 +60,14 @@ function Chart({ series: { title, unit, values }, start, step }: Json) {
   );
 }
 
-/** Nothing for who may not read the figures. */
+/** Renders nothing if the user cannot read the metrics. */
 export function Charts() {
   const [range, setRange] = useState(RANGES[0]);
   const { value } = usePolled("/metrics/history", { range, name: SERIES }, () => 15_000);
   const [last, setLast] = useState<Json>();
   if (value && value !== last) setLast(value);
   if (!last) return null;
-  // A young cluster's few figures take the whole width.
+  // The few samples of a new cluster fill the whole width.
   const firsts = last.series.map(({ values }: Json) => values.findIndex((value: Json) => value !== null));
   const first = Math.min(...firsts.filter((at: number) => at >= 0));
   if (first === Infinity) return null;

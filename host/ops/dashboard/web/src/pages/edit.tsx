@@ -1,4 +1,4 @@
-// Objects as YAML. Nothing is written before the server has said what would come of it, and the user has seen that.
+// Edits objects as YAML. Nothing is written until the user has reviewed the result of a server-side dry run.
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { call, hasCode, load, MANAGER, patch, type Json } from "../api";
 import type { DiffLine, Editor } from "../editor/editor";
@@ -9,7 +9,7 @@ import { Badge, Dialog, Head, Loaded, Problem, tell, useEvent, useWork } from ".
 import type { Shown } from "./object";
 import { TEMPLATES } from "./templates";
 
-/** For as long as one editor is open: types come and change. */
+/** Cached only while one editor is open, because types can be added and changed. */
 let documents: Record<string, Promise<Json>> = {};
 
 const TYPES: Types = {
@@ -23,7 +23,7 @@ const TYPES: Types = {
   },
 };
 
-/** Without what only the server writes. */
+/** Removes the fields that only the server writes. */
 function own(object: Json) {
   const { status, metadata, apiVersion, kind, ...rest } = object;
   const { managedFields, resourceVersion, generation, uid, creationTimestamp, name, namespace, ...meta } = metadata;
@@ -32,7 +32,7 @@ function own(object: Json) {
 
 const isMap = (value: Json) => value && typeof value === "object" && !Array.isArray(value);
 
-/** The merge patch from one to the other, so that what others changed meanwhile stays. */
+/** Computes a merge patch, so that concurrent changes to other fields are kept. */
 function changes(from: Json, to: Json): Json {
   if (!isMap(from) || !isMap(to)) return to;
   const differs = (key: string) => JSON.stringify(from[key]) !== JSON.stringify(to[key]);
@@ -44,7 +44,7 @@ interface Step {
   resource: Resource;
   before?: Json;
   after: Json;
-  /** The server could not try it, for its namespace is made first. */
+  /** No dry run was possible, because the object's namespace does not exist yet. */
   isUnchecked?: boolean;
   write: () => Promise<Json>;
 }
@@ -84,7 +84,7 @@ export const Diff = ({ lines }: { lines: DiffLine[] }) => (
     {lines.map(([sign, text]) =>
       sign === "+" ? <ins>+ {text}</ins> : sign === "-" ? <del>- {text}</del> : <div>{`  ${text}`}</div>,
     )}
-    {!lines.length && <div>Nothing changes.</div>}
+    {!lines.length && <div>No changes.</div>}
   </div>
 );
 
@@ -104,7 +104,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
   const [check, apply] = [useWork(), useWork()];
   const planned = async () => {
     const objects = editor.parse(current.current);
-    if (!objects.length) throw new Error("There is no object in the text.");
+    if (!objects.length) throw new Error("The text contains no objects.");
     return plan(objects);
   };
   const review = useRef(() => {});
@@ -116,7 +116,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
       text,
       types: TYPES,
       onText,
-      onFaults: setFaults,
+      onErrors: setFaults,
       onSubmit: () => review.current(),
     });
   }, []);
@@ -128,7 +128,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
     const fresh = await planned();
     if (signed(fresh) !== signed(steps!)) {
       setSteps(fresh);
-      throw new Error("Somebody changed it meanwhile. This is what would change now.");
+      throw new Error("The object was modified in the meantime. Review the updated changes.");
     }
     const written: Json[] = [];
     for (const step of fresh)
@@ -136,7 +136,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
         await step.write().catch((error) => {
           throw new Error(
             written.length
-              ? `${written.length} of ${fresh.length} were applied; then: ${error.message}`
+              ? `${written.length} of ${fresh.length} were applied before this error: ${error.message}`
               : error.message,
           );
         }),
@@ -154,7 +154,7 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
       <div class="row spread">
         <div class="row">{children}</div>
         <button class="primary" aria-busy={check.isBusy} onClick={() => review.current()}>
-          Review the changes
+          Review changes
         </button>
       </div>
       <Problem error={check.error} />
@@ -168,12 +168,12 @@ function Workbench({ editor, text, plan, onDone, children }: Props) {
       {steps && (
         <Dialog label="Review" class="large" onClose={() => setSteps(undefined)}>
           <div class="stack">
-            <h2>This is what would change</h2>
+            <h2>Changes to apply</h2>
             {steps.map((step) => (
               <>
                 <h3>
                   {step.after.kind} {step.after.metadata.name} {!step.before && <Badge state="new" tone="good" />}{" "}
-                  {step.isUnchecked && <Badge state="checked once its namespace is there" tone="warn" />}
+                  {step.isUnchecked && <Badge state="validated after its namespace is created" tone="warn" />}
                 </h3>
                 <Diff lines={diff(step)} />
               </>
@@ -199,7 +199,7 @@ export function Create({ namespace }: { namespace: string }) {
   const onDone = (resource: Resource, object: Json) => (location.hash = objectPage(resource, object.metadata));
   return (
     <>
-      <Head title="Create" above={`In ${namespace}, unless the text names a namespace`} />
+      <Head title="Create" above={`In ${namespace}, unless the manifest sets a namespace`} />
       <Loaded live={useEditor()}>
         {(editor) => (
           <Workbench
@@ -208,7 +208,7 @@ export function Create({ namespace }: { namespace: string }) {
             text={TEMPLATES[template]}
             plan={(objects) => applying(objects, namespace)}
             onDone={onDone}>
-            <div class="switch" role="group" aria-label="Begin with">
+            <div class="switch" role="group" aria-label="Template">
               {Object.keys(TEMPLATES).map((name) => (
                 <button aria-pressed={name === template} onClick={() => setTemplate(name)}>
                   {name}
@@ -230,7 +230,7 @@ export function Edit({ resource, object }: Shown) {
   const live = useEditor();
   const path = pathOfObject(resource, base);
   const plan = async ([edited, more]: Json[]): Promise<Step[]> => {
-    if (more) throw new Error("This page edits one object; Create takes several.");
+    if (more) throw new Error("This page edits one object. To apply several, use Create.");
     const body = changes(JSON.parse(JSON.stringify(own(base))), edited);
     body.metadata = { ...body.metadata, uid: base.metadata.uid };
     const write = (query = {}) => patch(path, body, "merge", { ...STRICT, ...query });
@@ -253,13 +253,13 @@ export function Edit({ resource, object }: Shown) {
             text={editor.stringify(own(base))}
             plan={plan}
             onDone={(_, written) => setBase(written)}>
-            <button onClick={() => setWhole(true)}>Show it whole, with its status</button>
+            <button onClick={() => setWhole(true)}>Show full object</button>
             {JSON.stringify(own(base)) !== JSON.stringify(own(object)) && (
-              <button onClick={() => setBase(object)}>It has changed: begin again</button>
+              <button onClick={() => setBase(object)}>The object has changed: reload</button>
             )}
           </Workbench>
           {isWhole && (
-            <Dialog label="The whole object" class="large" onClose={() => setWhole(false)}>
+            <Dialog label="Full object" class="large" onClose={() => setWhole(false)}>
               <div class="stack">
                 <div class="row spread">
                   <h2>{metadata.name}</h2>

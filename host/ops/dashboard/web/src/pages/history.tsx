@@ -1,4 +1,4 @@
-// The revisions of a workload, and the way back to one, as `kubectl rollout undo` goes it.
+// The revisions of a workload, and rollback as in `kubectl rollout undo`.
 import { load, patch, type Json } from "../api";
 import type { Editor } from "../editor/editor";
 import { useAnswer, useList } from "../live";
@@ -25,14 +25,14 @@ export function History(shown: Shown) {
   const kept = known(resource.name === "deployments" ? "replicasets" : "controllerrevisions");
   const live = useList(kept, { namespace, labels: podsOf(shown), limit: 200 });
   const back = async ({ number, template }: Json) => {
-    if (object.spec.paused) throw new Error("It is paused; resume it first.");
+    if (object.spec.paused) throw new Error("The rollout is paused. Resume it first.");
     const same = { op: "test", path: "/metadata/uid", value: uid };
     await patch(
       pathOfObject(resource, object),
       [same, { op: "replace", path: "/spec/template", value: template }],
       "json",
     );
-    return `${name} goes back to revision ${number}.`;
+    return `${name} is rolling back to revision ${number}.`;
   };
   return (
     <Card title="Revisions">

@@ -1,4 +1,4 @@
-// Lists of any type, in the columns that the server names, a page at a time.
+// Lists of any type, paginated, with the server's table columns.
 import { useState } from "preact/hooks";
 import type { Json } from "../api";
 import { keyOf, useAnswer, useList, type Page, type Selection } from "../live";
@@ -46,7 +46,7 @@ export function Paged({ resource, selection }: { resource: Resource; selection: 
   const areEvents = isKnown(resource, "events");
   const limit = areEvents ? 250 : isKnown(resource, "plugins") ? 200 : 50;
   const live = useList(resource, { ...selection, after: starts.at(-1), limit, asTable: !areEvents });
-  // What is being tried, or has failed, must not hide among those that just work.
+  // Rollouts and failures must stand out from the healthy plugins.
   const isQuiet = (item: Json) => +item.cells.includes("Active");
   const ordered = (page: Page) =>
     isKnown(resource, "plugins") ? { ...page, items: page.items.toSorted((a, b) => isQuiet(a) - isQuiet(b)) } : page;
@@ -81,7 +81,7 @@ export function Paged({ resource, selection }: { resource: Resource; selection: 
 
 export function List({ resource, namespace, query }: { resource: Resource; namespace: string; query: Json }) {
   const { filter = "", logs } = query;
-  // Fields begin with what every object has; commas in parentheses belong to a set of labels.
+  // A field selector starts with a standard top-level field. Commas in parentheses are part of a label set.
   const terms: string[] = filter.split(/,(?![^(]*\))/).map((term: string) => term.trim());
   const isField = (term: string) =>
     /^((metadata|spec|status|involvedObject)\.[\w.]+)!?=/.test(term) ||
@@ -114,7 +114,7 @@ export function List({ resource, namespace, query }: { resource: Resource; names
         </form>
         {isKnown(resource, "pods") && (
           <a class="button" href={listPage(resource, { ...query, logs: logs ? "" : 1 })}>
-            {logs ? "Show the list" : "Follow their logs"}
+            {logs ? "Show the list" : "Follow logs"}
           </a>
         )}
       </Head>

@@ -11,11 +11,12 @@ export function Login({ error, onIn }: { error?: Error; onIn: () => void }) {
     event.preventDefault();
     const token = String(new FormData(event.target as HTMLFormElement).get("token")).trim();
     work.run(async () => {
-      if (!/^[!-~]+$/.test(token)) throw new Error("A token has no spaces, and only letters, digits and signs.");
+      if (!/^[!-~]+$/.test(token))
+        throw new Error("Invalid token: it must contain only printable ASCII characters, without spaces.");
       sessionStorage.setItem("token", token);
       await call("api/user").catch((error) => {
         sessionStorage.removeItem("token");
-        throw hasCode(error, 401) ? new Error("The cluster does not know this token.") : error;
+        throw hasCode(error, 401) ? new Error("The cluster rejected this token.") : error;
       });
       onIn();
     });
@@ -31,7 +32,7 @@ export function Login({ error, onIn }: { error?: Error; onIn: () => void }) {
           Log in with {new URL(issuer.url).host}
         </button>
       ))}
-      <p>Where you have a kubeconfig, this opens the dashboard with your rights:</p>
+      <p>If you have a kubeconfig, this command opens the dashboard with your permissions:</p>
       <pre>orlop dashboard</pre>
       <form class="stack" onSubmit={submit}>
         <label class="field">

@@ -1,4 +1,4 @@
-// The logs of several containers, merged by their times.
+// The logs of several containers, merged by timestamp.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasCode, lines, request, sleep, type Json } from "../api";
 import { useFollowed, useList, type Selection } from "../live";
@@ -7,12 +7,12 @@ import { download, Loaded, Problem } from "../ui";
 
 const KEPT = 5000;
 const STREAMS = 30;
-/** Characters of a line. */
+/** The maximum length of a line, in characters. */
 const LONGEST = 16_384;
 
 interface Line {
   id: number;
-  /** Sorts as a text. */
+  /** Sorts lexicographically. */
   time: string;
   source: string;
   text: string;
@@ -51,8 +51,8 @@ function View({ all, isNamed }: { all: Line[]; isNamed?: boolean }) {
       <div class="row">
         <input
           type="search"
-          aria-label="Show lines with"
-          placeholder="Show lines with…"
+          aria-label="Filter lines"
+          placeholder="Filter lines…"
           onInput={(event) => setFilter(event.currentTarget.value)}
         />
         <label class="row">
@@ -74,7 +74,7 @@ function View({ all, isNamed }: { all: Line[]; isNamed?: boolean }) {
   );
 }
 
-/** Follows one run of one container, and takes up where a connection broke off. Draws nothing. */
+/** Follows one run of one container, and resumes after a lost connection. Renders nothing. */
 function Stream({ path, container, source, previous, tell }: Json) {
   const { error } = useFollowed([], async (show, signal) => {
     for (let last = ""; !signal.aborted; await sleep(2000)) {
@@ -151,7 +151,7 @@ export function Logs({ pods }: { pods: Json[] }) {
           ))}
         </select>
         <label class="row">
-          <input type="checkbox" onChange={() => setPrevious(!previous)} /> Before the last restart
+          <input type="checkbox" onChange={() => setPrevious(!previous)} /> Previous container
         </label>
       </div>
       <Merged key={`${container}/${previous}`} {...{ pods, container, previous }} />
@@ -159,16 +159,14 @@ export function Logs({ pods }: { pods: Json[] }) {
   );
 }
 
-/** Pods that come later join in. */
+/** Pods that are created later are added. */
 export function LogsOfPods({ selection }: { selection: Selection }) {
   const live = useList(known("pods"), { ...selection, limit: STREAMS });
   return (
     <Loaded live={live}>
       {({ items, next }) => (
         <>
-          {next && (
-            <p class="muted">The first {STREAMS} pods are followed; a filter in the list of pods chooses others.</p>
-          )}
+          {next && <p class="muted">The first {STREAMS} pods are followed. Filter the pod list to choose others.</p>}
           <Logs pods={items} />
         </>
       )}

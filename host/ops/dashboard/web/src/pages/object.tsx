@@ -1,4 +1,4 @@
-// The page of one object: its tabs, and what can be done to it.
+// The page of one object: its tabs and actions.
 import type { ComponentChildren } from "preact";
 import { call, patch, type Json } from "../api";
 import { useObject } from "../live";
@@ -31,7 +31,7 @@ function tabs(shown: Shown): Record<string, [string, () => ComponentChildren]> {
   return {
     "": ["Summary", () => (isPlugin ? <Plugin plugin={object} /> : <Summary {...shown} />)],
     ...(isKnown(resource, "pods") && {
-      why: [object.spec.nodeName ? "Why here?" : "Why nowhere?", () => <Why pod={object} />],
+      why: [object.spec.nodeName ? "Why this node?" : "Why is this pod pending?", () => <Why pod={object} />],
       logs: ["Logs", () => <Logs pods={[object]} />],
       terminal: ["Terminal", () => <Terminal pod={object} />],
     }),
@@ -54,14 +54,14 @@ function Actions({ resource, object }: Shown) {
   };
   const restart = async () => {
     const annotations = { "kubectl.kubernetes.io/restartedAt": new Date().toISOString() };
-    if (object.spec.paused) throw new Error("It is paused, so that nothing would restart.");
+    if (object.spec.paused) throw new Error("The rollout is paused, so a restart would have no effect.");
     await patch(path, { spec: { template: { metadata: { annotations } } } });
     return `${name} restarts.`;
   };
   const isCordoned = object.spec?.unschedulable;
   const cordon = async () => {
     await patch(path, { spec: { unschedulable: !isCordoned } });
-    return `${name} takes ${isCordoned ? "pods again" : "no new pods"}.`;
+    return `${name} is ${isCordoned ? "uncordoned" : "cordoned"}.`;
   };
   const remove = async () => {
     await call(path, { method: "DELETE", body: { preconditions: { uid }, propagationPolicy: "Background" } });
@@ -87,7 +87,7 @@ function Actions({ resource, object }: Shown) {
       )}
       {isKnown(resource, ...ROLLED) && (
         <Action label="Restart" question={`Restart ${name}?`} act={restart}>
-          <p>Its pods are replaced as in an update.</p>
+          <p>Its pods are replaced with a rolling update.</p>
         </Action>
       )}
       {isKnown(resource, "nodes") && (
@@ -99,7 +99,7 @@ function Actions({ resource, object }: Shown) {
       )}
       {isKnown(resource, "plugins") && <PluginActions plugin={object} />}
       <Action label="Delete" class="danger" question={`Delete the ${resource.kind} ${name}?`} act={remove}>
-        <p>What it owns goes with it.</p>
+        <p>The objects that it owns are also deleted.</p>
       </Action>
     </>
   );

@@ -1,4 +1,4 @@
-// Is it well? The server counts; this page gets a kilobyte, whatever the size of the cluster.
+// The cluster's health. The server computes the counts, so the response is about a kilobyte for any cluster size.
 import type { Json } from "../api";
 import { usePolled } from "../live";
 import { known, listPage, objectPage } from "../resources";
@@ -64,17 +64,21 @@ function Verdict({ all, isStale }: { all: Json; isStale: boolean }) {
   const count = troubled.reduce((sum, name) => sum + all[name].troubled, 0);
   const inWords = (name: string) => plural(all[name].troubled, known(name).kind);
   const [tone, title, detail] = isStale
-    ? ["plain", "Not known", "The cluster does not answer."]
+    ? ["plain", "Unknown", "The cluster is not responding."]
     : count
       ? ["warn", `${plural(count, "thing")} need${count === 1 ? "s" : ""} attention`, troubled.map(inWords).join(", ")]
       : !names.length
-        ? ["plain", "Nothing to show", "You may not list anything here. Enter a namespace of yours above."]
+        ? [
+            "plain",
+            "Nothing to show",
+            "You do not have permission to list anything here. Enter one of your namespaces above.",
+          ]
         : names.some((name) => !all[name])
-          ? ["plain", "Counting…", "Nothing is wrong so far."]
+          ? ["plain", "Counting…", "No problems found so far."]
           : [
               "good",
-              "All is well",
-              names.length < ORDER.length ? "As far as you may see." : "Nothing needs attention.",
+              "Healthy",
+              names.length < ORDER.length ? "For the resources that you can list." : "Nothing needs attention.",
             ];
   return (
     <div class={`verdict ${tone}`}>

@@ -1,4 +1,4 @@
-// A plugin: what decides, what is being tried, and the ways forward and back, as `orlop plugin` goes them.
+// A plugin's active and candidate revisions, with promotion and rollback as in `orlop plugin`.
 import { patch, type Json } from "../api";
 import { useList } from "../live";
 import { known, pathOfObject } from "../resources";
@@ -8,7 +8,7 @@ import { EventsOf } from "./summary";
 const isTried = ({ status }: Json) => ["Shadow", "Canary"].includes(status?.state);
 const isGood = ({ stage }: Json) => !["Refused", "RolledBack"].includes(stage);
 
-/** The newest first. From the table, for the objects have whole modules in them. */
+/** Newest first. Read as a table, because the objects contain whole modules. */
 export function useRevisions({ metadata }: Json) {
   const { value, error } = useList(known("pluginrevisions"), {
     fields: `spec.plugin=${metadata.name}`,
@@ -27,7 +27,7 @@ function useChange(plugin: Json) {
   const work = useWork();
   const change = (spec: Json, done: string) => () =>
     work.run(async () => {
-      // One click acts on what was seen, and not on a revision that came meanwhile.
+      // A click applies to the revision on the screen, not to one that was created since.
       const steps: Json[] = [{ op: "test", path: "/metadata/generation", value: plugin.metadata.generation }];
       for (const [name, value] of Object.entries(spec)) {
         if (value !== null) steps.push({ op: "add", path: `/spec/${name}`, value });
@@ -56,19 +56,19 @@ export function PluginActions({ plugin }: { plugin: Json }) {
         </button>
       )}
       {to ? (
-        <button onClick={change({ revision: to }, `${metadata.name} goes back to revision ${to}.`)}>
+        <button onClick={change({ revision: to }, `${metadata.name} is rolling back to revision ${to}.`)}>
           Roll back to {to}
         </button>
       ) : (
         revisions &&
         !spec.source?.builtin &&
         spec.enabled !== false && (
-          <button onClick={change({ enabled: false }, `${metadata.name} is switched off.`)}>Switch off</button>
+          <button onClick={change({ enabled: false }, `${metadata.name} is disabled.`)}>Disable</button>
         )
       )}
       {(spec.revision > 0 || spec.enabled === false) && (
-        <button onClick={change({ revision: null, enabled: null }, `${metadata.name} runs as its spec says.`)}>
-          {spec.revision ? "Undo the rollback" : "Switch on"}
+        <button onClick={change({ revision: null, enabled: null }, `${metadata.name} follows its spec again.`)}>
+          {spec.revision ? "Undo rollback" : "Enable"}
         </button>
       )}
     </>
@@ -82,7 +82,7 @@ const Figure = ({ name, value }: Json) => (
   </div>
 );
 
-const micros = (times: Json) => times?.p99 > 0 && `${number(times.mean)} µs, 99 in 100 within ${number(times.p99)} µs`;
+const micros = (times: Json) => times?.p99 > 0 && `${number(times.mean)} µs mean, p99 ${number(times.p99)} µs`;
 
 function Trial({ title, figures }: Json) {
   const { revision, compared, differences, percent, requests, failures, differencesAt = {}, examples = [] } = figures;
@@ -94,25 +94,25 @@ function Trial({ title, figures }: Json) {
     </span>
   );
   const facts = {
-    "Compared with": figures.comparedWith === "nothing" && "its absence",
+    "Compared with": figures.comparedWith === "nothing" && "no plugin",
     "Differences at": Object.entries(differencesAt ?? {}).map(at),
     "Not compared": figures.notCompared?.join(", "),
-    "Left out under load": figures.dropped || undefined,
-    "Time of the candidate": micros(figures.candidateMicroseconds),
-    "Time of the active one": micros(figures.activeMicroseconds),
+    "Dropped under load": figures.dropped || undefined,
+    "Candidate latency": micros(figures.candidateMicroseconds),
+    "Active latency": micros(figures.activeMicroseconds),
   };
   return (
     <Card title={`${title}: revision ${revision}`}>
       <div class="tiles">
         {compared !== undefined && <Figure name="Decisions compared" value={compared} />}
-        {compared !== undefined && <Figure name="Decided otherwise" value={number(differences) + share} />}
-        {percent !== undefined && <Figure name="Its share" value={`${percent} %`} />}
+        {compared !== undefined && <Figure name="Different decisions" value={number(differences) + share} />}
+        {percent !== undefined && <Figure name="Canary share" value={`${percent} %`} />}
         {percent !== undefined && <Figure name="Decisions" value={requests} />}
         <Figure name="Failures" value={failures} />
       </div>
       <Facts of={facts} />
       {examples?.length > 0 && (
-        <Table label="Differences" heads={["Asked about", "The active one", "The candidate"]}>
+        <Table label="Differences" heads={["Input", "Active revision", "Candidate revision"]}>
           {examples.map(({ key, active, candidate }: Json) => (
             <tr>
               <td class="long">{key}</td>
@@ -133,7 +133,7 @@ export function Plugin({ plugin }: { plugin: Json }) {
   const facts = {
     Plugin: status.plugin,
     Kind: status.kind,
-    Source: spec.source?.builtin ? "built in" : (spec.source?.image ?? spec.source?.file ?? "in the object"),
+    Source: spec.source?.builtin ? "built in" : (spec.source?.image ?? spec.source?.file ?? "inline"),
     Profiles: status.profiles && (status.profiles.join(", ") || `none: orlop plugin enable ${plugin.metadata.name}`),
     Failures: status.failures,
     Message: status.message,
@@ -162,7 +162,7 @@ export function Plugin({ plugin }: { plugin: Json }) {
                   </td>
                   <td>
                     {![status.activeRevision, status.candidateRevision].includes(number) && stage !== "Refused" && (
-                      <button onClick={change({ revision: number }, `Revision ${number} is put to work.`)}>
+                      <button onClick={change({ revision: number }, `Revision ${number} is being activated.`)}>
                         Run revision {number}
                       </button>
                     )}

@@ -1,11 +1,11 @@
-// Records what a plugin is asked, and asks any of its revisions the same.
+// Records a plugin's calls, and replays them against any of its revisions.
 import { useEffect, useRef, useState } from "preact/hooks";
 import { call, lines, request, type Json } from "../api";
 import { known, pathOfObject } from "../resources";
 import { Badge, Card, download, Loaded, plural, Problem, useWork } from "../ui";
 import { useRevisions } from "./plugin";
 
-/** Characters of a recording; the server takes 3 MiB of gzip. */
+/** The maximum length of a recording, in characters. The server accepts 3 MiB of gzip. */
 const MOST = 24 << 20;
 
 const packed = (content: Blob) => new Response(content.stream().pipeThrough(new CompressionStream("gzip"))).blob();
@@ -38,7 +38,7 @@ export function Replay({ plugin }: { plugin: Json }) {
     }
     if (!count)
       throw new Error(
-        "It was not asked anything meanwhile. Scheduler plugins and controllers are asked only on the master that holds their Lease.",
+        "No calls were recorded. Scheduler plugins and controllers are called only on the master that holds their Lease.",
       );
     setRecording(await packed(new Blob(all)));
   };
@@ -61,8 +61,8 @@ export function Replay({ plugin }: { plugin: Json }) {
     <>
       <Card title="Record">
         <p class="muted">
-          Writes down what the plugin is asked and answers, Secrets included, for two minutes or 2,000 calls. It stays
-          in this tab.
+          Records the plugin's calls and responses, including Secrets, for two minutes or 2,000 calls. The data stays in
+          this tab.
         </p>
         <div class="row">
           <button class="primary" onClick={() => (recorder.isBusy ? stop.current!.abort() : recorder.run(record))}>
@@ -98,7 +98,7 @@ export function Replay({ plugin }: { plugin: Json }) {
         <p role="status">
           {result && (
             <Badge
-              state={`${result.revision} answers ${result.same ? "the same" : "differently"}`}
+              state={`${result.revision} responds ${result.same ? "identically" : "differently"}`}
               tone={result.same ? "good" : "warn"}
             />
           )}

@@ -57,7 +57,11 @@ export function Search({ namespace, onClose }: { namespace: string; onClose: () 
       </ul>
       <Problem error={error} />
       <p class="muted" role="status">
-        {!q ? "All objects that you may list." : value ? `${number(value.total)} found` : !error && "Searching…"}
+        {!q
+          ? "Searches all objects that you can list."
+          : value
+            ? `${number(value.total)} found`
+            : !error && "Searching…"}
         {value?.total > value?.items.length && "; another word narrows it down"}
       </p>
     </Dialog>

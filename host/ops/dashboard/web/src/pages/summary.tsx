@@ -1,4 +1,4 @@
-// What matters of an object, and what belongs to it.
+// The main fields of an object, and its related objects.
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { call, type Json } from "../api";
@@ -41,7 +41,7 @@ function particulars({ resource, object }: Shown): Record<string, ComponentChild
       Node: spec.nodeName ? (
         link("nodes", spec.nodeName)
       ) : (
-        <a href={objectPage(resource, metadata, "why")}>None: why?</a>
+        <a href={objectPage(resource, metadata, "why")}>None (see why)</a>
       ),
       Address: status.podIPs?.map(({ ip }: Json) => ip).join(", "),
       "Quality of service": status.qosClass,
@@ -59,9 +59,8 @@ function particulars({ resource, object }: Shown): Record<string, ComponentChild
   if (is("services"))
     return {
       Type: spec.type,
-      "Cluster address": spec.clusterIPs?.join(", "),
-      "External address":
-        spec.externalName ?? status.loadBalancer?.ingress?.map((i: Json) => i.ip ?? i.hostname).join(", "),
+      "Cluster IP": spec.clusterIPs?.join(", "),
+      "External IP": spec.externalName ?? status.loadBalancer?.ingress?.map((i: Json) => i.ip ?? i.hostname).join(", "),
       Selector: chips(pairs(spec.selector)),
     };
   if (is("persistentvolumeclaims", "persistentvolumes"))
@@ -110,7 +109,7 @@ function Containers({ object: { spec, status = {} } }: Shown) {
               <td>{restartCount}</td>
               <td>{image}</td>
               <td>{chips(pairs(resources?.requests))}</td>
-              <td class="long">{now?.message ?? (ended && `ended with ${ended.exitCode}`)}</td>
+              <td class="long">{now?.message ?? (ended && `exited with code ${ended.exitCode}`)}</td>
             </tr>
           );
         })}
@@ -119,7 +118,7 @@ function Containers({ object: { spec, status = {} } }: Shown) {
   );
 }
 
-/** A link is a secret that leads to one port, as its maker. What is behind it runs in a sandbox. */
+/** A link is a secret URL that reaches one port with its creator's permissions. The page behind it is sandboxed. */
 function Ports({ resource, object: { metadata, spec } }: Shown) {
   const ports: Json[] = spec.ports ?? spec.containers?.flatMap((container: Json) => container.ports ?? []) ?? [];
   const tcp = ports.filter((p) => p.protocol === "TCP").map((p) => p.port ?? p.containerPort);
@@ -149,7 +148,7 @@ function Ports({ resource, object: { metadata, spec } }: Shown) {
         <label class="row">
           <input name="tls" type="checkbox" /> HTTPS
         </label>
-        <button aria-busy={work.isBusy}>Make a link</button>
+        <button aria-busy={work.isBusy}>Create link</button>
       </form>
       <Problem error={work.error} />
       <div role="status">

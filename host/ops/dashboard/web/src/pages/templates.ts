@@ -1,4 +1,4 @@
-// What the editor of new objects begins with.
+// Templates for new objects.
 export const TEMPLATES: Record<string, string> = {
   Deployment: `apiVersion: apps/v1
 kind: Deployment

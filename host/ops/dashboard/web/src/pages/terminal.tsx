@@ -8,13 +8,15 @@ import { Problem } from "../ui";
 const [INPUT, OUTPUT, STATUS, SIZE] = [0, 1, 3, 4];
 const SHELL = ["sh", "-c", "export TERM=xterm-256color; command -v bash >/dev/null && exec bash; exec sh"];
 
-/** A browser does not tell why a WebSocket was refused. */
+/** Finds the reason for a failed WebSocket, which browsers do not report. */
 async function whyNot({ metadata: { namespace, name } }: Json) {
   const resourceAttributes = { verb: "create", resource: "pods", subresource: "exec", namespace, name };
   const body = { spec: { resourceAttributes } };
   const { status } = await call("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", { method: "POST", body });
   return new Error(
-    status.allowed ? "The container does not run, or its node does not answer." : "You may not create pods/exec here.",
+    status.allowed
+      ? "The container is not running, or its node is not responding."
+      : "You do not have permission to create pods/exec here.",
   );
 }
 
@@ -42,7 +44,7 @@ function Session({ pod, container, command, reader }: Json) {
       screen.onResize(resize);
       let ending: string | Error | undefined;
       socket.onopen = () => {
-        ending = new Error("The connection broke off.");
+        ending = new Error("The connection was lost.");
         setState("Connected. Shift+Tab leaves the terminal.");
         resize();
         screen.focus();
@@ -52,7 +54,7 @@ function Session({ pod, container, command, reader }: Json) {
         if (stream === OUTPUT) screen.write(bytes);
         if (stream !== STATUS || !bytes.length) return;
         const { status, message } = JSON.parse(new TextDecoder().decode(bytes));
-        ending = status === "Success" ? "The command has ended." : new Error(message);
+        ending = status === "Success" ? "The command exited." : new Error(message);
       };
       socket.onclose = async () => isGone || setState(ending ?? (await whyNot(pod).catch((error) => error)));
       end = () => (socket.close(), screen.dispose());
@@ -78,7 +80,7 @@ function Session({ pod, container, command, reader }: Json) {
   );
 }
 
-/** It opens on a click and never by an address, which anybody could send. */
+/** The terminal opens only on a click, never from a URL, which anyone could send to the user. */
 export function Terminal({ pod }: { pod: Json }) {
   const [session, setSession] = useState<Json>();
   const submit = (event: Event) => {
@@ -95,9 +97,9 @@ export function Terminal({ pod }: { pod: Json }) {
             <option>{name}</option>
           ))}
         </select>
-        <input name="command" aria-label="Command" placeholder="bash, or else sh" autocapitalize="off" />
+        <input name="command" aria-label="Command" placeholder="bash, or sh" autocapitalize="off" />
         <label class="row">
-          <input name="reader" type="checkbox" /> For a screen reader
+          <input name="reader" type="checkbox" /> Screen reader mode
         </label>
         <button class="primary">Connect</button>
       </form>

@@ -1,4 +1,4 @@
-// Why is this pod there, or nowhere? What each plugin said of each node: then, and asked again now.
+// Explains a scheduling decision: each plugin's result for each node, as recorded and as replayed now.
 import { useState } from "preact/hooks";
 import { call, sleep, type Json } from "../api";
 import { useAnswer, usePolled } from "../live";
@@ -10,16 +10,16 @@ const points = (row: Json, plugins: Json[], at: number) => (row.cells[at].score 
 
 /** The decision in a sentence. */
 function story({ node, verdicts: { nodes, feasible, rows, plugins } }: Json) {
-  const fit = nodes === 1 ? "It was the only node." : `${number(feasible)} of ${plural(nodes, "node")} fitted.`;
+  const fit = nodes === 1 ? "It was the only node." : `${number(feasible)} of ${plural(nodes, "node")} were feasible.`;
   const own = rows.find((row: Json) => row.node === node);
   const [rival] = rows
     .filter((row: Json) => row !== own && row.total !== null)
     .sort((a: Json, b: Json) => b.total - a.total);
   if (!own || !rival) return fit;
   if (rival.total > own.total)
-    return `${fit} ${rival.node} had more points, but a nomination after a preemption went first.`;
+    return `${fit} ${rival.node} had more points, but the node that preemption nominated took precedence.`;
   if (rival.total === own.total)
-    return `${fit} It had ${own.total} points, as ${rival.node} had, and was drawn by lot.`;
+    return `${fit} It had ${own.total} points, the same as ${rival.node}, and was chosen at random among equal scores.`;
   const lead = (at: number) => points(own, plugins, at) - points(rival, plugins, at);
   const most = plugins.reduce((best: number, _: Json, at: number) => (lead(at) > lead(best) ? at : best), 0);
   return `${fit} It had ${plural(own.total - rival.total, "point")} more than ${rival.node}; ${plugins[most].name} made most of the difference.`;
@@ -48,7 +48,7 @@ function Matrix({ verdicts, chosen, label }: Json) {
   if (refusal)
     return (
       <p>
-        <strong>{refusal.plugin}</strong> rejects the pod whatever the node: {refusal.reason}
+        <strong>{refusal.plugin}</strong> rejects the pod for all nodes: {refusal.reason}
       </p>
     );
   if (!rows.length) return null;
@@ -82,7 +82,7 @@ function Matrix({ verdicts, chosen, label }: Json) {
       </Table>
       {silent.length > 0 && (
         <details class="muted">
-          <summary>{plural(silent.length, "plugin")} had nothing to say about this pod</summary>
+          <summary>{plural(silent.length, "plugin")} did not apply to this pod</summary>
           {silent.join(", ")}
         </details>
       )}
@@ -100,15 +100,17 @@ function Decision({ decision, seesNodes }: Json) {
   );
   return (
     <Card
-      title={!node ? "No node was found" : message ? `${node} was chosen, and given up` : `Placed on ${node}`}
+      title={
+        !node ? "No feasible node" : message ? `${node} was chosen, but the pod was not bound` : `Placed on ${node}`
+      }
       side={side}>
       <p class="lead">{message ?? story(decision)}</p>
-      <Matrix verdicts={verdicts} chosen={node} label="Verdicts then" />
+      <Matrix verdicts={verdicts} chosen={node} label="Recorded results" />
       {verdicts.rows.length > 0 && verdicts.rows.length < verdicts.nodes && (
         <p class="muted">
           {seesNodes
-            ? "A decision keeps the best nodes, and some that each plugin rejected. A replay tells of all."
-            : "Other nodes are shown to those who may list nodes."}
+            ? "A recorded decision has the best nodes, and a sample of those that each plugin rejected. A replay shows all nodes."
+            : "To see other nodes, you need permission to list nodes."}
         </p>
       )}
     </Card>
@@ -129,7 +131,7 @@ function Now({ pod }: Json) {
       {asked && (
         <input
           type="search"
-          aria-label="Nodes whose names contain"
+          aria-label="Filter nodes by name"
           placeholder="Node…"
           onInput={(event) => ask({ ...asked, node: event.currentTarget.value.trim(), offset: 0 })}
         />
@@ -140,21 +142,22 @@ function Now({ pod }: Json) {
     </div>
   );
   return (
-    <Card title="And now?" side={side}>
+    <Card title="Current state" side={side}>
       <p class="muted">
-        The plugins are asked again, about all nodes as they are now, as if the pod had none. Nothing is moved.
+        A replay calls the plugins again for all nodes in their current state, as if the pod were pending. It changes
+        nothing.
       </p>
       {asked && (
         <Loaded live={live}>
           {({ now, error }) =>
             !now ? (
-              <Problem error={new Error(error ?? "No master that schedules answers.")} />
+              <Problem error={new Error(error ?? "No master that runs the scheduler is responding.")} />
             ) : (
               <>
                 <p class="lead" role="status">
                   {number(now.feasible)} of {plural(now.nodes, "node")} fit{now.feasible === 1 && "s"} now.
                 </p>
-                <Matrix verdicts={now} chosen={pod.spec.nodeName} label="Verdicts now" />
+                <Matrix verdicts={now} chosen={pod.spec.nodeName} label="Current results" />
                 {now.matching > PAGE && (
                   <div class="row end pager">
                     <span class="muted">
@@ -184,10 +187,10 @@ export function Why({ pod }: { pod: Json }) {
   const { nodeName, schedulingGates } = pod.spec;
   const live = usePolled("api/decisions", { namespace, pod: name, on: nodeName }, () => (nodeName ? 60_000 : 3000));
   const none = schedulingGates?.length
-    ? `It waits for its scheduling gates: ${schedulingGates.map((gate: Json) => gate.name).join(", ")}.`
+    ? `The pod is waiting for its scheduling gates: ${schedulingGates.map((gate: Json) => gate.name).join(", ")}.`
     : nodeName
-      ? "It was made with its node, or placed before its master last started, or before the latest 20,000 pods."
-      : "No scheduler has tried it yet. Its events may say what keeps it from the queue.";
+      ? "The pod was created with a node name, or was scheduled before the master last started or before the latest 20,000 pods."
+      : "No scheduler has tried the pod yet. Its Events may show why it is not in the queue.";
   return (
     <Loaded live={live}>
       {({ recorded, seesNodes }) => (
@@ -196,7 +199,7 @@ export function Why({ pod }: { pod: Json }) {
             <Decision key={decision.id} decision={decision} seesNodes={seesNodes} />
           ))}
           {!recorded.length && (
-            <Card title="No decision is kept">
+            <Card title="No recorded decision">
               <p>{none}</p>
             </Card>
           )}

@@ -4,18 +4,18 @@ use orlop_sdk::scheduler::{Mirror, Replaced, column, pod_changes};
 use orlop_sdk::serde_json::Value;
 use std::collections::HashMap;
 
-/// Counts by name of the licence; its cost is that of what changed, not of the cluster.
+/// Counts by licence name. An update's cost depends on the size of the change, not of the cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Books {
+pub(crate) struct Usage {
     used: HashMap<String, u64>,
 }
 
-impl Books {
+impl Usage {
     pub(crate) fn used(&self, licence: &str) -> u64 {
         self.used.get(licence).copied().unwrap_or(0)
     }
 
-    /// Takes in the rows that `mirror` has just exchanged for `before`.
+    /// Applies the rows that `mirror` has just received; `before` has their previous values.
     pub(crate) fn update(
         &mut self,
         before: &Replaced,
