@@ -6,9 +6,9 @@
 //! Source: `kube-aggregator/pkg/apiserver`.
 
 mod availability;
-pub(crate) mod detour;
 mod documents;
 mod identity;
+pub(crate) mod local_client;
 mod priorities;
 mod registration;
 mod relay;
@@ -19,12 +19,14 @@ pub(crate) use priorities::priority;
 pub(crate) use relay::answer;
 pub(crate) use remote::Remote;
 
-use crate::cache::WatchCache;
-use crate::core::Core;
 use arc_swap::ArcSwap;
+use orlop_admission::tasks::Tasks;
+use orlop_auth::authn::RequestHeader;
+use orlop_cacher::cache::WatchCache;
 use orlop_pki::FrontProxy;
 use orlop_registry::apiregistration::{GROUP, RESOURCE};
 use orlop_registry::find;
+use orlop_rest::controller::ControllerContext;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -32,6 +34,11 @@ use std::sync::{Arc, OnceLock};
 /// The APIServices for which others answer.
 pub(crate) struct Aggregation {
     known: Arc<Known>,
+    /// Resolves the Services of aggregated API servers.
+    cache: Arc<WatchCache>,
+    /// The headers in which the front proxy names the user.
+    request_header: RequestHeader,
+    tasks: Tasks,
     /// Where this server itself listens.
     pub(crate) listening: OnceLock<std::net::SocketAddr>,
     /// Where tests have their servers: Services have no endpoints on this machine itself.
@@ -47,7 +54,12 @@ struct Known {
 
 impl Aggregation {
     /// Those in `cache`; call it before the cache is loaded.
-    pub(crate) fn follow(cache: &WatchCache, front_proxy: FrontProxy) -> Self {
+    pub(crate) fn follow(
+        cache: &Arc<WatchCache>,
+        front_proxy: FrontProxy,
+        request_header: RequestHeader,
+        tasks: Tasks,
+    ) -> Self {
         let known = Known { front_proxy, remotes: Mutex::default(), now: ArcSwap::default() };
         let known = Arc::new(known);
         if let Some(cacher) = find(GROUP, "v1", RESOURCE).and_then(|row| cache.cacher(row)) {
@@ -65,6 +77,9 @@ impl Aggregation {
         }
         Self {
             known,
+            cache: cache.clone(),
+            request_header,
+            tasks,
             listening: OnceLock::new(),
             #[cfg(test)]
             places: Mutex::default(),
@@ -95,6 +110,6 @@ impl Aggregation {
 }
 
 /// Keeps APIServices up until the server is cancelled.
-pub(crate) async fn run(core: Arc<Core>) {
-    tokio::join!(registration::run(core.clone()), availability::run(core));
+pub(crate) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
+    tokio::join!(registration::run(ctx.clone()), availability::run(ctx, aggregation));
 }

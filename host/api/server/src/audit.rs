@@ -5,38 +5,24 @@
 
 mod event;
 mod log;
-mod loopback;
+
 mod objects;
 mod policy;
 mod record;
 mod rotation;
 
-pub(crate) use loopback::client;
+pub(crate) use event::Event;
 pub(crate) use record::Record;
 pub use rotation::Limits as AuditLogLimits;
 
-use crate::body::{Chain, ResponseBody};
-use crate::configuration::ConfigurationError;
-use crate::core::new_uid;
-use crate::http::{HttpRequest, StatusText};
-use crate::path::Route;
-use crate::proxy::encode_path;
-use event::Event;
-use http::{HeaderMap, HeaderValue, Response, header};
-use http_body_util::BodyExt;
-use hyper::body::{Body, Frame};
 use log::Log;
+use orlop_auth::configuration::ConfigurationError;
 use policy::Policy;
 use rotation::Output;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-
-const ID: &str = "audit-id";
-/// Bytes of a user agent.
-const MAX_AGENT: usize = 1024;
 
 /// What is audited, and where it is told.
 #[derive(Clone, Debug)]
@@ -107,77 +93,6 @@ impl Auditor {
             Err(error) => tracing::error!(%error, "an audit event could not be written"),
         }
     }
-
-    /// The record of a request that has just come over HTTPS. `is_stream` says whether it may last as long as it likes.
-    pub(crate) fn receive(
-        self: &Arc<Self>,
-        id: &str,
-        request: &HttpRequest,
-        route: &Route,
-        is_stream: bool,
-    ) -> Arc<Record> {
-        let mut uri = encode_path(&crate::pages::without_secret(&request.path));
-        if !request.raw_query.is_empty() {
-            uri = format!("{uri}?{}", request.raw_query);
-        }
-        let agent = request.header(header::USER_AGENT).unwrap_or_default();
-        let agent = match agent.get(..MAX_AGENT) {
-            Some(beginning) if agent.len() > MAX_AGENT => format!("{beginning}...TRUNCATED"),
-            _ => agent.to_owned(),
-        };
-        let source_ips = source_ips(&request.headers, request.peer);
-        let event = Event { user_agent: agent, source_ips, ..Event::new(id, uri) };
-        let is_log = matches!(route, Route::Resource(path) if path.subresource == "log");
-        Record::new(self.clone(), event, is_stream || is_log)
-    }
-}
-
-/// The id of a request: the client's, or a new one, which then stands in the headers for servers behind this one.
-pub(crate) fn id(headers: &mut HeaderMap) -> String {
-    if let Some(id) = headers.get(ID).and_then(|id| id.to_str().ok()).filter(|id| !id.is_empty()) {
-        return id.to_owned();
-    }
-    let id = new_uid();
-    if let Ok(value) = HeaderValue::from_str(&id) {
-        headers.insert(ID, value);
-    }
-    id
-}
-
-/// Tells what is answered.
-pub(crate) fn answered(record: &Record, response: &Response<ResponseBody>) {
-    let status = response.extensions().get::<StatusText>();
-    record.answered(response.status().as_u16(), status.map(|StatusText(text)| &**text));
-}
-
-/// Keeps a record open until a stream has ended.
-pub(crate) fn attach(record: Arc<Record>, response: Response<ResponseBody>) -> Response<ResponseBody> {
-    if !record.is_long || response.body().size_hint().exact().is_some() {
-        return response;
-    }
-    let held = move |frame: Frame<Chain>| {
-        let _open = &record;
-        frame
-    };
-    response.map(|body| body.map_frame(held).boxed_unsync())
-}
-
-/// Where a request comes from, with the proxies that say so; the last address is the one that cannot be made up.
-fn source_ips(headers: &HeaderMap, peer: Option<IpAddr>) -> Vec<String> {
-    let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let forwarded = text("x-forwarded-for").split(',');
-    let mut found: Vec<IpAddr> = forwarded.filter_map(|ip| ip.trim().parse().ok()).collect();
-    if let Ok(real) = text("x-real-ip").parse()
-        && !found.contains(&real)
-    {
-        found.push(real);
-    }
-    if let Some(peer) = peer.map(|peer| peer.to_canonical())
-        && found.last() != Some(&peer)
-    {
-        found.push(peer);
-    }
-    found.iter().map(ToString::to_string).collect()
 }
 
 #[cfg(test)]

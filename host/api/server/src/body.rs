@@ -37,7 +37,7 @@ impl Later {
         match self {
             Self::Bytes(bytes) => bytes,
             Self::Object(object) => object.bytes(),
-            Self::Item(object, id) => crate::schema::encode_json(id, object.bytes(), true),
+            Self::Item(object, id) => orlop_admission::schema::encode_json(id, object.bytes(), true),
         }
     }
 }
@@ -73,7 +73,7 @@ impl Chain {
 
     /// Appends an object of a built-in type as an item of a list.
     pub(crate) fn push_item(&mut self, object: &Arc<Object>, id: TypeId) {
-        let text = crate::schema::encode_json(id, object.bytes(), true);
+        let text = orlop_admission::schema::encode_json(id, object.bytes(), true);
         if self.left < MAX_ENCODED_BYTES {
             return self.push(text);
         }
@@ -211,7 +211,37 @@ mod tests {
         let mut chain = Chain::default();
         (0..6).for_each(|_| chain.push_item(&event, id));
         assert_eq!(chain.later.len(), 2);
-        assert!(chain.into_bytes() == crate::schema::encode_json(id, event.bytes(), true).repeat(6));
+        assert!(
+            chain.into_bytes() == orlop_admission::schema::encode_json(id, event.bytes(), true).repeat(6)
+        );
+    }
+
+    #[derive(Debug)]
+    struct Uncompressed(Bytes);
+
+    impl orlop_apimachinery::Packed for Uncompressed {
+        fn unpack(&self) -> Bytes {
+            self.0.clone()
+        }
+
+        fn size(&self) -> usize {
+            self.0.len()
+        }
+    }
+
+    #[test]
+    fn packed_objects_are_sent_in_order() {
+        let (mut chain, mut wanted) = (Chain::default(), Vec::new());
+        for number in 0..4 {
+            let object = Arc::new(Object::from_value(&serde_json::json!({"number": number})).unwrap());
+            wanted.extend([&object.bytes()[..], b","].concat());
+            if number % 2 == 1 {
+                object.pack(Box::new(Uncompressed(object.bytes())));
+            }
+            chain.push_object(&object);
+            chain.push(",");
+        }
+        assert_eq!(chain.into_bytes(), wanted);
     }
 
     #[test]

@@ -5,18 +5,21 @@ mod dns;
 mod rbac;
 mod trust;
 
-pub(crate) use dns::release_dns_address;
-
-use crate::core::{Core, RequestCx, Target};
-use crate::managed::WriteKind;
-use crate::query::WriteQuery;
-use crate::secret_tokens;
-use crate::write::{Part, Wish};
-use orlop_apimachinery::UserInfo;
-use orlop_apimachinery::{Reason, Status};
+use crate::config::Config;
+use orlop_admission::change::{DesiredObject, Part};
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::WriteKind;
+use orlop_admission::query::WriteQuery;
+use orlop_admission::target::Target;
+use orlop_apimachinery::{Reason, Status, UserInfo};
+use orlop_auth::authn::Authenticator;
+use orlop_client::ApiClient;
 use orlop_registry::{Row, find, system_classes};
+use orlop_rest::builtin::secrets;
+use orlop_rest::controller::ControllerContext;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use tokio_util::task::TaskTracker;
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
@@ -24,23 +27,29 @@ const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-no
 ///
 /// # Errors
 /// What the pipeline refused with; mostly that the store is not there.
-pub(crate) async fn run(core: &Arc<Core>) -> Result<(), Status> {
+pub(crate) async fn run(
+    ctx: &ControllerContext,
+    config: &Arc<Config>,
+    authenticator: &Arc<Authenticator>,
+    client: Arc<dyn ApiClient>,
+    tracker: &TaskTracker,
+) -> Result<(), Status> {
     let cx = RequestCx::new(Arc::new(UserInfo::master("system:apiserver")), "kube-apiserver");
     for name in NAMESPACES {
         let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-        ensure(core, &cx, row("", "v1", "namespaces")?, "", name, body, false).await?;
+        ensure(ctx, &cx, row("", "v1", "namespaces")?, "", name, body, false).await?;
     }
-    rbac::run(core, &cx).await?;
+    rbac::run(ctx, &cx).await?;
     let maps = row("", "v1", "configmaps")?;
-    let tracking = secret_tokens::tracking(cx.now);
-    ensure(core, &cx, maps, "kube-system", secret_tokens::TRACKING, tracking, false).await?;
+    let tracking = secrets::tracking(cx.now);
+    ensure(ctx, &cx, maps, "kube-system", secrets::TRACKING, tracking, false).await?;
     let classes = row("scheduling.k8s.io", "v1", "priorityclasses")?;
     for (name, class) in system_classes() {
-        ensure(core, &cx, classes, "", name, class, false).await?;
+        ensure(ctx, &cx, classes, "", name, class, false).await?;
     }
-    let config = &core.config;
+
     let port = config.secure_port;
-    let ip = core.services.network().first().to_string();
+    let ip = config.service_network.first().to_string();
     let service = json!({
         "apiVersion": "v1", "kind": "Service",
         "metadata": {
@@ -52,7 +61,7 @@ pub(crate) async fn run(core: &Arc<Core>) -> Result<(), Status> {
             "ports": [{"name": "https", "port": 443, "protocol": "TCP", "targetPort": port}],
         },
     });
-    ensure(core, &cx, row("", "v1", "services")?, "default", "kubernetes", service, false).await?;
+    ensure(ctx, &cx, row("", "v1", "services")?, "default", "kubernetes", service, false).await?;
     for (name, network) in
         [("kubernetes", Some(config.service_network)), ("kubernetes-ipv6", config.service_network_ipv6)]
     {
@@ -61,30 +70,31 @@ pub(crate) async fn run(core: &Arc<Core>) -> Result<(), Status> {
             "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": {"name": name},
             "spec": {"cidrs": [network.to_string()]},
         });
-        ensure(core, &cx, row("networking.k8s.io", "v1", "servicecidrs")?, "", name, range, false).await?;
+        ensure(ctx, &cx, row("networking.k8s.io", "v1", "servicecidrs")?, "", name, range, false).await?;
     }
-    trust::follow(core);
-    trust::publish(core, &cx).await?;
-    dns::start(core);
-    respell_templates(core).await
+    tracker.spawn(trust::follow(ctx.clone(), config.clone(), authenticator.clone()));
+    trust::publish(ctx, config, authenticator, &cx).await?;
+    tracker.spawn(dns::run(client, config.cluster_dns, ctx.cancel.clone()));
+    respell_templates(ctx).await
 }
 
 /// Release 0.1.0 stored zeros as they were written. A Deployment finds its ReplicaSet by their equal templates, so all of both
 /// get today's spelling before any controller looks.
-async fn respell_templates(core: &Core) -> Result<(), Status> {
+async fn respell_templates(ctx: &ControllerContext) -> Result<(), Status> {
     for resource in ["replicasets", "deployments"] {
         let row = row("apps", "v1", resource)?;
-        for entry in core.cacher(row)?.all() {
+        for entry in ctx.cache.require(row)?.all() {
             let object = entry.object();
             let mut value = object.to_value();
             let stored = value["spec"]["template"].clone();
-            crate::metadata::of(&mut value)?.remove("resourceVersion");
-            crate::schema::respell(row, &mut value);
+            orlop_admission::metadata::of(&mut value)?.remove("resourceVersion");
+            orlop_admission::schema::respell(row, &mut value);
             let target =
                 Target { row, namespace: object.namespace(), name: object.name(), subresource: None };
             // A server whose disk is full must start all the same.
             if value["spec"]["template"] != stored
-                && let Err(status) = core.put_raw(&target, &value, object.meta().resource_version).await
+                && let Err(status) =
+                    ctx.writer.transactions.put_raw(&target, &value, object.meta().resource_version).await
             {
                 tracing::warn!(
                     resource,
@@ -103,7 +113,7 @@ fn row(group: &str, version: &str, resource: &str) -> Result<&'static Row, Statu
 }
 
 async fn ensure(
-    core: &Core,
+    ctx: &ControllerContext,
     cx: &RequestCx,
     row: &'static Row,
     namespace: &str,
@@ -113,7 +123,7 @@ async fn ensure(
 ) -> Result<(), Status> {
     let target = Target { row, namespace, name, subresource: None };
     let query = WriteQuery::default();
-    if let Some(entry) = core.cacher(row)?.get(&target.key()) {
+    if let Some(entry) = ctx.cache.require(row)?.get(&target.key()) {
         if !correct || covers(&entry.object().to_value(), &body) {
             return Ok(());
         }
@@ -124,19 +134,19 @@ async fn ensure(
                     object.insert(key.clone(), value.clone());
                 }
             }
-            crate::metadata::of(&mut object)?.remove("resourceVersion");
-            Ok(Wish { object, kind: WriteKind::Update })
+            orlop_admission::metadata::of(&mut object)?.remove("resourceVersion");
+            Ok(DesiredObject { object, kind: WriteKind::Update })
         };
-        return core.update(cx, &target, Part::Main, false, &query, &transform).await.map(|_| ());
+        return ctx.writer.update(cx, &target, Part::Main, false, &query, &transform).await.map(|_| ());
     }
-    match core.create(cx, &Target { name: "", ..target }, body, &query).await {
+    match ctx.writer.create(cx, &Target { name: "", ..target }, body, &query).await {
         Err(status) if !status.is(Reason::AlreadyExists) => Err(status),
         _ => Ok(()),
     }
 }
 
 /// Whether everything but the metadata is as wished.
-fn covers(object: &Value, wished: &Value) -> bool {
-    let parts = wished.as_object().into_iter().flatten().filter(|(k, _)| *k != "metadata");
+fn covers(object: &Value, desired: &Value) -> bool {
+    let parts = desired.as_object().into_iter().flatten().filter(|(k, _)| *k != "metadata");
     parts.into_iter().all(|(k, v)| object.get(k) == Some(v))
 }

@@ -1,9 +1,11 @@
 //! What the server is told at start.
 
-use crate::alloc::ServiceNetwork;
+pub use orlop_auth::authn::RequestHeader;
+
 use crate::audit::AuditConfig;
-use crate::authn::AuthenticationConfig;
-use crate::authz::AuthorizationWebhookConfig;
+use orlop_auth::authn::AuthenticationConfig;
+use orlop_auth::authz::AuthorizationWebhookConfig;
+use orlop_rest::builtin::services::allocator::ServiceNetwork;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -18,37 +20,6 @@ pub struct Origin {
     pub tree_state: String,
     /// RFC 3339.
     pub date: String,
-}
-
-/// Proxies that authenticate clients and speak for them: how they are known, and which headers name the client.
-#[derive(Clone, Debug)]
-pub struct RequestHeader {
-    /// CAs of their certificates, as PEM.
-    pub client_ca: String,
-    /// Common names that the certificates may have; any where there are none.
-    pub allowed_names: Vec<String>,
-    /// Of the user's name; the first that is there counts.
-    pub username_headers: Vec<String>,
-    /// Of the user's uid.
-    pub uid_headers: Vec<String>,
-    /// Of the user's groups.
-    pub group_headers: Vec<String>,
-    /// Of whatever else is known of the user.
-    pub extra_headers_prefix: Vec<String>,
-}
-
-impl Default for RequestHeader {
-    fn default() -> Self {
-        let one = |name: &str| vec![name.to_owned()];
-        Self {
-            client_ca: String::new(),
-            allowed_names: Vec::new(),
-            username_headers: one("X-Remote-User"),
-            uid_headers: one("X-Remote-Uid"),
-            group_headers: one("X-Remote-Group"),
-            extra_headers_prefix: one("X-Remote-Extra-"),
-        }
-    }
 }
 
 /// Settings of an [`crate::ApiServer`].

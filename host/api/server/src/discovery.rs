@@ -1,10 +1,10 @@
 //! Discovery: which groups, versions and resources there are; classic and aggregated.
 
-use crate::aggregation::{Remote, priority};
-use crate::core::Core;
+use crate::aggregation::{Aggregation, Remote, priority};
 use crate::negotiate::clauses;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use orlop_cacher::cache::WatchCache;
 use orlop_registry::Row;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
@@ -14,6 +14,12 @@ use std::sync::Arc;
 /// Media type of the aggregated form.
 pub(crate) const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
+/// The sources of the served types: the cache has the built-in ones and the CRDs, and aggregation has those of other servers.
+pub(crate) struct Catalog {
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) aggregation: Arc<Aggregation>,
+}
+
 /// All that is served, by this server or others.
 pub(crate) struct Served {
     pub(crate) rows: Vec<Row>,
@@ -21,8 +27,8 @@ pub(crate) struct Served {
 }
 
 impl Served {
-    pub(crate) fn now(core: &Core) -> Self {
-        Self { rows: core.cache.resources.served(), remotes: core.aggregation.remotes() }
+    pub(crate) fn now(catalog: &Catalog) -> Self {
+        Self { rows: catalog.cache.resources.served(), remotes: catalog.aggregation.remotes() }
     }
 }
 

@@ -6,9 +6,8 @@
 //!
 //! Source: `pkg/controlplane/reconcilers/lease.go`.
 
-use crate::server::ApiServer;
 use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Status, UserInfo};
+use orlop_apimachinery::{Gvr, Status};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -209,25 +208,6 @@ impl Masters {
     }
 }
 
-impl ApiServer {
-    /// Takes this master out of the endpoints until its next start, unless it is the only one. Returns whether there are
-    /// others.
-    ///
-    /// # Errors
-    /// [`ApiError`]
-    pub async fn withdraw(&self) -> Result<bool, ApiError> {
-        let (config, client) = (&self.core.config, self.loopback(UserInfo::master("system:apiserver")));
-        let masters = Masters::new(client, config.advertise_address, config.secure_port);
-        let others: BTreeSet<IpAddr> =
-            addresses(&masters.slice().await?).filter(|ip| *ip != masters.own).collect();
-        if others.is_empty() {
-            return Ok(false);
-        }
-        masters.say_leaving("true".into()).await?;
-        masters.write(&others).await.map(|()| true)
-    }
-}
-
 fn addresses(slice: &Value) -> impl Iterator<Item = IpAddr> {
     let endpoints = slice["endpoints"].as_array().into_iter().flatten();
     endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()?.parse().ok())
@@ -238,5 +218,17 @@ pub(crate) fn status(error: ApiError) -> Status {
     match error {
         ApiError::Status(status) => status,
         ApiError::Transport { message } => Status::internal(message),
+    }
+}
+
+impl Masters {
+    /// Removes this master from the endpoints, unless it is the only one. Returns whether there are others.
+    pub(crate) async fn withdraw(&self) -> Result<bool, ApiError> {
+        let others: BTreeSet<IpAddr> = addresses(&self.slice().await?).filter(|ip| *ip != self.own).collect();
+        if others.is_empty() {
+            return Ok(false);
+        }
+        self.say_leaving("true".into()).await?;
+        self.write(&others).await.map(|()| true)
     }
 }

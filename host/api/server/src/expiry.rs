@@ -1,11 +1,11 @@
 //! Which Events go: those past their time, and the oldest where there are too many.
 
-use crate::cache::Entry;
-use crate::core::Core;
-use crate::storage;
+use crate::config::Config;
 use orlop_apimachinery::Object;
+use orlop_cacher::cache::{Entry, WatchCache};
+use orlop_cacher::storage;
 use orlop_registry::at;
-use orlop_store::{Compare, Op, Txn};
+use orlop_store::{Compare, Op, Store, Txn};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use std::sync::Arc;
 const BATCH: usize = 100;
 
 /// Deletes the Events that are to go.
-pub(crate) async fn expire(core: &Core) {
-    let (now, most) = (jiff::Timestamp::now().as_second(), core.config.max_events);
-    for cacher in core.cache.cachers() {
+pub(crate) async fn expire(cache: &WatchCache, store: &dyn Store, config: &Config) {
+    let (now, most) = (jiff::Timestamp::now().as_second(), config.max_events);
+    for cacher in cache.cachers() {
         let Some(ttl) = cacher.row().strategy.ttl() else { continue };
-        let oldest = now - i64::try_from(core.config.event_ttl.as_secs().min(ttl.max(1))).unwrap_or(i64::MAX);
+        let oldest = now - i64::try_from(config.event_ttl.as_secs().min(ttl.max(1))).unwrap_or(i64::MAX);
         let doomed = tokio::task::spawn_blocking(move || {
             let (mut doomed, kept): (Vec<_>, _) =
                 cacher.all().into_iter().partition(|entry| is_older(entry.object(), oldest));
@@ -34,7 +34,7 @@ pub(crate) async fn expire(core: &Core) {
                 .map(|(key, revision)| Compare::ModRevision { key: key.clone(), revision: *revision });
             let success = keys.iter().map(|(key, _)| Op::Delete { key: key.clone() }).collect();
             let txn = Txn { compares: compares.collect(), success, ..Txn::default() };
-            if let Err(error) = core.store.txn(txn).await {
+            if let Err(error) = store.txn(txn).await {
                 tracing::warn!(%error, "expired events cannot be deleted, trying again later");
                 return;
             }

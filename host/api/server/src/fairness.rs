@@ -13,15 +13,14 @@ mod shares;
 pub(crate) use level::{Refused, Seat};
 pub(crate) use objects::run;
 
-use crate::authz::Attributes;
-use crate::cache::{Entry, WatchCache};
-use crate::core::Core;
-use crate::path::ResourcePath;
-use crate::query::Query;
+use crate::path::Route;
 use arc_swap::ArcSwap;
 use http::{HeaderValue, Response};
 use level::Level;
+use orlop_admission::query::Query;
 use orlop_apimachinery::UserInfo;
+use orlop_auth::authz::Attributes;
+use orlop_cacher::cache::{Entry, WatchCache};
 use orlop_registry::flowcontrol::{GROUP, flow_schemas, priority_levels};
 use orlop_registry::{Row, at, find};
 use parking_lot::Mutex;
@@ -63,12 +62,12 @@ struct Plan {
 
 /// How a request was judged, for the headers of its answer.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Judged {
+pub(crate) struct Classification {
     pub(crate) schema: Option<HeaderValue>,
     pub(crate) level: Option<HeaderValue>,
 }
 
-impl Judged {
+impl Classification {
     /// The answer with the headers that say it.
     pub(crate) fn shown<B>(self, mut answer: Response<B>) -> Response<B> {
         for (name, uid) in [
@@ -155,24 +154,24 @@ impl Fairness {
         user: &UserInfo,
         asked: &Attributes<'_>,
         width: impl FnOnce() -> usize,
-    ) -> (Judged, Result<Option<Seat>, Refused>) {
+    ) -> (Classification, Result<Option<Seat>, Refused>) {
         let plan = self.now.load_full();
         let Some(schema) = plan.schemas.iter().find(|schema| schema.matches(user, asked)) else {
             // The last one matches everybody who has a group.
-            return (Judged::default(), Ok(None));
+            return (Classification::default(), Ok(None));
         };
-        let judged = Judged { schema: schema.uid.clone(), level: schema.level_uid.clone() };
+        let classification = Classification { schema: schema.uid.clone(), level: schema.level_uid.clone() };
         let began = std::time::Instant::now();
         if schema.is_exempt {
             crate::metrics::seated(&schema.name, &schema.level_name, None, began);
-            return (judged, Ok(None));
+            return (classification, Ok(None));
         }
         let mut flow = DefaultHasher::new();
         schema.name.hash(&mut flow);
         schema.distinguisher(user, asked).hash(&mut flow);
         let seat = Level::enter(&schema.level, flow.finish(), width(), self.patience).await;
         crate::metrics::seated(&schema.name, &schema.level_name, seat.as_ref().err(), began);
-        (judged, seat.map(Some))
+        (classification, seat.map(Some))
     }
 
     /// The seats of each level: its own, those that it has, that are taken, and that are waited for.
@@ -190,14 +189,15 @@ impl Fairness {
 }
 
 /// Seats that a list or the beginning of a watch takes: it reads many objects.
-pub(crate) fn width(core: &Core, path: &ResourcePath, verb: &str, query: &Query) -> usize {
+pub(crate) fn width(cache: &WatchCache, route: &Route, verb: &str, query: &Query) -> usize {
+    let Route::Resource(path) = route else { return 1 };
     if !matches!(verb, "list" | "watch")
         || (verb == "watch" && !matches!(query.get("resourceVersion"), "" | "0"))
     {
         return 1;
     }
-    let row: Option<Row> = core.cache.resources.find(&path.group, &path.version, &path.resource);
-    let count = row.and_then(|row| core.cache.cacher(&row)).map_or(0, |cacher| cacher.len());
+    let row: Option<Row> = cache.resources.find(&path.group, &path.version, &path.resource);
+    let count = row.and_then(|row| cache.cacher(&row)).map_or(0, |cacher| cacher.len());
     let limit = query.number("limit").ok().flatten().and_then(|limit| usize::try_from(limit).ok());
     let read = limit.filter(|limit| *limit > 0).map_or(count, |limit| count.min(limit));
     read.div_ceil(OBJECTS).clamp(1, MAX_SEATS)

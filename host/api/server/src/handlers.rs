@@ -1,44 +1,55 @@
 //! Requests for resources: from path and method to the machine, and back to a response.
 
+use crate::audit::Record;
 use crate::body::{self, Chain, ResponseBody};
-use crate::core::{Core, RequestCx, Target};
-use crate::decode;
-use crate::delete::{DeleteRequest, Deleted, gone_status};
-use crate::dispatch::{Outcome, Write};
 use crate::gzip;
-use crate::http::{HttpRequest, StatusText, respond, status_response};
-use crate::managed::WriteKind;
-use crate::metadata;
 use crate::negotiate::{self, Accepted, Encoding, Shape};
 use crate::node_proxy;
-use crate::patch;
 use crate::path::ResourcePath;
-use crate::plugin_streams;
-use crate::proxy;
-use crate::query::{ListQuery, WriteQuery, resource_version};
-use crate::read::{self, Page};
+use crate::plugin_streams::{self, PluginStreamHandler};
+use crate::proxy::{self, Proxy};
 use crate::render::{IncludeObject, View};
-use crate::schema;
-use crate::status;
-use crate::subresources::is_readable;
-use crate::watch;
-use crate::write::{Part, Wish, Written, part_of};
-use bytes::Buf;
-use bytes::Bytes;
+use crate::request::HttpRequest;
+use crate::response::{StatusText, respond, status_response};
+use crate::watch::{self, Watches};
+use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use http::{Response, header};
-use orlop_apimachinery::{Cause, Object, Reason, Status};
-use orlop_client::admission::Operation;
+use orlop_admission::context::RequestCx;
+use orlop_admission::query::{WriteQuery, resource_version};
+use orlop_admission::schema;
+use orlop_admission::target::Target;
+use orlop_apimachinery::{Object, Reason, Status};
+use orlop_cacher::cache::WatchCache;
+use orlop_cacher::status;
 use orlop_registry::{Context, Resource, SCALE, SubresourceKind};
+use orlop_rest::delete::{DeleteRequest, Deleted, gone_status};
+use orlop_rest::dispatch::{Outcome, Rest, Write};
+use orlop_rest::list_options::ListQuery;
+use orlop_rest::read::{self, Page};
+use orlop_rest::scale::is_readable;
+use orlop_rest::write::Written;
+use orlop_rest::{decode, patch};
 use serde_json::Value;
 use std::sync::Arc;
 
 /// A list of more objects is written on a thread that serves no requests: a Table of all pods takes seconds.
 const LONG_LIST: usize = 256;
 
+/// Handles requests for the resources that this server serves itself.
+pub(crate) struct ResourceHandler {
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) rest: Arc<Rest>,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) proxy: Proxy,
+    pub(crate) plugin_streams: PluginStreamHandler,
+}
+
 /// Everything that a handler needs.
 struct Call<'a> {
-    core: &'a Arc<Core>,
+    rest: &'a Rest,
+    cache: &'a WatchCache,
+    audit: Option<Arc<Record>>,
     cx: &'a RequestCx,
     target: Target<'a>,
     accepted: Accepted,
@@ -46,23 +57,23 @@ struct Call<'a> {
 
 /// Answers a request for a resource; it is authorized already.
 pub(crate) fn resource<'a>(
-    core: &'a Arc<Core>,
+    handler: &'a ResourceHandler,
     cx: &'a RequestCx,
     request: HttpRequest,
     path: &'a ResourcePath,
     verb: &'static str,
 ) -> BoxFuture<'a, Result<Response<ResponseBody>, Status>> {
-    Box::pin(dispatch(core, cx, request, path, verb))
+    Box::pin(dispatch(handler, cx, request, path, verb))
 }
 
 async fn dispatch(
-    core: &Arc<Core>,
+    handler: &ResourceHandler,
     cx: &RequestCx,
     mut request: HttpRequest,
     path: &ResourcePath,
     verb: &'static str,
 ) -> Result<Response<ResponseBody>, Status> {
-    let found = core.cache.resources.find(&path.group, &path.version, &path.resource);
+    let found = handler.cache.resources.find(&path.group, &path.version, &path.resource);
     let row = &found.ok_or_else(status::no_such_path)?;
     if let Some(deprecation) = row.custom.as_ref().and_then(|c| c.deprecation.as_ref()) {
         cx.warn(deprecation.as_str());
@@ -87,14 +98,14 @@ async fn dispatch(
         if !verbs.contains(&verb) {
             return Err(status::method_not_allowed());
         }
-        return node_proxy::stream(core, cx, request, &target, *stream).await;
+        return node_proxy::stream(&handler.proxy, cx, request, &target, *stream).await;
     }
     if let Some(SubresourceKind::Proxy) = target.kind() {
         // Whatever the method: the server behind it knows what it offers.
-        return proxy::answer(core, cx, request, &target, &path.rest).await;
+        return proxy::answer(&handler.proxy, cx, request, &target, &path.rest).await;
     }
     if let Some(SubresourceKind::PluginStream(stream)) = target.kind() {
-        return plugin_streams::stream(core, &request, &target, *stream).await;
+        return plugin_streams::stream(&handler.plugin_streams, &request, &target, *stream).await;
     }
     if verb == "create" && subresource.is_none() && row.custom.as_ref().is_some_and(|c| c.terminating) {
         return Err(status::definition_terminating(&row.gvr));
@@ -107,11 +118,18 @@ async fn dispatch(
     let has_protobuf = schema::has_protobuf(&subresource.map_or_else(|| row.gvk(), |sub| row.body_of(sub)));
     let accepted = negotiate::accept(request.header(header::ACCEPT), verb == "watch", has_protobuf)?;
     let accepted = Accepted { unset_fields: !negotiate::is_orlop(&cx.agent), ..accepted };
-    let call = Call { core, cx, target, accepted };
+    let call = Call {
+        rest: &handler.rest,
+        cache: &handler.cache,
+        audit: request.audit.clone(),
+        cx,
+        target,
+        accepted,
+    };
     match verb {
         "get" => call.get(&request).await,
         "list" => call.list(&request).await,
-        "watch" => watch::answer(core, cx, &target, accepted, &mut request).await,
+        "watch" => watch::answer(&handler.watches, cx, &target, accepted, &mut request).await,
         "create" => {
             let is_named = subresource.is_none() && !path.name.is_empty();
             if is_named || (row.namespaced && namespace.is_empty()) {
@@ -134,7 +152,7 @@ impl Call<'_> {
 
     /// Has the audit log tell the answer, as JSON whatever the client likes.
     fn tell(&self, mut view: View<'_>, render: impl FnOnce(&View<'_>) -> Result<Chain, Status>) {
-        if let Some(record) = &self.cx.audit {
+        if let Some(record) = &self.audit {
             view.accepted.encoding = Encoding::Json;
             record.answer(|| render(&view).ok().map(Chain::into_bytes));
         }
@@ -192,11 +210,11 @@ impl Call<'_> {
         let version = resource_version(request.query.get("resourceVersion"))?;
         match self.target.kind() {
             None | Some(SubresourceKind::Status | SubresourceKind::Part(_)) => {
-                let object = self.core.get(&self.target, version).await?;
+                let object = self.rest.reader.get(&self.target, version).await?;
                 self.show(request, &object, 200)
             }
             Some(SubresourceKind::Scale(paths)) => {
-                let scale = self.core.get_scale(&self.target, paths, version).await?;
+                let scale = self.rest.reader.get_scale(&self.target, paths, version).await?;
                 self.show_scale(request, &scale, 200)
             }
             Some(kind) => {
@@ -208,7 +226,7 @@ impl Call<'_> {
 
     async fn list(&self, request: &HttpRequest) -> Result<Response<ResponseBody>, Status> {
         let query = ListQuery { peer_view: self.cx.peer_view, ..ListQuery::from_query(&request.query)? };
-        let page = match self.core.list(&self.target, &query).await {
+        let page = match self.rest.reader.list(&self.target, &query).await {
             Err(status) if status.is(Reason::Expired) && !query.continue_token.is_empty() => {
                 return Ok(continue_expired(&status, &query.continue_token));
             }
@@ -238,7 +256,7 @@ impl Call<'_> {
             query = WriteQuery::from_query(&request.query, "PatchOptions")?;
             let kind = patch::patch_type(content_type)?;
             let write = Write::Patch(kind, &request.body().await?);
-            outcome = self.core.write(self.cx, &self.target, write, &query).await?;
+            outcome = self.store(write, &query).await?;
         } else {
             let is_new = verb == "create";
             let options = if is_new { "CreateOptions" } else { "UpdateOptions" };
@@ -246,7 +264,7 @@ impl Call<'_> {
             let format = decode::format(content_type)?;
             let body = request.body().await?;
             let write = if is_new { Write::Create(format, &body) } else { Write::Update(format, &body) };
-            outcome = self.core.write(self.cx, &self.target, write, &query).await?;
+            outcome = self.store(write, &query).await?;
         }
         match outcome {
             Outcome::Stored(Written { object, created }) => {
@@ -258,6 +276,13 @@ impl Call<'_> {
         }
     }
 
+    async fn store(&self, write: Write<'_>, query: &WriteQuery) -> Result<Outcome, Status> {
+        if let Some(record) = &self.audit {
+            record.sent(write);
+        }
+        self.rest.write(self.cx, &self.target, write, query).await
+    }
+
     async fn delete_request(&self, request: &mut HttpRequest) -> Result<DeleteRequest, Status> {
         let content_type = request.header(header::CONTENT_TYPE).map(str::to_owned);
         let bytes = request.body().await?;
@@ -266,7 +291,7 @@ impl Call<'_> {
         }
         let format = decode::format(content_type.as_deref())?;
         let value = decode::delete_options(self.cx, format, &bytes).await?;
-        if let Some(record) = &self.cx.audit {
+        if let Some(record) = &self.audit {
             record.sent_options(&value);
         }
         DeleteRequest::parse(Some(&value), &request.query)
@@ -274,7 +299,7 @@ impl Call<'_> {
 
     async fn delete(&self, request: &mut HttpRequest) -> Result<Response<ResponseBody>, Status> {
         let options = self.delete_request(request).await?;
-        match self.core.delete(self.cx, &self.target, &options).await? {
+        match self.rest.writer.delete(self.cx, &self.target, &options).await? {
             Deleted::Gone(object) if self.target.row.strategy.return_deleted_object() => {
                 self.show(request, &object, 200)
             }
@@ -289,8 +314,8 @@ impl Call<'_> {
         if self.target.row.namespaced && self.target.namespace.is_empty() {
             return Err(status::method_not_allowed());
         }
-        let items = self.core.delete_collection(self.cx, &self.target, &options, &query).await?;
-        let revision = self.core.cache.revision();
+        let items = self.rest.writer.delete_collection(self.cx, &self.target, &options, &query).await?;
+        let revision = self.cache.revision();
         let page = Page { items, revision, continue_token: String::new(), remaining: None };
         let view = self.view(request, self.target.row)?;
         self.tell(view, |view| view.list(&page));
@@ -310,48 +335,4 @@ fn continue_expired(status: &Status, token: &str) -> Response<ResponseBody> {
         body::replace(&mut response, body::full(text));
     }
     response
-}
-
-/// For types of which no write may be blind: a PUT that does not say what it replaces.
-fn must_name_revision(target: &Target<'_>) -> Status {
-    let cause = Cause {
-        reason: "FieldValueInvalid".to_owned(),
-        message: "Invalid value: 0: must be specified for an update".to_owned(),
-        field: "metadata.resourceVersion".to_owned(),
-    };
-    Status::invalid(&target.row.gvr.group, &target.row.kind, target.name, vec![cause])
-}
-
-impl Core {
-    /// PUT of an object or its status.
-    pub(crate) async fn replace(
-        &self,
-        cx: &RequestCx,
-        target: &Target<'_>,
-        body: Value,
-        query: &WriteQuery,
-    ) -> Result<Written, Status> {
-        let part = part_of(target);
-        let creates = part == Part::Main && target.row.strategy.allow_create_on_update();
-        let blind = metadata::text(&body, "resourceVersion").is_empty()
-            && !target.row.strategy.allow_unconditional_update();
-        let transform = |old: Option<&Value>| {
-            if blind && old.is_some() {
-                return Err(must_name_revision(target));
-            }
-            Ok(Wish { object: body.clone(), kind: WriteKind::Update })
-        };
-        self.update(cx, target, part, creates, query, &transform).await
-    }
-
-    /// Admission of a connection to a pod, Service or node, with what the client asks of it.
-    pub(crate) async fn admit_connect(
-        &self,
-        cx: &RequestCx,
-        target: &Target<'_>,
-        options: Value,
-    ) -> Result<(), Status> {
-        let none = || (Value::Null, false);
-        self.admit_request(cx, target, Operation::Connect, Some(options), None, none).await.map(|_| ())
-    }
 }

@@ -1,14 +1,15 @@
 //! Paths below `/orlop/` that whoever runs this server answers: the masters of the cluster, which are no objects.
 
 use crate::body::{self, ResponseBody};
-use crate::core::Core;
-use crate::http::{HttpRequest, respond};
-use crate::status;
+use crate::request::HttpRequest;
+use crate::response::respond;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Response};
 use orlop_apimachinery::Status;
+use orlop_cacher::status;
 use serde_json::Value;
+use std::sync::Arc;
 
 /// Answers what this server does not know itself.
 #[async_trait]
@@ -20,8 +21,11 @@ pub trait HostPaths: Send + Sync + 'static {
     async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status>;
 }
 
-pub(crate) async fn answer(core: &Core, mut request: HttpRequest) -> Result<Response<ResponseBody>, Status> {
-    let host = core.host_paths.get().cloned().ok_or_else(status::no_such_path)?;
+pub(crate) async fn answer(
+    host: Option<&Arc<dyn HostPaths>>,
+    mut request: HttpRequest,
+) -> Result<Response<ResponseBody>, Status> {
+    let host = host.ok_or_else(status::no_such_path)?;
     let (method, path) = (request.method.clone(), request.path.trim_end_matches('/').to_owned());
     let answer = host.answer(&method, &path, request.body().await?).await?;
     let bytes = serde_json::to_vec(&answer).map_err(|e| Status::internal(e.to_string()))?;

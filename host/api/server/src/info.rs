@@ -4,14 +4,16 @@
 
 mod health;
 
-use crate::core::Core;
-use crate::discovery::{self, Served};
-use crate::http::of_status;
+pub(crate) use health::Health;
+
+use crate::config::Config;
+use crate::discovery::{self, Catalog, Served};
+use crate::fairness::Fairness;
+use crate::metrics::Metrics;
 use crate::negotiate::{self, Encoding};
 use crate::openapi;
-use crate::query::Query;
 use crate::render;
-use crate::status;
+use crate::response::of_status;
 use crate::version;
 use axum::Router;
 use axum::body::Body;
@@ -20,11 +22,30 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use orlop_admission::query::Query;
 use orlop_apimachinery::Status;
+use orlop_cacher::cache::WatchCache;
+use orlop_cacher::status;
+use orlop_pki::token::TokenIssuer;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::convert::Infallible;
 use std::sync::Arc;
+
+/// What the server publishes about itself: its version, its API types and its token keys.
+pub(crate) struct Metadata {
+    pub(crate) config: Arc<Config>,
+    pub(crate) catalog: Catalog,
+    pub(crate) documents: openapi::Documents,
+    pub(crate) tokens: Arc<TokenIssuer>,
+}
+
+/// What `/metrics` reports on.
+pub(crate) struct MetricSources {
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) fairness: Arc<Fairness>,
+}
 
 /// A `Status` that is the answer.
 pub(crate) struct Refusal(Status);
@@ -41,23 +62,27 @@ impl IntoResponse for Refusal {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Query {
+/// Extracts the query string.
+struct UrlQuery(Query);
+
+impl<S: Sync> FromRequestParts<S> for UrlQuery {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        Ok(Self::parse(parts.uri.query().unwrap_or_default()))
+        Ok(Self(Query::parse(parts.uri.query().unwrap_or_default())))
     }
 }
 
 type Answer = Result<Response, Refusal>;
 
 /// Answers requests that are for no resource.
-pub(crate) fn router(core: Arc<Core>) -> Router {
+pub(crate) fn router(metadata: Metadata, health: Health, sources: MetricSources) -> Router {
+    let health = Arc::new(health);
     let mut router = Router::new()
         .route("/", get(paths))
         .route("/version", get(version))
-        .route("/api", get(|core, headers| listed(core, headers, true)))
-        .route("/apis", get(|core, headers| listed(core, headers, false)))
+        .route("/api", get(|state, headers| listed(state, headers, true)))
+        .route("/apis", get(|state, headers| listed(state, headers, false)))
         .route("/api/{version}", get(legacy_resources))
         .route("/apis/{group}", get(group))
         .route("/apis/{group}/{version}", get(resources))
@@ -66,19 +91,21 @@ pub(crate) fn router(core: Arc<Core>) -> Router {
         .route("/openapi/v2", get(openapi_v2))
         .route("/openapi/v3", get(openapi_index))
         .route("/openapi/v3/{*document}", get(openapi_v3))
-        .route("/metrics", get(metrics))
-        .route("/metrics/slis", get(health::slis))
+        .route("/metrics", get(metrics).with_state(Arc::new(sources)))
+        .route("/metrics/slis", get(health::slis).with_state(health.clone()))
         .route("/metrics/history", get(history));
     for which in health::ENDPOINTS {
-        let all = move |core, query| health::report(core, query, which, None);
+        let all = move |state, query| health::report(state, query, which, None);
         let one =
-            move |core, Path(check): Path<String>, query| health::report(core, query, which, Some(check));
-        router = router.route(&format!("/{which}"), get(all)).route(&format!("/{which}/{{check}}"), get(one));
+            move |state, Path(check): Path<String>, query| health::report(state, query, which, Some(check));
+        router = router
+            .route(&format!("/{which}"), get(all).with_state(health.clone()))
+            .route(&format!("/{which}/{{check}}"), get(one).with_state(health.clone()));
     }
     router
         .fallback(|| async { Refusal(status::no_such_path()) })
         .method_not_allowed_fallback(|| async { Refusal(status::method_not_allowed()) })
-        .with_state(core)
+        .with_state(Arc::new(metadata))
 }
 
 /// An object as JSON, or as YAML where the client likes that better.
@@ -106,49 +133,53 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
     headers.get(name).and_then(|v| v.to_str().ok())
 }
 
-async fn paths(State(core): State<Arc<Core>>, headers: HeaderMap) -> Answer {
-    show(&headers, &json!({"paths": root_paths(&Served::now(&core))}))
+async fn paths(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+    show(&headers, &json!({"paths": root_paths(&Served::now(&state.catalog))}))
 }
 
-async fn version(State(core): State<Arc<Core>>, headers: HeaderMap) -> Answer {
-    show(&headers, &version::version(&core.config.origin))
+async fn version(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+    show(&headers, &version::version(&state.config.origin))
 }
 
-async fn token_keys(State(core): State<Arc<Core>>, headers: HeaderMap) -> Answer {
-    show(&headers, &core.tokens.jwks())
+async fn token_keys(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+    show(&headers, &state.tokens.jwks())
 }
 
-async fn openid_configuration(State(core): State<Arc<Core>>, headers: HeaderMap) -> Answer {
-    let uri = format!("https://{}:{}/openid/v1/jwks", core.config.advertise_address, core.config.secure_port);
-    show(&headers, &core.tokens.openid_configuration(&uri))
+async fn openid_configuration(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+    let uri =
+        format!("https://{}:{}/openid/v1/jwks", state.config.advertise_address, state.config.secure_port);
+    show(&headers, &state.tokens.openid_configuration(&uri))
 }
 
 // === discovery ===
 
 async fn legacy_resources(
-    State(core): State<Arc<Core>>,
+    State(state): State<Arc<Metadata>>,
     Path(version): Path<String>,
     headers: HeaderMap,
 ) -> Answer {
-    show_known(&headers, discovery::api_resource_list(&core.cache.resources.served(), "", &version))
+    show_known(&headers, discovery::api_resource_list(&state.catalog.cache.resources.served(), "", &version))
 }
 
-async fn group(State(core): State<Arc<Core>>, Path(group): Path<String>, headers: HeaderMap) -> Answer {
-    show_known(&headers, discovery::api_group(&Served::now(&core), &group))
+async fn group(State(state): State<Arc<Metadata>>, Path(group): Path<String>, headers: HeaderMap) -> Answer {
+    show_known(&headers, discovery::api_group(&Served::now(&state.catalog), &group))
 }
 
 async fn resources(
-    State(core): State<Arc<Core>>,
+    State(state): State<Arc<Metadata>>,
     Path((group, version)): Path<(String, String)>,
     headers: HeaderMap,
 ) -> Answer {
-    show_known(&headers, discovery::api_resource_list(&core.cache.resources.served(), &group, &version))
+    show_known(
+        &headers,
+        discovery::api_resource_list(&state.catalog.cache.resources.served(), &group, &version),
+    )
 }
 
-async fn listed(State(core): State<Arc<Core>>, asked: HeaderMap, legacy: bool) -> Answer {
-    let served = Served::now(&core);
+async fn listed(State(state): State<Arc<Metadata>>, asked: HeaderMap, legacy: bool) -> Answer {
+    let served = Served::now(&state.catalog);
     if !discovery::wants_aggregated(text(&asked, header::ACCEPT).unwrap_or_default()) {
-        let address = format!("{}:{}", core.config.advertise_address, core.config.secure_port);
+        let address = format!("{}:{}", state.config.advertise_address, state.config.secure_port);
         let value =
             if legacy { discovery::api_versions(&address) } else { discovery::api_group_list(&served) };
         let mut response = show(&asked, &value)?;
@@ -177,26 +208,36 @@ fn matches_etag(headers: &HeaderMap, etag: &str) -> bool {
 
 // === OpenAPI ===
 
-async fn openapi_index(State(core): State<Arc<Core>>, headers: HeaderMap) -> Answer {
-    show(&headers, &openapi::index(&core))
+async fn openapi_index(State(state): State<Arc<Metadata>>, headers: HeaderMap) -> Answer {
+    show(&headers, &openapi::index(&state.catalog))
 }
 
-async fn openapi_v2(State(core): State<Arc<Core>>, headers: HeaderMap, query: Query) -> Answer {
+async fn openapi_v2(
+    State(state): State<Arc<Metadata>>,
+    headers: HeaderMap,
+    UrlQuery(query): UrlQuery,
+) -> Answer {
     let accept = text(&headers, header::ACCEPT).unwrap_or_default();
     // Where the protobuf form is what the client likes best.
     if negotiate::clauses(accept).first().is_some_and(|c| openapi::protobuf::ASKED.contains(&c.media)) {
-        return rendered_as(&headers, &query, &core.documents.v2_protobuf(&core)?, openapi::protobuf::MEDIA);
+        return rendered_as(
+            &headers,
+            &query,
+            &state.documents.v2_protobuf(&state.catalog)?,
+            openapi::protobuf::MEDIA,
+        );
     }
-    rendered(&headers, &query, &core.documents.v2(&core)?)
+    rendered(&headers, &query, &state.documents.v2(&state.catalog)?)
 }
 
 async fn openapi_v3(
-    State(core): State<Arc<Core>>,
+    State(state): State<Arc<Metadata>>,
     Path(document): Path<String>,
     headers: HeaderMap,
-    query: Query,
+    UrlQuery(query): UrlQuery,
 ) -> Answer {
-    let document = core.documents.v3(&core.cache.resources, &document)?.ok_or_else(status::no_such_path)?;
+    let document =
+        state.documents.v3(&state.catalog.cache.resources, &document)?.ok_or_else(status::no_such_path)?;
     rendered(&headers, &query, &document)
 }
 
@@ -263,12 +304,15 @@ fn root_paths(served: &Served) -> Vec<String> {
 
 // === how the server does ===
 
-async fn metrics(State(core): State<Arc<Core>>) -> Response {
-    ([(header::CONTENT_TYPE, orlop_telemetry::metrics::CONTENT_TYPE)], crate::metrics::render(&core))
+async fn metrics(State(sources): State<Arc<MetricSources>>) -> Response {
+    (
+        [(header::CONTENT_TYPE, orlop_telemetry::metrics::CONTENT_TYPE)],
+        crate::metrics::render(&sources.metrics, &sources.cache, &sources.fairness),
+    )
         .into_response()
 }
 
-async fn history(query: Query) -> Answer {
+async fn history(UrlQuery(query): UrlQuery) -> Answer {
     let figures = serde_json::to_vec(&crate::metrics::history(&query).await?)
         .map_err(|e| Status::internal(e.to_string()))?;
     Ok(([(header::CONTENT_TYPE, "application/json")], figures).into_response())

@@ -1,95 +1,62 @@
-//! The Kubernetes API over HTTPS.
+//! The Kubernetes API over HTTPS: filters, handlers, discovery, OpenAPI, aggregation and proxies.
 //!
-//! A general machine: the table of [`orlop_registry`] says which types there are, a strategy per type
-//! says what is particular to it, and everything else (decoding, defaults, admission, storage,
-//! watch cache, lists, patches, deletion, tables, discovery) knows no type by name.
+//! `server` assembles the parts, and `pipeline` lists the steps of a request. The layers below are separate crates:
+//! [`orlop_rest`], [`orlop_admission`], [`orlop_auth`] and [`orlop_cacher`].
 #![forbid(unsafe_code)]
 
-pub mod authz;
 pub mod config;
-mod expiry;
 pub mod version;
 
-mod admit;
 mod aggregation;
-mod alloc;
 mod audit;
-mod authn;
-mod binding;
 mod body;
 mod bootstrap;
-mod cache;
-mod certificates;
-mod components;
-mod configuration;
-mod conversion;
-mod core;
-mod decode;
-mod definitions;
-mod delete;
 mod discovery;
-mod dispatch;
 mod endpoints;
-mod escalation;
-mod eviction;
+mod expiry;
 mod fairness;
+mod filters;
 mod gzip;
 mod handlers;
 mod host_paths;
-mod http;
-mod impersonate;
 mod info;
+mod listener;
 mod loopback;
 mod maintenance;
-mod managed;
-mod metadata;
 mod metrics;
-mod moulds;
 mod negotiate;
 mod node_proxy;
 mod openapi;
 mod pages;
-mod patch;
 mod path;
+mod pipeline;
 mod plugin_streams;
 mod proxy;
-mod query;
-mod quota;
-mod read;
 mod render;
-mod resources;
-mod review;
-mod reviewer;
-mod schema;
-mod secret_tokens;
-mod selectors;
+mod request;
+mod response;
+mod routes;
 mod server;
-mod standalone;
-mod status;
-mod storage;
-mod subresources;
-mod topology;
 mod usage;
 mod watch;
-mod webhooks;
 mod websocket;
-mod write;
 
-pub use alloc::ServiceNetwork;
 pub use audit::{AuditConfig, AuditError, AuditLogLimits};
-pub use authn::{
-    AuthenticationConfig, AuthenticationError, OidcConfig, TokenFileError, TokenIssuers, TokenWebhookConfig,
-};
-pub use authz::AuthorizationWebhookConfig;
-pub use cache::UnreadableObjects;
-pub use config::{Config, Origin, RequestHeader};
-pub use configuration::ConfigurationError;
+pub use config::{Config, Origin};
 pub use host_paths::HostPaths;
 pub use loopback::LoopbackClient;
+pub use orlop_auth::authn::{
+    AuthenticationConfig, AuthenticationError, OidcConfig, RequestHeader, TokenFileError, TokenIssuers,
+    TokenWebhookConfig,
+};
+pub use orlop_auth::authz::{self, AuthorizationWebhookConfig};
+pub use orlop_auth::configuration::ConfigurationError;
+pub use orlop_cacher::cache::UnreadableObjects;
+pub use orlop_cacher::storage::{cluster_info_key, stored_object};
+pub use orlop_rest::builtin::pods::standalone::validate_pod;
+pub use orlop_rest::builtin::services::allocator::ServiceNetwork;
 pub use pages::{PageRequest, Pages};
 pub use server::{ApiServer, Parts, StartError};
-pub use standalone::validate_pod;
-pub use storage::{cluster_info_key, stored_object};
 
 #[cfg(test)]
 mod tests;

@@ -1,40 +1,63 @@
 //! The API without HTTP, for the parts of the same process: the whole pipeline with a given
 //! identity, on the very objects of the watch cache.
 
-use crate::aggregation::detour;
-use crate::audit::Record;
-use crate::authz::{Attributes, Selection};
-use crate::binding::Binding;
-use crate::core::{Core, RequestCx, Target};
-use crate::decode::Format;
-use crate::delete::DeleteRequest;
-use crate::dispatch::{Outcome, Write};
-use crate::query::{FieldValidation, ListQuery, WriteQuery};
-use crate::status;
-use crate::watch::Flow;
+mod audited;
+
+use crate::aggregation::{Aggregation, local_client};
+use crate::audit::{Auditor, Record};
+use crate::watch::{Watcher, Watches};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
-use orlop_apimachinery::UserInfo;
-use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_admission::context::RequestCx;
+use orlop_admission::query::{FieldValidation, WriteQuery};
+use orlop_admission::target::Target;
+use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
+use orlop_auth::audit::AuditTrail;
+use orlop_auth::authz::{Attributes, Selection, UnionAuthorizer};
+use orlop_cacher::cache::WatchCache;
+use orlop_cacher::status;
 use orlop_client::https::HttpsClient;
 use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchOptions, WatchStream, WriteOptions,
 };
 use orlop_registry::{Row, SubresourceKind};
+use orlop_rest::builtin::pods::binding::Binding;
+use orlop_rest::decode::Format;
+use orlop_rest::delete::DeleteRequest;
+use orlop_rest::dispatch::{Outcome, Rest, Write};
+use orlop_rest::list_options::ListQuery;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
+
+/// The API without HTTP, for the components of this process.
+pub(crate) struct Loopback {
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) authorizer: Arc<UnionAuthorizer>,
+    pub(crate) auditor: Option<Arc<Auditor>>,
+    pub(crate) rest: Arc<Rest>,
+    pub(crate) watches: Arc<Watches>,
+    pub(crate) aggregation: Arc<Aggregation>,
+}
+
+impl Loopback {
+    /// Returns a client that acts as `user`. Its requests are audited if the server has an audit policy.
+    pub(crate) fn client(self: &Arc<Self>, user: UserInfo) -> Arc<dyn ApiClient> {
+        let client = LoopbackClient::new(self.clone(), user);
+        if self.auditor.is_some() { Arc::new(audited::Audited(client)) } else { Arc::new(client) }
+    }
+}
 
 /// An [`ApiClient`] in the server's own process. Cheap to clone.
 #[derive(Clone)]
 pub struct LoopbackClient {
-    pub(crate) core: Arc<Core>,
-    pub(crate) user: Arc<UserInfo>,
+    api: Arc<Loopback>,
+    user: Arc<UserInfo>,
     /// Of the one request that this client is for, where it is audited.
-    pub(crate) audit: Option<Arc<Record>>,
+    audit: Option<Arc<Record>>,
     /// For the types of other servers.
-    pub(crate) detour: Arc<OnceLock<HttpsClient>>,
+    aggregated: Arc<OnceLock<HttpsClient>>,
 }
 
 impl std::fmt::Debug for LoopbackClient {
@@ -79,25 +102,25 @@ fn write_query(options: &WriteOptions) -> WriteQuery {
 }
 
 impl LoopbackClient {
-    pub(crate) fn new(core: Arc<Core>, user: UserInfo) -> Self {
-        Self { core, user: Arc::new(user), audit: None, detour: Arc::default() }
+    fn new(api: Arc<Loopback>, user: UserInfo) -> Self {
+        Self { api, user: Arc::new(user), audit: None, aggregated: Arc::default() }
     }
 
     /// Whom to ask instead, where another server answers for a resource.
     fn elsewhere(&self, gvr: &Gvr) -> Result<Option<&HttpsClient>, Status> {
-        if self.core.aggregation.remote(&gvr.group, &gvr.version).is_none() {
+        if self.api.aggregation.remote(&gvr.group, &gvr.version).is_none() {
             return Ok(None);
         }
-        if self.detour.get().is_none() {
-            let client = detour::client(&self.core, &self.user)?;
-            self.detour.get_or_init(|| client);
+        if self.aggregated.get().is_none() {
+            let client = local_client::client(&self.api.aggregation, &self.user)?;
+            self.aggregated.get_or_init(|| client);
         }
-        Ok(self.detour.get())
+        Ok(self.aggregated.get())
     }
 
     pub(crate) fn cx(&self) -> RequestCx {
         let name = self.user.name.rsplit(':').next().unwrap_or_default();
-        let audit = self.audit.clone();
+        let audit = self.audit.clone().map(|record| record as Arc<dyn AuditTrail>);
         RequestCx { is_internal: true, audit, ..RequestCx::new(self.user.clone(), name) }
     }
 
@@ -108,7 +131,7 @@ impl LoopbackClient {
         query: ListQuery,
         verb: &str,
     ) -> Result<ListQuery, Status> {
-        let filter = self.core.filter(target, &query)?;
+        let filter = self.api.rest.reader.filter(target, &query)?;
         let at = ResourceRef::new(
             &target.row.gvr,
             target.namespace,
@@ -116,18 +139,36 @@ impl LoopbackClient {
         );
         let selection =
             Selection { fields: &query.field_selector, labels: &query.label_selector, is_agent: true };
-        let (record, attributes) = (self.audit.as_deref(), attributes(&at, verb));
-        let peer_view = self.core.authorize_selection(record, &self.user, &attributes, &selection).await?;
+        let (record, attributes) = (self.trail(), attributes(&at, verb));
+        let peer_view =
+            self.api.authorizer.authorize_selection(record, &self.user, &attributes, &selection).await?;
         Ok(ListQuery { peer_view, ..query })
     }
 
     pub(crate) fn row(&self, gvr: &Gvr) -> Result<Row, Status> {
-        let found = self.core.cache.resources.find(&gvr.group, &gvr.version, &gvr.resource);
+        let found = self.api.cache.resources.find(&gvr.group, &gvr.version, &gvr.resource);
         found.ok_or_else(status::no_such_path)
     }
 
+    fn trail(&self) -> Option<&dyn AuditTrail> {
+        self.audit.as_deref().map(|record| record as &dyn AuditTrail)
+    }
+
+    async fn write(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        write: Write<'_>,
+        query: &WriteQuery,
+    ) -> Result<Outcome, Status> {
+        if let Some(record) = &self.audit {
+            record.sent(write);
+        }
+        self.api.rest.write(cx, target, write, query).await
+    }
+
     async fn may(&self, at: &ResourceRef<'_>, verb: &str) -> Result<(), Status> {
-        self.core.authorize_request(self.audit.as_deref(), &self.user, &attributes(at, verb)).await
+        self.api.authorizer.authorize_request(self.trail(), &self.user, &attributes(at, verb)).await
     }
 }
 
@@ -154,7 +195,7 @@ fn written(cx: &RequestCx, outcome: Outcome) -> Result<Arc<Object>, ApiError> {
 impl ApiClient for LoopbackClient {
     async fn resources(&self) -> Result<Vec<ApiResource>, ApiError> {
         let mut seen = BTreeSet::new();
-        let served = self.core.cache.resources.served();
+        let served = self.api.cache.resources.served();
         let readable = |row: &&Row| row.verbs.iter().any(|verb| matches!(*verb, "get" | "list"));
         let described = served.iter().filter(readable).map(|row| ApiResource {
             gvr: row.gvr.clone(),
@@ -165,8 +206,8 @@ impl ApiClient for LoopbackClient {
             aggregated: false,
         });
         let own =
-            described.filter(|one| self.core.aggregation.remote(&one.gvr.group, &one.gvr.version).is_none());
-        let mut all: Vec<ApiResource> = own.chain(detour::resources(&self.core)).collect();
+            described.filter(|one| self.api.aggregation.remote(&one.gvr.group, &one.gvr.version).is_none());
+        let mut all: Vec<ApiResource> = own.chain(local_client::resources(&self.api.aggregation)).collect();
         // The versions of a group stand in their order.
         for one in &mut all {
             one.preferred = seen.insert((one.gvr.group.clone(), one.gvr.resource.clone()));
@@ -183,9 +224,11 @@ impl ApiClient for LoopbackClient {
         let target = target(row, &at)?;
         Ok(match target.kind() {
             None | Some(SubresourceKind::Status | SubresourceKind::Part(_)) => {
-                self.core.get(&target, None).await?
+                self.api.rest.reader.get(&target, None).await?
             }
-            Some(SubresourceKind::Scale(paths)) => self.core.get_scale(&target, paths, None).await?,
+            Some(SubresourceKind::Scale(paths)) => {
+                self.api.rest.reader.get_scale(&target, paths, None).await?
+            }
             Some(_) => return Err(status::method_not_allowed().into()),
         })
     }
@@ -208,7 +251,7 @@ impl ApiClient for LoopbackClient {
         let namespace = if row.namespaced { options.namespace.as_str() } else { "" };
         let target = Target { row, namespace, name: "", subresource: None };
         let query = self.authorize_listing(&target, query, "list").await?;
-        let page = self.core.list(&target, &query).await?;
+        let page = self.api.rest.reader.list(&target, &query).await?;
         Ok(ObjectList { items: page.items, resource_version: page.revision })
     }
 
@@ -229,8 +272,8 @@ impl ApiClient for LoopbackClient {
         let namespace = if row.namespaced { options.namespace.as_str() } else { "" };
         let target = Target { row, namespace, name: "", subresource: None };
         let query = self.authorize_listing(&target, query, "watch").await?;
-        let watching = self.core.watch(&target, &query).await?;
-        Ok(Flow::new(&self.core, row, watching, true, None).into_events().boxed())
+        let watching = self.api.rest.reader.watch(&target, &query).await?;
+        Ok(Watcher::new(&self.api.watches, row, watching, true, None).into_events().boxed())
     }
 
     async fn create(
@@ -247,7 +290,7 @@ impl ApiClient for LoopbackClient {
         let target = target(row, &at)?;
         let cx = self.cx();
         let query = write_query(options);
-        written(&cx, self.core.write(&cx, &target, Write::Create(Format::Json, &body), &query).await?)
+        written(&cx, self.write(&cx, &target, Write::Create(Format::Json, &body), &query).await?)
     }
 
     async fn bind(&self, at: ResourceRef<'_>, uid: &str, node: &str) -> Result<(), ApiError> {
@@ -255,7 +298,9 @@ impl ApiClient for LoopbackClient {
         self.may(&at, "create").await?;
         let row = &self.row(at.gvr)?;
         let (target, cx) = (target(row, &at)?, self.cx());
-        self.core
+        self.api
+            .rest
+            .bindings
             .bind(&cx, &target, &Binding::new(node, uid), &write_query(&WriteOptions::default()))
             .await?;
         logged(&cx);
@@ -276,7 +321,7 @@ impl ApiClient for LoopbackClient {
         let target = target(row, &at)?;
         let cx = self.cx();
         let query = write_query(options);
-        written(&cx, self.core.write(&cx, &target, Write::Update(Format::Json, &body), &query).await?)
+        written(&cx, self.write(&cx, &target, Write::Update(Format::Json, &body), &query).await?)
     }
 
     async fn patch(
@@ -294,7 +339,7 @@ impl ApiClient for LoopbackClient {
         let target = target(row, &at)?;
         let cx = self.cx();
         let query = write_query(options);
-        written(&cx, self.core.write(&cx, &target, Write::Patch(patch, &body), &query).await?)
+        written(&cx, self.write(&cx, &target, Write::Patch(patch, &body), &query).await?)
     }
 
     async fn delete(&self, at: ResourceRef<'_>, options: &DeleteOptions) -> Result<(), ApiError> {
@@ -315,7 +360,7 @@ impl ApiClient for LoopbackClient {
             dry_run: false,
         };
         let cx = self.cx();
-        self.core.delete(&cx, &target, &request).await?;
+        self.api.rest.writer.delete(&cx, &target, &request).await?;
         logged(&cx);
         Ok(())
     }

@@ -1,28 +1,35 @@
 //! What goes on in the background: expiry of events, compaction, fresh policies, sweeping.
 
-use crate::authz::Policies;
-use crate::core::Core;
+use crate::config::Config;
 use crate::expiry::expire;
-use orlop_store::StoreError;
+use orlop_auth::authz::Policies;
+use orlop_cacher::cache::WatchCache;
+use orlop_store::{Store, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
 
 /// Forgets old states and objects past their time until the server is cancelled.
-pub(crate) async fn run(core: Arc<Core>) {
-    let mut compaction = interval(core.config.compaction_interval);
+pub(crate) async fn run(
+    cache: Arc<WatchCache>,
+    store: Arc<dyn Store>,
+    config: Arc<Config>,
+    cancel: CancellationToken,
+) {
+    let mut compaction = interval(config.compaction_interval);
     compaction.set_missed_tick_behavior(MissedTickBehavior::Delay);
     compaction.tick().await;
     let mut expiry = interval(Duration::from_secs(60));
     expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last = core.cache.revision();
+    let mut last = cache.revision();
     loop {
         tokio::select! {
-            () = core.cancel.cancelled() => return,
+            () = cancel.cancelled() => return,
             _ = compaction.tick() => {
-                let now = core.cache.revision();
+                let now = cache.revision();
                 // What was current one interval ago goes: everything younger stays readable.
-                match core.store.compact(last).await {
+                match store.compact(last).await {
                     // The store forgets more by itself where the disk has little room.
                     Ok(()) | Err(StoreError::Compacted { .. }) => {}
                     Err(error) => tracing::warn!(%error, revision = last, "compaction failed, trying again later"),
@@ -30,21 +37,21 @@ pub(crate) async fn run(core: Arc<Core>) {
                 last = now;
             }
             _ = expiry.tick() => {
-                let cachers = core.cache.cachers();
+                let cachers = cache.cachers();
                 let _ = tokio::task::spawn_blocking(move || cachers.iter().for_each(|s| s.sweep())).await;
-                expire(&core).await;
+                expire(&cache, &*store, &config).await;
             }
         }
     }
 }
 
 /// Reads changed policies until the server is cancelled.
-pub(crate) async fn policies(core: Arc<Core>, policies: Arc<Policies>) {
+pub(crate) async fn policies(policies: Arc<Policies>, cancel: CancellationToken) {
     let mut ticks = interval(Duration::from_secs(2));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
-            () = core.cancel.cancelled() => return,
+            () = cancel.cancelled() => return,
             _ = ticks.tick() => match policies.reload() {
                 Ok(true) => tracing::info!("new authorization policies are in force"),
                 Ok(false) => {}

@@ -1,18 +1,17 @@
 //! What the server tells of itself, under upstream's names: `/metrics`, `/metrics/history`, and the spans of requests and pods.
 
-mod census;
 mod requests;
-mod ways;
 
-pub(crate) use census::follow;
-pub(crate) use requests::{Measured, certificate_end, seated, stored, webhook};
-pub(crate) use ways::WAYS;
+pub(crate) use requests::{Measured, certificate_end, seated};
 
-use crate::core::Core;
-use crate::query::Query;
-use crate::status;
+use crate::fairness::Fairness;
+use http::Method;
+use orlop_admission::query::Query;
 use orlop_apimachinery::Status;
-use orlop_telemetry::history::{self, Figures};
+use orlop_cacher::cache::WatchCache;
+use orlop_cacher::status;
+use orlop_rest::builtin::census;
+use orlop_telemetry::history::{self, MetricsHistory};
 use orlop_telemetry::metrics::{Server, Snapshot};
 use parking_lot::Mutex;
 use std::fmt::{Display, Write};
@@ -32,7 +31,24 @@ pub(crate) struct Metrics {
     sources: Mutex<Vec<Source>>,
 }
 
+/// One of the requests in flight.
+pub(crate) struct InFlight<'a>(&'a AtomicI64);
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 impl Metrics {
+    /// Counts a request as in flight until the guard is dropped.
+    pub(crate) fn enter(&self, method: &Method) -> InFlight<'_> {
+        let is_reading = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
+        let count = if is_reading { &self.reading } else { &self.mutating };
+        count.fetch_add(1, Ordering::Relaxed);
+        InFlight(count)
+    }
+
     /// Adds what `source` renders to every answer.
     pub(crate) fn join(&self, source: Source) {
         self.sources.lock().push(source);
@@ -58,8 +74,8 @@ fn family<V: Display>(
 }
 
 /// Prometheus' text format.
-pub(crate) fn render(core: &Core) -> String {
-    let (own, cachers) = (&core.metrics, core.cache.cachers());
+pub(crate) fn render(own: &Metrics, cache: &WatchCache, fairness: &Fairness) -> String {
+    let cachers = cache.cachers();
     let mut text = Snapshot::take().text(Server::Api);
     let out = &mut text;
     let in_flight = [("readOnly", &own.reading), ("mutating", &own.mutating)]
@@ -76,7 +92,7 @@ pub(crate) fn render(core: &Core) -> String {
             "Events that watches were sent.",
             own.watch_events.load(Ordering::Relaxed),
         ),
-        ("orlop_apiserver_cache_revision", "The newest revision that readers see.", core.cache.revision()),
+        ("orlop_apiserver_cache_revision", "The newest revision that readers see.", cache.revision()),
     ] {
         family(out, name, help, [(String::new(), value)]);
     }
@@ -101,7 +117,7 @@ pub(crate) fn render(core: &Core) -> String {
             (format!("name={:?}", entry.object().name()), u8::from(!is_available))
         });
     family(out, "aggregator_unavailable_apiservice", "1 for an APIService that does not answer.", services);
-    let levels = core.fairness.seats();
+    let levels = fairness.seats();
     for (at, (name, help)) in [
         ("apiserver_flowcontrol_nominal_limit_seats", "Seats that are a priority level's own."),
         ("apiserver_flowcontrol_current_limit_seats", "Seats that it has, with those lent and borrowed."),
@@ -121,7 +137,7 @@ pub(crate) fn render(core: &Core) -> String {
 }
 
 /// The figures that the query asks for by `range` and `name`.
-pub(crate) async fn history(query: &Query) -> Result<Figures, Status> {
+pub(crate) async fn history(query: &Query) -> Result<MetricsHistory, Status> {
     let text = Some(query.get("range")).filter(|text| !text.is_empty()).unwrap_or("1h");
     let range = range(text)
         .ok_or_else(|| Status::bad_request(format!("range {text:?} is no time such as 90m, 24h or 30d")))?;

@@ -4,14 +4,10 @@
 //! (WebSocket, SPDY) becomes a pipe of bytes once the node agrees, so every protocol that client
 //! and node share works. A log alone may end its WebSocket here.
 
-use crate::authz::Attributes;
 use crate::body::{self, Chain, ResponseBody};
-use crate::core::{Core, RequestCx, Target};
-use crate::http::HttpRequest;
-use crate::proxy::{self, Backend};
-use crate::query::Query;
-use crate::webhooks::connect_options;
-use crate::{status, websocket};
+use crate::proxy::{self, Backend, Proxy};
+use crate::request::HttpRequest;
+use crate::websocket;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -20,12 +16,18 @@ use futures::stream::{Stream, StreamExt, once};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::{Frame, Incoming};
+use orlop_admission::context::RequestCx;
+use orlop_admission::query::Query;
+use orlop_admission::target::Target;
+use orlop_admission::tasks::Tasks;
 use orlop_apimachinery::{Reason, Status};
+use orlop_auth::authz::{Attributes, UnionAuthorizer};
+use orlop_cacher::status;
+use orlop_pki::NodeTls;
 use orlop_registry::{NodeStream, at, find};
 use rustls::pki_types::ServerName;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::net::IpAddr;
-use std::sync::Arc;
 use tokio_tungstenite::tungstenite::Message;
 
 /// Longest error text that is read from a node.
@@ -36,7 +38,7 @@ const ORLOP_VERSION_MARK: &str = "+orlop";
 
 /// Answers a request by asking the node.
 pub(crate) async fn stream(
-    core: &Arc<Core>,
+    proxy: &Proxy,
     cx: &RequestCx,
     request: HttpRequest,
     target: &Target<'_>,
@@ -46,12 +48,12 @@ pub(crate) async fn stream(
     if enters {
         if request.method != Method::POST {
             // A WebSocket begins with a GET, but to enter a pod is more than to read.
-            may_create(core, cx, target).await?;
+            may_create(&proxy.authorizer, cx, target).await?;
         }
         let options = connect_options(target, stream, &request.query);
-        core.admit_connect(cx, target, options).await?;
+        proxy.admission.admit_connect(cx, target, options).await?;
     }
-    let pod = core.get(&Target { subresource: None, ..*target }, None).await?.to_value();
+    let pod = proxy.reader.get(&Target { subresource: None, ..*target }, None).await?.to_value();
     let node_name = at(&pod, &["spec", "nodeName"]).and_then(Value::as_str).unwrap_or_default();
     if node_name.is_empty() {
         return Err(Status::bad_request(format!("pod {} does not have a host assigned", target.name)));
@@ -62,12 +64,13 @@ pub(crate) async fn stream(
     }
     let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
     let node = Target { row: nodes, namespace: "", name: node_name, subresource: None };
-    let agent = agent(core, node_name, &core.get(&node, Some(0)).await?.to_value())?;
-    forward(core, request, node_name, &agent, stream, &path).await
+    let agent =
+        agent(proxy.nodes.as_deref(), node_name, &proxy.reader.get(&node, Some(0)).await?.to_value())?;
+    forward(&proxy.tasks, request, node_name, &agent, stream, &path).await
 }
 
 /// Whether the user may also `create` what he has been allowed to `get`.
-async fn may_create(core: &Arc<Core>, cx: &RequestCx, target: &Target<'_>) -> Result<(), Status> {
+async fn may_create(authorizer: &UnionAuthorizer, cx: &RequestCx, target: &Target<'_>) -> Result<(), Status> {
     let attributes = Attributes {
         verb: "create",
         group: &target.row.gvr.group,
@@ -78,14 +81,14 @@ async fn may_create(core: &Arc<Core>, cx: &RequestCx, target: &Target<'_>) -> Re
         name: target.name,
         path: "",
     };
-    core.authorize(&cx.user, &attributes).await
+    authorizer.require(&cx.user, &attributes).await
 }
 
 /// Where a node's agent listens.
 ///
 /// # Errors
 /// 500 where the node names no address, or this server has no certificate for it.
-pub(crate) fn agent(core: &Core, name: &str, node: &Value) -> Result<Backend, Status> {
+pub(crate) fn agent(tls: Option<&NodeTls>, name: &str, node: &Value) -> Result<Backend, Status> {
     let addresses = at(node, &["status", "addresses"]).and_then(Value::as_array);
     let find = |kind: &str| {
         addresses.into_iter().flatten().find_map(|a| {
@@ -100,7 +103,7 @@ pub(crate) fn agent(core: &Core, name: &str, node: &Value) -> Result<Backend, St
     let ip = ip.ok_or_else(|| {
         Status::internal(format!("no preferred addresses found for node {name:?}; known addresses: []"))
     })?;
-    let tls = core.nodes.as_ref();
+
     let tls =
         tls.ok_or_else(|| Status::internal("this server has no certificate with which to call nodes"))?;
     let version = at(node, &["status", "nodeInfo", "kubeletVersion"]).and_then(Value::as_str);
@@ -250,7 +253,7 @@ fn encode_path(path: &str) -> String {
 }
 
 async fn forward(
-    core: &Arc<Core>,
+    tasks: &Tasks,
     mut request: HttpRequest,
     node: &str,
     agent: &Backend,
@@ -264,7 +267,7 @@ async fn forward(
         tracing::warn!(node, error = why, "node cannot be reached");
         Status { message: format!("error dialing backend: {why}"), ..Status::internal("") }
     };
-    let mut sender = agent.connect(core).await.map_err(|error| {
+    let mut sender = agent.connect(tasks).await.map_err(|error| {
         let hint = "; check `kubectl get csr` for a pending serving certificate of the node";
         dialing(format!("{error}{}", if error.is_certificate_invalid { hint } else { "" }))
     })?;
@@ -283,7 +286,7 @@ async fn forward(
     *onward.headers_mut() = headers;
     let answer = sender.send_request(onward).await.map_err(|e| dialing(e.to_string()))?;
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        return proxy::pipe(core, request, answer);
+        return proxy::pipe(tasks, request, answer);
     }
     if !answer.status().is_success() {
         return Err(node_error(answer).await);
@@ -291,7 +294,7 @@ async fn forward(
     let (parts, incoming) = answer.into_parts();
     let frames = proxy::frames(incoming, sender);
     if log && websocket::is_asked(&request.headers) {
-        return log_messages(core, &mut request, frames);
+        return log_messages(tasks, &mut request, frames);
     }
     let mut response = Response::new(body::frames(frames));
     *response.status_mut() = parts.status;
@@ -303,7 +306,7 @@ async fn forward(
 
 /// A log over a WebSocket: `binary.k8s.io`, also where the client names no subprotocol, or `base64.binary.k8s.io`.
 fn log_messages(
-    core: &Arc<Core>,
+    tasks: &Tasks,
     request: &mut HttpRequest,
     frames: impl Stream<Item = std::io::Result<Frame<Chain>>> + Send + 'static,
 ) -> Result<Response<ResponseBody>, Status> {
@@ -325,7 +328,7 @@ fn log_messages(
     let opened = once(ready(encode(Bytes::new())));
     let pieces = frames.filter_map(|frame| ready(frame.ok().and_then(|f| f.into_data().ok())));
     let messages = opened.chain(pieces.map(move |piece| encode(piece.into_bytes())));
-    websocket::serve(core, request, protocol, messages)
+    websocket::serve(tasks, request, protocol, messages)
 }
 
 /// What a node refused with, as a Status.
@@ -352,4 +355,30 @@ async fn node_error(answer: Response<Incoming>) -> Status {
         Status::failure(reason, if text.is_empty() { format!("the node answered {code}") } else { text });
     status.code = code;
     status
+}
+
+/// What a client asks of a stream, as an object: `PodExecOptions` and its like.
+fn connect_options(target: &Target<'_>, stream: NodeStream, query: &Query) -> Value {
+    let mut options = Map::new();
+    if let Some(subresource) = target.subresource {
+        let kind = target.row.body_of(subresource);
+        options.insert("apiVersion".to_owned(), kind.api_version().into());
+        options.insert("kind".to_owned(), kind.kind.to_string().into());
+    }
+    if stream == NodeStream::PortForward {
+        let ports = query.all("ports").iter().flat_map(|ports| ports.split(','));
+        let ports: Vec<i32> = ports.filter_map(|port| port.parse().ok()).collect();
+        options.insert("ports".to_owned(), ports.into());
+        return options.into();
+    }
+    for key in ["stdin", "stdout", "stderr", "tty"].into_iter().filter(|key| query.flag(key)) {
+        options.insert(key.to_owned(), true.into());
+    }
+    if !query.get("container").is_empty() {
+        options.insert("container".to_owned(), query.get("container").into());
+    }
+    if stream == NodeStream::Exec {
+        options.insert("command".to_owned(), query.all("command").into());
+    }
+    options.into()
 }

@@ -4,14 +4,13 @@
 pub(crate) mod protobuf;
 
 use crate::aggregation::{merge_openapi, openapi_paths};
-use crate::core::Core;
-use crate::discovery::{self, Served};
-use crate::resources::Resources;
-use crate::schema;
+use crate::discovery::{self, Catalog, Served};
 use crate::version;
 use bytes::Bytes;
+use orlop_admission::schema;
 use orlop_apimachinery::schema::openapi::{Dialect, Docs, full_name, schemas};
 use orlop_apimachinery::{Gvk, Status};
+use orlop_cacher::resources::Resources;
 use orlop_registry::apiextensions::custom;
 use orlop_registry::{Resource, Row, Subresource, SubresourceKind};
 use parking_lot::Mutex;
@@ -19,8 +18,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::io::Write;
-use std::sync::Arc;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 /// A rendered document.
 #[derive(Clone, Debug)]
@@ -49,10 +47,10 @@ static HASH: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// `/openapi/v3`
-pub(crate) fn index(core: &Core) -> Value {
+pub(crate) fn index(catalog: &Catalog) -> Value {
     let mut paths = Map::new();
-    let hash = format!("{}{}", *HASH, core.cache.resources.digest());
-    let own = Served { rows: core.cache.resources.served(), remotes: Arc::default() };
+    let hash = format!("{}{}", *HASH, catalog.cache.resources.digest());
+    let own = Served { rows: catalog.cache.resources.served(), remotes: Arc::default() };
     for (group, versions) in discovery::groups(&own) {
         for version in versions {
             let path =
@@ -61,7 +59,7 @@ pub(crate) fn index(core: &Core) -> Value {
             paths.insert(path, json!({"serverRelativeURL": url}));
         }
     }
-    let remotes = core.aggregation.remotes();
+    let remotes = catalog.aggregation.remotes();
     remotes.iter().for_each(|remote| drop(paths.remove(remote.root().trim_start_matches('/'))));
     paths.extend(openapi_paths(&remotes));
     json!({"paths": paths})
@@ -99,16 +97,16 @@ impl Documents {
     ///
     /// # Errors
     /// 500 where rendering fails.
-    pub(crate) fn v2(&self, core: &Core) -> Result<Document, Status> {
-        self.kept(&digest(core), "v2", || as_json(&v2_value(core)))
+    pub(crate) fn v2(&self, catalog: &Catalog) -> Result<Document, Status> {
+        self.kept(&digest(catalog), "v2", || as_json(&v2_value(catalog)))
     }
 
     /// The same as [`protobuf::MEDIA`].
     ///
     /// # Errors
     /// 500 where rendering fails.
-    pub(crate) fn v2_protobuf(&self, core: &Core) -> Result<Document, Status> {
-        self.kept(&digest(core), "v2-protobuf", || Ok(protobuf::encode(&v2_value(core))))
+    pub(crate) fn v2_protobuf(&self, catalog: &Catalog) -> Result<Document, Status> {
+        self.kept(&digest(catalog), "v2-protobuf", || Ok(protobuf::encode(&v2_value(catalog))))
     }
 
     fn kept(
@@ -139,23 +137,23 @@ fn as_json(value: &Value) -> Result<Vec<u8>, Status> {
 }
 
 /// Differs where the types do of which this server and others tell.
-fn digest(core: &Core) -> String {
-    let mut digest = core.cache.resources.digest();
-    for remote in core.aggregation.remotes().iter() {
+fn digest(catalog: &Catalog) -> String {
+    let mut digest = catalog.cache.resources.digest();
+    for remote in catalog.aggregation.remotes().iter() {
         digest.extend(remote.told().openapi_v2.map(|(tag, _)| format!(" {} {tag}", remote.name)));
     }
     digest
 }
 
-fn v2_value(core: &Core) -> Value {
-    let served = core.cache.resources.served();
+fn v2_value(catalog: &Catalog) -> Value {
+    let served = catalog.cache.resources.served();
     let mut document = json!({
         "swagger": "2.0",
         "info": {"title": "Kubernetes", "version": version::GIT_VERSION},
         "paths": paths(&served, Dialect::V2),
         "definitions": definitions(&served, Dialect::V2),
     });
-    merge_openapi(&mut document, &core.aggregation.remotes());
+    merge_openapi(&mut document, &catalog.aggregation.remotes());
     document
 }
 

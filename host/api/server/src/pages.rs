@@ -7,18 +7,21 @@ pub(crate) mod browser;
 pub(crate) mod logins;
 mod passes;
 
-use crate::authn::Certificate;
 use crate::body::{self, ResponseBody};
-use crate::core::Core;
-use crate::http::{HttpRequest, respond};
-use crate::status;
+use crate::request::HttpRequest;
+use crate::response::respond;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Response, header};
 use orlop_apimachinery::user::ANONYMOUS;
 use orlop_apimachinery::{Status, UserInfo};
+use orlop_auth::authn::{Authenticator, Certificate};
+use orlop_auth::authz::UnionAuthorizer;
+use orlop_cacher::status;
+use orlop_store::Store;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
 
 /// A request for `/dashboard/api/NAME` of somebody who is known, and not authorized for anything yet.
 #[derive(Debug)]
@@ -48,15 +51,25 @@ pub trait Pages: Send + Sync + 'static {
     async fn answer(&self, request: PageRequest<'_>) -> Result<Value, Status>;
 }
 
+/// Serves the dashboard, and manages its sessions and links.
+pub(crate) struct Dashboard {
+    /// Not set if the dashboard is disabled.
+    pub(crate) pages: OnceLock<Arc<dyn Pages>>,
+    /// Holds the sessions and links.
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) authorizer: Arc<UnionAuthorizer>,
+}
+
 /// Which way a request takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Door {
+pub(crate) enum DashboardRoute {
     /// It is not for the dashboard.
     Api,
     /// Nobody need be known.
     Public,
     /// Of a user.
-    Question,
+    Query,
     /// The path says who asks, and whom.
     Link,
 }
@@ -64,11 +77,11 @@ pub(crate) enum Door {
 const QUESTIONS: &str = "/dashboard/api/";
 const LINKS: &str = "/dashboard/link/";
 
-impl Door {
-    pub(crate) fn of(core: &Core, path: &str) -> Self {
+impl DashboardRoute {
+    pub(crate) fn of(dashboard: &Dashboard, path: &str) -> Self {
         match path {
-            _ if core.pages.get().is_none() => Self::Api,
-            _ if path.starts_with(QUESTIONS) => Self::Question,
+            _ if dashboard.pages.get().is_none() => Self::Api,
+            _ if path.starts_with(QUESTIONS) => Self::Query,
             _ if path.starts_with(LINKS) => Self::Link,
             _ if path == "/dashboard" || path.starts_with("/dashboard/") => Self::Public,
             _ => Self::Api,
@@ -90,16 +103,21 @@ fn json(value: &Value) -> Response<ResponseBody> {
     response
 }
 
-/// Answers at [`Door::Public`].
-pub(crate) async fn public(core: &Core, mut request: HttpRequest) -> Result<Response<ResponseBody>, Status> {
-    let pages = core.pages.get().ok_or_else(status::no_such_path)?;
+/// Answers at [`DashboardRoute::Public`].
+pub(crate) async fn public(
+    dashboard: &Dashboard,
+    mut request: HttpRequest,
+) -> Result<Response<ResponseBody>, Status> {
+    let pages = dashboard.pages.get().ok_or_else(status::no_such_path)?;
     match (&request.method, request.path.strip_prefix("/dashboard/")) {
         (_, None) => {
             let mut response = respond(302, "text/plain", body::full(Bytes::new()));
             response.headers_mut().insert(header::LOCATION, HeaderValue::from_static("/dashboard/"));
             Ok(response)
         }
-        (&Method::POST, Some("redeem")) => Ok(json(&logins::redeem(core, &request.body().await?).await?)),
+        (&Method::POST, Some("redeem")) => {
+            Ok(json(&logins::redeem(dashboard, &request.body().await?).await?))
+        }
         (&Method::GET | &Method::HEAD, Some(name)) => {
             Ok(pages.file(name, &request.headers).ok_or_else(status::no_such_path)?.map(body::full))
         }
@@ -107,22 +125,22 @@ pub(crate) async fn public(core: &Core, mut request: HttpRequest) -> Result<Resp
     }
 }
 
-/// Answers at [`Door::Question`].
+/// Answers at [`DashboardRoute::Query`].
 pub(crate) async fn question(
-    core: &Core,
+    dashboard: &Dashboard,
     (user, certificate): (&UserInfo, &Certificate),
     mut request: HttpRequest,
 ) -> Result<Response<ResponseBody>, Status> {
-    let pages = core.pages.get().ok_or_else(status::no_such_path)?;
+    let pages = dashboard.pages.get().ok_or_else(status::no_such_path)?;
     if user.name == ANONYMOUS {
         return Err(status::unauthorized());
     }
     let body = request.body().await?;
     let asker = logins::Asker { user, certificate, headers: &request.headers };
     let answer = match (&request.method, request.path.strip_prefix(QUESTIONS).unwrap_or_default()) {
-        (&Method::POST, "login") => logins::begin(core, &asker, &body).await?,
-        (&Method::DELETE, "login") => logins::end(core, &asker).await?,
-        (&Method::POST, "link") => logins::link(core, &asker, &body).await?,
+        (&Method::POST, "login") => logins::begin(dashboard, &asker, &body).await?,
+        (&Method::DELETE, "login") => logins::end(dashboard, &asker).await?,
+        (&Method::POST, "link") => logins::link(dashboard, &asker, &body).await?,
         (method, name) => {
             let (method, query) = (method.clone(), request.query.firsts());
             pages.answer(PageRequest { user, method, name, query, body }).await?

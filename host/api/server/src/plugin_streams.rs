@@ -3,18 +3,30 @@
 //! included, and is therefore not part of reading.
 
 use crate::body::{self, Chain, ResponseBody};
-use crate::core::{Core, Target};
-use crate::http::{HttpRequest, respond};
-use crate::status;
+use crate::request::HttpRequest;
+use crate::response::respond;
 use futures::StreamExt;
 use http::Response;
+use orlop_admission::target::Target;
 use orlop_apimachinery::{Reason, Status};
+use orlop_cacher::status;
+use orlop_client::plugin_streams::PluginStreams;
 use orlop_registry::PluginStream;
-use std::sync::Arc;
+use orlop_rest::read::Reader;
+use std::sync::{Arc, OnceLock};
+use tokio_util::sync::CancellationToken;
+
+/// Serves the `log` and `recording` subresources of plugins.
+pub(crate) struct PluginStreamHandler {
+    pub(crate) reader: Arc<Reader>,
+    /// Set once the plugins run.
+    pub(crate) streams: OnceLock<Arc<dyn PluginStreams>>,
+    pub(crate) cancel: CancellationToken,
+}
 
 /// Answers a request, which is authorized already.
 pub(crate) async fn stream(
-    core: &Arc<Core>,
+    handler: &PluginStreamHandler,
     request: &HttpRequest,
     target: &Target<'_>,
     stream: PluginStream,
@@ -27,8 +39,8 @@ pub(crate) async fn stream(
     if !allowed {
         return Err(status::method_not_allowed());
     }
-    core.get(&Target { subresource: None, ..*target }, Some(0)).await?;
-    let Some(streams) = core.plugin_streams.get() else {
+    handler.reader.get(&Target { subresource: None, ..*target }, Some(0)).await?;
+    let Some(streams) = handler.streams.get() else {
         return Err(Status::failure(Reason::ServiceUnavailable, "this server runs no plugins"));
     };
     let parameters = request.query.firsts();
@@ -36,7 +48,7 @@ pub(crate) async fn stream(
         PluginStream::Log => streams.log(target.name, &parameters)?,
         PluginStream::Recording => streams.record(target.name, &parameters)?,
     };
-    let cancel = core.cancel.clone();
+    let cancel = handler.cancel.clone();
     let pieces = bytes.map(Chain::from).take_until(async move { cancel.cancelled().await });
     Ok(respond(200, "text/plain", body::stream(pieces)))
 }

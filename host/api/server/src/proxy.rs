@@ -17,26 +17,48 @@ pub(crate) use forward::{Destination, frames, is_upgrade, pipe};
 pub(crate) use headers::{back as homeward, onward};
 
 use crate::body::ResponseBody;
-use crate::core::{Core, RequestCx, Target};
-use crate::http::HttpRequest;
+use crate::request::HttpRequest;
 use http::Response;
+use orlop_admission::chain::AdmissionChain;
+use orlop_admission::context::RequestCx;
+use orlop_admission::query::encode_path;
+use orlop_admission::target::Target;
+use orlop_admission::tasks::Tasks;
 use orlop_apimachinery::Status;
+use orlop_auth::authz::UnionAuthorizer;
+use orlop_cacher::cache::WatchCache;
+use orlop_pki::NodeTls;
+use orlop_rest::read::Reader;
 use serde_json::json;
 use std::sync::Arc;
 
+/// Forwards requests to pods, Services and nodes.
+pub(crate) struct Proxy {
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) reader: Arc<Reader>,
+    pub(crate) admission: Arc<AdmissionChain>,
+    pub(crate) authorizer: Arc<UnionAuthorizer>,
+    /// The TLS configuration for calls to nodes.
+    pub(crate) nodes: Option<Arc<NodeTls>>,
+    pub(crate) tasks: Tasks,
+}
+
 /// Answers a request, which is authorized already. `rest` is what follows `…/proxy`, with its leading slash.
 pub(crate) async fn answer(
-    core: &Arc<Core>,
+    proxy: &Proxy,
     cx: &RequestCx,
     request: HttpRequest,
     target: &Target<'_>,
     rest: &str,
 ) -> Result<Response<ResponseBody>, Status> {
     let kind = target.subresource.map_or_else(|| target.row.gvk(), |sub| target.row.body_of(sub)).kind;
-    core.admit_connect(cx, target, json!({"apiVersion": "v1", "kind": kind, "path": rest})).await?;
-    let backend = location::find(core, target).await?;
+    proxy
+        .admission
+        .admit_connect(cx, target, json!({"apiVersion": "v1", "kind": kind, "path": rest}))
+        .await?;
+    let backend = location::find(proxy, target).await?;
     let base = request.path.strip_suffix(rest).unwrap_or(&request.path).to_owned();
-    forward::answer(core, request, &Destination { backend, base, path: clean(rest) }).await
+    forward::answer(&proxy.tasks, request, &Destination { backend, base, path: clean(rest) }).await
 }
 
 /// A path without `.`, `..` and empty segments; a slash at its end stays. Nothing leads out of it.
@@ -52,19 +74,6 @@ fn clean(path: &str) -> String {
     let mut out: String = parts.iter().flat_map(|part| ["/", *part]).collect();
     if path.ends_with('/') {
         out.push('/');
-    }
-    out
-}
-
-/// A decoded path as it stands in a request.
-pub(crate) fn encode_path(path: &str) -> String {
-    let mut out = String::with_capacity(path.len());
-    for byte in path.bytes() {
-        if byte.is_ascii_alphanumeric() || b"/-._~$&+,:;=@".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
     }
     out
 }

@@ -4,12 +4,12 @@ pub(crate) mod protobuf;
 
 use crate::body::Chain;
 use crate::negotiate::{Accepted, Encoding, Shape};
-use crate::read::Page;
-use crate::schema;
 use bytes::Bytes;
+use orlop_admission::schema;
 use orlop_apimachinery::schema::TypeId;
 use orlop_apimachinery::{Gvk, Object, Status};
 use orlop_registry::{Column, Context, Resource};
+use orlop_rest::read::Page;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};

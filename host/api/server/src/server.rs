@@ -1,43 +1,53 @@
 //! The server as a whole: how it starts, serves and stops.
 
-use crate::admit::AdmissionDoor;
 use crate::aggregation::{self, Aggregation};
-use crate::alloc::{self, ServiceAllocator};
-use crate::audit::{self, AuditError, Auditor};
-use crate::authn::{
-    AuthenticationError, Authenticator, FrontProxies, Remote, StaticTokens, TokenFileError, follow_issuers,
-    label_used,
-};
-use crate::authz::{
-    Attributes, AuthorizationWebhook, Authorizer, ChainAuthorizer, Decision, Joined, Policies, PolicyError,
-    Rbac,
-};
+use crate::audit::{AuditError, Auditor};
 use crate::bootstrap;
-use crate::cache::WatchCache;
 use crate::config::Config;
-use crate::conversion::Converters;
-use crate::core::{Core, State};
+use crate::discovery::Catalog;
 use crate::endpoints::{self, Masters};
 use crate::fairness::{self, Fairness};
+use crate::handlers::ResourceHandler;
 use crate::host_paths::HostPaths;
-use crate::http;
-use crate::loopback::LoopbackClient;
+use crate::info::{self, Health, Metadata, MetricSources};
+use crate::listener::Listener;
+use crate::loopback::Loopback;
 use crate::maintenance;
 use crate::metrics::Metrics;
-use crate::moulds::Moulds;
 use crate::openapi::Documents;
-use crate::pages::Pages;
-use crate::quota::Turns;
-use crate::webhooks::Webhooks;
-use orlop_apimachinery::Status;
-use orlop_apimachinery::UserInfo;
-use orlop_client::ApiClient;
-use orlop_client::admission::{Admission, NoAdmission};
+use crate::pages::{Dashboard, Pages};
+use crate::pipeline::Pipeline;
+use crate::plugin_streams::PluginStreamHandler;
+use crate::proxy::Proxy;
+use crate::routes::Routes;
+use crate::usage::ResourceMetrics;
+use crate::watch::Watches;
+use hyper_util::service::TowerToHyperService;
+use orlop_admission::chain::AdmissionChain;
+use orlop_admission::conversion::Converter;
+use orlop_admission::tasks::Tasks;
+use orlop_admission::webhook_client::Dialer;
+use orlop_apimachinery::{Status, UserInfo};
+use orlop_auth::authn::{
+    AuthenticationError, Authenticator, FrontProxies, Remote, StaticTokens, TokenFileError, follow_issuers,
+};
+use orlop_auth::authz::{
+    Attributes, AuthorizationWebhook, Authorizer, ChainAuthorizer, Decision, Policies, PolicyError, Rbac,
+    UnionAuthorizer,
+};
+use orlop_cacher::cache::{Scope, UnreadableObjects, WatchCache};
+use orlop_client::admission::Admission;
 use orlop_client::https::KubeconfigError;
 use orlop_client::plugin_streams::PluginStreams;
+use orlop_client::{ApiClient, ApiError};
 use orlop_pki::token::TokenIssuer;
 use orlop_pki::{Clients, FrontProxy, NodeTls, PkiError};
 use orlop_registry::find;
+use orlop_rest::builtin::admission::{NativeAdmission, is_policy};
+use orlop_rest::builtin::services::allocator::{self, ServiceAllocator};
+use orlop_rest::builtin::{census, definitions, policy_status, secrets};
+use orlop_rest::controller::ControllerContext;
+use orlop_rest::dispatch::{Rest, RestParts};
 use orlop_store::{Store, StoreError};
 use std::sync::{Arc, OnceLock};
 use tokio::net::TcpListener;
@@ -102,13 +112,19 @@ pub struct Parts {
 
 /// The API server.
 pub struct ApiServer {
-    pub(crate) core: Arc<Core>,
-    authorizers: Arc<Joined>,
+    pub(crate) config: Arc<Config>,
+    pub(crate) cache: Arc<WatchCache>,
+    admission: Arc<AdmissionChain>,
+    /// The way in for HTTPS clients.
+    pub(crate) pipeline: Arc<Pipeline>,
+    /// The way in for the components of this process.
+    pub(crate) loopback: Arc<Loopback>,
+    pub(crate) tasks: Tasks,
 }
 
 impl std::fmt::Debug for ApiServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ApiServer").field("config", &self.core.config).finish_non_exhaustive()
+        f.debug_struct("ApiServer").field("config", &self.config).finish_non_exhaustive()
     }
 }
 
@@ -120,7 +136,15 @@ impl ApiServer {
     /// [`StartError`]
     pub async fn start(config: Config, parts: Parts) -> Result<Self, StartError> {
         orlop_registry::check().map_err(|e| StartError::Schemas { fault: e.to_string() })?;
-        let cache = Arc::new(WatchCache::new(parts.store.clone()));
+        let (config, store, tokens) = (Arc::new(config), parts.store, Arc::new(parts.tokens));
+        let tasks = Tasks { tracker: parts.tracker, cancel: parts.cancel };
+        let nodes = parts.nodes.map(Arc::new);
+
+        // The watch cache. Everything that observes it must be created before it is loaded.
+        let cache = Arc::new(WatchCache::new(store.clone(), is_policy));
+        census::follow(&cache);
+
+        // Authentication, audit and authorization.
         let statics = match &config.token_file {
             Some(path) => StaticTokens::read(path)?,
             None => StaticTokens::default(),
@@ -131,134 +155,210 @@ impl ApiServer {
             &config.authentication,
             &config.service_account_issuer,
             &config.api_audiences,
-            &parts.tracker,
-            &parts.cancel,
+            &tasks.tracker,
+            &tasks.cancel,
         )?;
-        let tokens = Arc::new(parts.tokens);
-        let rbac = Rbac::follow(&cache);
-        let policies = Arc::new(Policies::load(config.policy_file.as_deref())?);
-        let custom = parts.authorizer.is_some();
-        let authorizer = parts
-            .authorizer
-            .unwrap_or_else(|| Arc::new(ChainAuthorizer::new(policies.clone(), rbac.clone(), cache.clone())));
-        let authorizers = Arc::new(Joined::new(authorizer));
-        if let Some(webhook) = &config.authorization_webhook {
-            let webhook = AuthorizationWebhook::new(webhook, &parts.tracker, &parts.cancel);
-            authorizers.join(Arc::new(webhook.map_err(StartError::AuthorizationWebhook)?));
-        }
-        let services = ServiceAllocator::follow(config.service_network, &cache);
-        let webhooks = Webhooks::follow(&cache);
         let proxies = FrontProxies::new(parts.front_proxy.ca(), config.request_header.as_ref())
             .map_err(StartError::FrontProxies)?;
-        let aggregation = Aggregation::follow(&cache, parts.front_proxy);
+        let authenticator = Arc::new(Authenticator::new(
+            parts.clients,
+            proxies,
+            tokens.clone(),
+            statics,
+            cache.clone(),
+            remote,
+        ));
+        let rbac = Rbac::follow(&cache);
+        let policies = Arc::new(Policies::load(config.policy_file.as_deref())?);
+        let reloads_policies = config.policy_file.is_some() && parts.authorizer.is_none();
+        let authorizer = Arc::new(UnionAuthorizer::new(parts.authorizer.unwrap_or_else(|| {
+            Arc::new(ChainAuthorizer::new(policies.clone(), rbac.clone(), cache.clone()))
+        })));
+        if let Some(webhook) = &config.authorization_webhook {
+            let webhook = AuthorizationWebhook::new(webhook, &tasks.tracker, &tasks.cancel);
+            authorizer.join(Arc::new(webhook.map_err(StartError::AuthorizationWebhook)?));
+        }
+
+        // Admission and the verbs.
+        let services = ServiceAllocator::follow(config.service_network, &cache);
+        let dialer = Dialer { cache: cache.clone(), tasks: tasks.clone() };
+        let converter = Arc::new(Converter::new(dialer.clone()));
+        let native = Box::new(NativeAdmission::new(cache.clone(), authorizer.clone(), rbac));
+        let admission = Arc::new(AdmissionChain::new(
+            dialer,
+            converter.clone(),
+            authorizer.clone(),
+            native,
+            config.request_timeout,
+        ));
+        let rest = Arc::new(Rest::new(RestParts {
+            store: store.clone(),
+            cache: cache.clone(),
+            converter: converter.clone(),
+            admission: admission.clone(),
+            authenticator: authenticator.clone(),
+            authorizer: authorizer.clone(),
+            tokens: tokens.clone(),
+            services,
+            usage: Box::new(ResourceMetrics { nodes: nodes.clone(), tasks: tasks.clone() }),
+            recall_history: config.recall_history,
+        }));
+
+        // Handlers.
+        let request_header = config.request_header.clone().unwrap_or_default();
+        let aggregation =
+            Arc::new(Aggregation::follow(&cache, parts.front_proxy, request_header, tasks.clone()));
         let seats = config.max_requests_inflight + config.max_mutating_requests_inflight;
         let fairness = Fairness::follow(&cache, seats, config.request_timeout / 4);
+        let metrics = Arc::new(Metrics::default());
+        let watches = Arc::new(Watches {
+            cache: cache.clone(),
+            reader: rest.reader.clone(),
+            converter,
+            metrics: metrics.clone(),
+            tasks: tasks.clone(),
+            min_timeout: config.min_request_timeout,
+        });
+        let resources = ResourceHandler {
+            cache: cache.clone(),
+            rest: rest.clone(),
+            watches: watches.clone(),
+            proxy: Proxy {
+                cache: cache.clone(),
+                reader: rest.reader.clone(),
+                admission: admission.clone(),
+                authorizer: authorizer.clone(),
+                nodes,
+                tasks: tasks.clone(),
+            },
+            plugin_streams: PluginStreamHandler {
+                reader: rest.reader.clone(),
+                streams: OnceLock::new(),
+                cancel: tasks.cancel.clone(),
+            },
+        };
+        let catalog = Catalog { cache: cache.clone(), aggregation: aggregation.clone() };
+        let info = TowerToHyperService::new(info::router(
+            Metadata { config: config.clone(), catalog, documents: Documents::default(), tokens },
+            Health { store: store.clone(), cache: cache.clone(), cancel: tasks.cancel.clone() },
+            MetricSources { metrics: metrics.clone(), cache: cache.clone(), fairness: fairness.clone() },
+        ));
+
+        // The two ways in.
+        let pipeline = Arc::new(Pipeline {
+            cache: cache.clone(),
+            aggregation: aggregation.clone(),
+            metrics,
+            auditor: auditor.clone(),
+            dashboard: Dashboard {
+                pages: OnceLock::new(),
+                store: store.clone(),
+                authenticator: authenticator.clone(),
+                authorizer: authorizer.clone(),
+            },
+            authenticator,
+            fairness,
+            authorizer: authorizer.clone(),
+            routes: Routes { aggregation: aggregation.clone(), resources, host_paths: OnceLock::new(), info },
+            request_timeout: config.request_timeout,
+            max_body: config.max_body,
+        });
+        let loopback =
+            Arc::new(Loopback { cache: cache.clone(), authorizer, auditor, rest, watches, aggregation });
+
+        let server = Self { config, cache, admission, pipeline, loopback, tasks };
+        server.load(&*store).await?;
+        server.start_controllers(store).await?;
+        if reloads_policies {
+            server.tasks.tracker.spawn(maintenance::policies(policies, server.tasks.cancel.clone()));
+        }
+        Ok(server)
+    }
+
+    /// Loads the cache, repairs the allocations of Services, and starts to follow the store.
+    async fn load(&self, store: &dyn Store) -> Result<(), StartError> {
+        let (cache, Tasks { tracker, cancel }) = (&self.cache, &self.tasks);
         let from = cache.load().await.map_err(StartError::Store)?;
         if let Some(cacher) = find("", "v1", "services").and_then(|row| cache.cacher(row))
-            && cacher.ensure_readable(&crate::cache::Scope::All).is_ok()
+            && cacher.ensure_readable(&Scope::All).is_ok()
         {
             let stored: Vec<serde_json::Value> = cacher.all().iter().map(|e| e.object().to_value()).collect();
-            alloc::repair(&*parts.store, &stored, from).await.map_err(StartError::Store)?;
+            allocator::repair(store, &stored, from).await.map_err(StartError::Store)?;
         }
-        let watches_policies = config.policy_file.is_some() && !custom;
-        let core = Arc::new(Core::new(State {
-            services,
-            turns: Turns::default(),
-            config,
-            store: parts.store,
-            admission: AdmissionDoor::new(Arc::new(NoAdmission)),
-            webhooks,
-            converters: Converters::default(),
-            aggregation,
-            fairness,
-            authorizer: authorizers.clone(),
-            rbac,
-            authenticator: Authenticator::new(
-                parts.clients.clone(),
-                proxies,
-                tokens.clone(),
-                statics,
-                cache.clone(),
-                remote,
-            ),
-            tokens,
-            audit: auditor.clone(),
-            metrics: Metrics::default(),
-            moulds: Moulds::default(),
-            documents: Documents::default(),
-            nodes: parts.nodes,
-            plugin_streams: OnceLock::new(),
-            host_paths: OnceLock::new(),
-            pages: OnceLock::new(),
-            tracker: parts.tracker,
-            cancel: parts.cancel,
-            cache,
-        }));
-        if let Some(auditor) = auditor {
-            core.tracker.spawn(auditor.clone().run(core.cancel.clone()));
-            core.metrics.join(Box::new(move || auditor.metrics()));
+        if let Some(auditor) = self.pipeline.auditor.clone() {
+            tracker.spawn(auditor.clone().run(cancel.clone()));
+            self.join_metrics(move || auditor.metrics());
         }
-        core.tracker.spawn(core.cache.clone().pump(from, core.cancel.clone()));
-        bootstrap::run(&core).await.map_err(StartError::Bootstrap)?;
-        let own = LoopbackClient::new(core.clone(), UserInfo::master("system:apiserver"));
-        let (address, port) = (core.config.advertise_address, core.config.secure_port);
-        let mut masters = Masters::new(audit::client(own), address, port);
+        tracker.spawn(cache.clone().pump(from, cancel.clone()));
+        Ok(())
+    }
+
+    /// Creates the objects that every cluster has, and starts the server's own controllers.
+    async fn start_controllers(&self, store: Arc<dyn Store>) -> Result<(), StartError> {
+        let (config, Tasks { tracker, cancel }) = (&self.config, &self.tasks);
+        let Pipeline { authenticator, aggregation, fairness, .. } = &*self.pipeline;
+        let writer = self.loopback.rest.writer.clone();
+        let ctx = ControllerContext { cache: self.cache.clone(), writer, cancel: cancel.clone() };
+        let client = self.loopback(UserInfo::master("system:apiserver"));
+
+        bootstrap::run(&ctx, config, authenticator, client.clone(), tracker)
+            .await
+            .map_err(StartError::Bootstrap)?;
+        let mut masters = Masters::new(client, config.advertise_address, config.secure_port);
         masters.turn().await.map_err(|e| StartError::Bootstrap(endpoints::status(e)))?;
-        core.webhooks.open();
-        core.tracker.spawn(masters.keep(core.cancel.clone()));
-        core.tracker.spawn(maintenance::run(core.clone()));
-        core.tracker.spawn(label_used(core.clone()));
-        core.tracker.spawn(follow_issuers(core.clone()));
-        core.tracker.spawn(aggregation::run(core.clone()));
-        core.tracker.spawn(fairness::run(core.clone()));
-        core.tracker.spawn(crate::definitions::run(core.clone()));
-        core.tracker.spawn(crate::webhooks::check_types(core.clone()));
-        if watches_policies {
-            core.tracker.spawn(maintenance::policies(core.clone(), policies));
-        }
-        Ok(Self { core, authorizers })
+        self.admission.enable_webhooks();
+
+        tracker.spawn(masters.keep(cancel.clone()));
+        tracker.spawn(maintenance::run(self.cache.clone(), store, config.clone(), cancel.clone()));
+        tracker.spawn(secrets::label_used(ctx.clone(), authenticator.clone()));
+        tracker.spawn(follow_issuers(authenticator.clone(), cancel.clone()));
+        tracker.spawn(aggregation::run(ctx.clone(), aggregation.clone()));
+        tracker.spawn(fairness::run(ctx.clone(), fairness.clone()));
+        tracker.spawn(definitions::run(ctx.clone()));
+        tracker.spawn(policy_status::run(ctx));
+        Ok(())
     }
 
     /// Puts admission plugins in force; requests that are under way end with those that they
     /// began with.
     pub fn set_admission(&self, admission: Arc<dyn Admission>) {
-        self.core.admission.set(admission);
+        self.admission.set_plugins(admission);
     }
 
     /// Lets clients have the logs of plugins and recordings of their calls. Only the first call counts.
     pub fn set_plugin_streams(&self, streams: Arc<dyn PluginStreams>) {
-        let _ = self.core.plugin_streams.set(streams);
+        let _ = self.pipeline.routes.resources.plugin_streams.streams.set(streams);
     }
 
     /// Lets `paths` answer requests below `/orlop/`. Only the first call counts.
     pub fn set_host_paths(&self, paths: Arc<dyn HostPaths>) {
-        let _ = self.core.host_paths.set(paths);
+        let _ = self.pipeline.routes.host_paths.set(paths);
     }
 
     /// Serves the dashboard. Only the first call counts.
     pub fn set_pages(&self, pages: Arc<dyn Pages>) {
-        let _ = self.core.pages.set(pages);
+        let _ = self.pipeline.dashboard.pages.set(pages);
     }
 
     /// Asks `authorizer` too where the server's own authorizer has no opinion.
     pub fn join_authorizer(&self, authorizer: Arc<dyn Authorizer>) {
-        self.authorizers.join(authorizer);
+        self.pipeline.authorizer.join(authorizer);
     }
 
     /// Whether `user` may do what the attributes say.
     pub async fn is_authorized(&self, user: &UserInfo, attributes: &Attributes<'_>) -> bool {
-        matches!(self.authorizers.authorize(user, attributes).await, Decision::Allow(_))
+        matches!(self.pipeline.authorizer.authorize(user, attributes).await, Decision::Allow(_))
     }
 
     /// Adds what `source` renders, in Prometheus' text format, to `/metrics`. It is called for each
     /// request of that path and must be quick.
     pub fn join_metrics(&self, source: impl Fn() -> String + Send + Sync + 'static) {
-        self.core.metrics.join(Box::new(source));
+        self.pipeline.metrics.join(Box::new(source));
     }
 
     /// Serves HTTPS on `listener` until the server is cancelled. Spawn it on a tracked task.
     pub async fn serve(&self, listener: TcpListener, tls: Arc<rustls::ServerConfig>) {
-        http::serve(self.core.clone(), listener, tls).await;
+        self.serve_task(listener, tls).await;
     }
 
     /// The same as a future that does not borrow the server.
@@ -267,18 +367,58 @@ impl ApiServer {
         listener: TcpListener,
         tls: Arc<rustls::ServerConfig>,
     ) -> impl Future<Output = ()> + Send + 'static {
-        http::serve(self.core.clone(), listener, tls)
+        Listener::new(&self.tasks).serve(self.pipeline.clone(), listener, tls)
+    }
+
+    /// Serves HTTPS on `listener` until `closed`, and returns when all connections have ended. Cancel `warned` a moment
+    /// earlier, and the server only afterwards.
+    pub fn serve_until(
+        &self,
+        listener: TcpListener,
+        tls: Arc<rustls::ServerConfig>,
+        warned: CancellationToken,
+        closed: CancellationToken,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        let serving = Arc::new(Listener { connections: TaskTracker::new(), warned, closed });
+        let pipeline = self.pipeline.clone();
+        async move {
+            serving.clone().serve(pipeline, listener, tls).await;
+            serving.connections.close();
+            serving.connections.wait().await;
+        }
+    }
+
+    /// Takes this master out of the endpoints until its next start, unless it is the only one. Returns whether there are
+    /// others.
+    ///
+    /// # Errors
+    /// [`ApiError`]
+    pub async fn withdraw(&self) -> Result<bool, ApiError> {
+        let client = self.loopback(UserInfo::master("system:apiserver"));
+        Masters::new(client, self.config.advertise_address, self.config.secure_port).withdraw().await
     }
 
     /// The API in process, as `user`.
     #[must_use]
     pub fn loopback(&self, user: UserInfo) -> Arc<dyn ApiClient> {
-        audit::client(LoopbackClient::new(self.core.clone(), user))
+        self.loopback.client(user)
     }
 
     /// The newest revision that readers of the cache see.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.core.cache.revision()
+        self.cache.revision()
+    }
+
+    /// Returns a summary of the stored objects that this server cannot read, if there are any.
+    #[must_use]
+    pub fn unreadable_objects(&self) -> Option<UnreadableObjects> {
+        self.cache.unreadable_objects()
+    }
+
+    /// Returns the highest revision that a node has seen and the store did not have, since the previous call.
+    #[must_use]
+    pub fn take_lost_revision(&self) -> Option<u64> {
+        self.cache.take_lost_revision()
     }
 }

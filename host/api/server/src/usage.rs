@@ -1,16 +1,20 @@
 //! `metrics.k8s.io`: what nodes and pods use. The nodes are asked when somebody wants to know, and only those concerned.
 
-use crate::core::{Core, Target, rfc3339};
 use crate::node_proxy;
-use crate::query::ListQuery;
-use crate::read::Page;
-use crate::status;
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited};
+use orlop_admission::context::rfc3339;
+use orlop_admission::target::Target;
+use orlop_admission::tasks::Tasks;
 use orlop_apimachinery::{Object, Status};
+use orlop_cacher::status;
+use orlop_pki::NodeTls;
 use orlop_registry::{Resource, Row, find, measured};
+use orlop_rest::list_options::ListQuery;
+use orlop_rest::read::{ComputedResource, Page, Reader};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashMap;
@@ -83,28 +87,38 @@ impl Usage {
     }
 }
 
-impl Core {
+/// Computes NodeMetrics and PodMetrics.
+pub(crate) struct ResourceMetrics {
+    /// The TLS configuration for calls to nodes.
+    pub(crate) nodes: Option<Arc<NodeTls>>,
+    pub(crate) tasks: Tasks,
+}
+
+#[async_trait]
+impl ComputedResource for ResourceMetrics {
     /// GET of what one node or pod uses.
-    pub(crate) async fn get_usage(&self, target: &Target<'_>) -> Result<Arc<Object>, Status> {
+    async fn get(&self, reader: &Reader, target: &Target<'_>) -> Result<Arc<Object>, Status> {
         let row = measured(target.row).ok_or_else(status::no_such_path)?;
-        let found = match Box::pin(self.get(&Target { row, ..*target }, None)).await {
+        let found = match reader.get(&Target { row, ..*target }, None).await {
             Ok(found) => found,
             Err(status) if status.code == 404 => return Err(target.not_found()),
             Err(status) => return Err(status),
         };
-        let mut found = self.usage_of(target.row, &[found]).await;
+        let mut found = self.usage_of(reader, target.row, &[found]).await;
         found.pop().ok_or_else(|| target.not_found())
     }
 
     /// GET of what those use that the query selects. Who does not answer, or began a moment ago, is left out.
-    pub(crate) async fn list_usage(&self, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status> {
+    async fn list(&self, reader: &Reader, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status> {
         let row = measured(target.row).ok_or_else(status::no_such_path)?;
-        let page = Box::pin(self.list(&Target { row, ..*target }, query)).await?;
-        Ok(Page { items: self.usage_of(target.row, &page.items).await, ..page })
+        let page = reader.list(&Target { row, ..*target }, query).await?;
+        Ok(Page { items: self.usage_of(reader, target.row, &page.items).await, ..page })
     }
+}
 
+impl ResourceMetrics {
     /// What these nodes or pods use.
-    async fn usage_of(&self, row: &Row, measured: &[Arc<Object>]) -> Vec<Arc<Object>> {
+    async fn usage_of(&self, reader: &Reader, row: &Row, measured: &[Arc<Object>]) -> Vec<Arc<Object>> {
         let mut on_nodes: HashMap<String, Vec<(usize, &Object)>> = HashMap::new();
         for (at, object) in measured.iter().enumerate() {
             let written = object.written(if row.namespaced { "spec.nodeName" } else { "metadata.name" });
@@ -115,7 +129,7 @@ impl Core {
         }
         // Each answer is used as it comes: those of all nodes, or all pods parsed, would take gigabytes.
         let asking: Vec<_> =
-            on_nodes.iter().map(|(node, objects)| self.usage_on(row, node, objects)).collect();
+            on_nodes.iter().map(|(node, objects)| self.usage_on(reader, row, node, objects)).collect();
         let mut found: Vec<(usize, Arc<Object>)> =
             stream::iter(asking).buffer_unordered(AT_ONCE).concat().await;
         found.sort_unstable_by_key(|(at, _)| *at);
@@ -125,11 +139,12 @@ impl Core {
     /// The same for one node; each with its number.
     async fn usage_on(
         &self,
+        reader: &Reader,
         row: &Row,
         node: &str,
         measured: &[(usize, &Object)],
     ) -> Vec<(usize, Arc<Object>)> {
-        let summary = tokio::time::timeout(TIMEOUT, self.summary(node)).await;
+        let summary = tokio::time::timeout(TIMEOUT, self.summary(reader, node)).await;
         let summary =
             match summary.unwrap_or_else(|_| Err(Status::internal("the node did not answer in time"))) {
                 Ok(summary) => summary,
@@ -154,11 +169,12 @@ impl Core {
     }
 
     /// Asks a node's agent.
-    async fn summary(&self, name: &str) -> Result<Summary, Status> {
+    async fn summary(&self, reader: &Reader, name: &str) -> Result<Summary, Status> {
         let nodes = find("", "v1", "nodes").ok_or_else(status::no_such_path)?;
         let node = Target { row: nodes, namespace: "", name, subresource: None };
-        let agent = node_proxy::agent(self, name, &Box::pin(self.get(&node, Some(0))).await?.to_value())?;
-        let mut sender = agent.connect(self).await.map_err(internal)?;
+        let agent =
+            node_proxy::agent(self.nodes.as_deref(), name, &reader.get(&node, Some(0)).await?.to_value())?;
+        let mut sender = agent.connect(&self.tasks).await.map_err(internal)?;
         let request = Request::get("/stats/summary?only_cpu_and_memory=true")
             .header(header::HOST, agent.to_string())
             .body(Either::Left(Full::new(Bytes::new())))

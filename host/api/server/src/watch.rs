@@ -6,17 +6,18 @@ mod answer;
 pub(crate) use answer::answer;
 
 use crate::body::Chain;
-use crate::cache::{Delivery, EventType, WatchCache};
-use crate::core::Core;
+use crate::metrics::Metrics;
 use crate::negotiate::{Accepted, Encoding};
-use crate::read::Watching;
 use crate::render::{IncludeObject, View, protobuf};
 use bytes::Bytes;
 use futures::Stream;
-use orlop_apimachinery::UserInfo;
-use orlop_apimachinery::{Object, Status};
+use orlop_admission::conversion::Converter;
+use orlop_admission::tasks::Tasks;
+use orlop_apimachinery::{Object, Status, UserInfo};
+use orlop_cacher::cache::{Delivery, EventType, WatchCache};
 use orlop_client::{ApiError, WatchEvent};
 use orlop_registry::{Context, Row};
+use orlop_rest::read::{Reader, Watching};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,6 +28,17 @@ use tokio_util::sync::CancellationToken;
 
 /// How often an idle watch learns how far the revisions have come.
 const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
+
+/// What all watches share.
+pub(crate) struct Watches {
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) reader: Arc<Reader>,
+    pub(crate) converter: Arc<Converter>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) tasks: Tasks,
+    /// A watch without a timeout of its own lasts between one and two times this long.
+    pub(crate) min_timeout: Duration,
+}
 
 /// What comes next in a watch.
 enum Next {
@@ -48,8 +60,8 @@ enum Shown {
 }
 
 /// A watch that goes on.
-pub(crate) struct Flow {
-    core: Arc<Core>,
+pub(crate) struct Watcher {
+    watches: Arc<Watches>,
     row: Row,
     watching: Watching,
     initial: VecDeque<Arc<Object>>,
@@ -61,9 +73,9 @@ pub(crate) struct Flow {
     bookmarked: u64,
 }
 
-impl Flow {
+impl Watcher {
     pub(crate) fn new(
-        core: &Arc<Core>,
+        watches: &Arc<Watches>,
         row: &Row,
         mut watching: Watching,
         bookmarks: bool,
@@ -71,7 +83,7 @@ impl Flow {
     ) -> Self {
         let jitter = Duration::from_secs(rand::random_range(0..15));
         Self {
-            core: core.clone(),
+            watches: watches.clone(),
             row: row.clone(),
             initial: std::mem::take(&mut watching.initial).into(),
             missed: std::mem::take(&mut watching.missed).into(),
@@ -80,12 +92,12 @@ impl Flow {
             bookmarks,
             next_bookmark: Instant::now() + BOOKMARK_EVERY - jitter,
             until: timeout.map(|t| Instant::now() + t),
-            cancel: core.cancel.clone(),
+            cancel: watches.tasks.cancel.clone(),
         }
     }
 
     fn cache(&self) -> &WatchCache {
-        &self.core.cache
+        &self.watches.cache
     }
 
     /// What is there without waiting.
@@ -148,7 +160,7 @@ impl Flow {
             Next::Change(delivery) => match self.classify(delivery).await {
                 Ok(None) => None,
                 Ok(Some(delivery)) => {
-                    let object = self.core.view_change(&self.row, &delivery).await;
+                    let object = self.watches.converter.view_change(&self.row, &delivery).await;
                     Some(object.map_or_else(Shown::Failed, |o| self.event(delivery.event, o)))
                 }
                 Err(status) => Some(Shown::Failed(status)),
@@ -169,11 +181,11 @@ impl Flow {
     async fn classify(&self, delivery: Delivery) -> Result<Option<Delivery>, Status> {
         let Some(late) = &self.watching.late else { return Ok(Some(delivery)) };
         let was = match &delivery.change.old {
-            Some(old) => late.selects(&*self.core.view(&self.row, old).await?),
+            Some(old) => late.selects(&*self.watches.converter.view(&self.row, old).await?),
             None => false,
         };
         let is = match &delivery.change.new {
-            Some(new) => late.selects(&*self.core.view(&self.row, new).await?),
+            Some(new) => late.selects(&*self.watches.converter.view(&self.row, new).await?),
             None => false,
         };
         let event = match (was, is) {
@@ -228,7 +240,7 @@ impl Flow {
                 Shown::Failed(status) => Err(status.into()),
                 Shown::End => return None,
             };
-            flow.core.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
+            flow.watches.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
             Some((event, flow))
         })
     }
@@ -248,7 +260,7 @@ impl Writer {
     }
 
     /// Appends one event; `false` ends the stream.
-    fn write(&mut self, flow: &Flow, chain: &mut Chain, shown: Shown) -> bool {
+    fn write(&mut self, flow: &Watcher, chain: &mut Chain, shown: Shown) -> bool {
         let context = Context { now: jiff::Timestamp::now(), user: &self.user, random: 0 };
         let view = View { row: &flow.row, accepted: self.accepted, include: self.include, context };
         let first = std::mem::take(&mut self.first);
@@ -265,7 +277,7 @@ impl Writer {
             Shown::Failed(status) => (ADDED, Err(status)),
             Shown::End => return false,
         };
-        flow.core.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
+        flow.watches.metrics.watch_events.fetch_add(1, Ordering::Relaxed);
         let is_protobuf = self.accepted.encoding == Encoding::Protobuf;
         let framed = match object {
             Ok(object) if is_protobuf => protobuf::frame(head.kind, &object).map(|frame| chain.push(frame)),

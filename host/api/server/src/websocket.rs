@@ -3,8 +3,7 @@
 //! Streams to nodes and pods are no business of this module: their bytes only pass through.
 
 use crate::body::{self, ResponseBody};
-use crate::core::Core;
-use crate::http::HttpRequest;
+use crate::request::HttpRequest;
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
 use futures::{SinkExt, future};
@@ -13,8 +12,8 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use orlop_admission::tasks::Tasks;
 use orlop_apimachinery::Status;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -51,7 +50,7 @@ pub(crate) fn offered(headers: &HeaderMap) -> Vec<&str> {
 /// # Errors
 /// 400 where the request is no handshake.
 pub(crate) fn serve(
-    core: &Arc<Core>,
+    tasks: &Tasks,
     request: &mut HttpRequest,
     protocol: &str,
     messages: impl Stream<Item = Message> + Send + 'static,
@@ -71,8 +70,8 @@ pub(crate) fn serve(
         headers.insert(SEC_WEBSOCKET_PROTOCOL, protocol);
     }
     let upgrade = request.upgrade.take().ok_or_else(|| bad("the connection cannot be upgraded"))?;
-    let (cancel, record) = (core.cancel.clone(), request.audit.clone());
-    core.tracker.spawn(async move {
+    let (cancel, record) = (tasks.cancel.clone(), request.audit.clone());
+    tasks.tracker.spawn(async move {
         let _open = record;
         let talk = async {
             let config = WebSocketConfig::default()

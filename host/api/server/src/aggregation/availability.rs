@@ -6,17 +6,20 @@
 //! Source: `kube-aggregator/pkg/controllers/status`.
 
 use super::{Remote, documents};
-use crate::cache::{Filter, Scope};
-use crate::core::{Core, RequestCx, Target};
-use crate::managed::WriteKind;
-use crate::metadata;
-use crate::query::WriteQuery;
-use crate::selectors::FieldFilter;
-use crate::write::{Part, Wish};
+use crate::aggregation::Aggregation;
 use futures::future::{BoxFuture, join_all, select_ok};
+use orlop_admission::change::{DesiredObject, Part};
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::WriteKind;
+use orlop_admission::metadata;
+use orlop_admission::query::WriteQuery;
+use orlop_admission::target::Target;
 use orlop_apimachinery::{Selector, Status, UserInfo};
+use orlop_cacher::cache::{Filter, Scope, WatchCache};
+use orlop_cacher::selectors::FieldFilter;
 use orlop_registry::apiregistration::{GROUP, RESOURCE, local_condition};
 use orlop_registry::{Row, at, find, set_condition};
+use orlop_rest::controller::ControllerContext;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -47,30 +50,30 @@ struct Asked {
 }
 
 /// Runs until the server is cancelled.
-pub(super) async fn run(core: Arc<Core>) {
+pub(super) async fn run(ctx: ControllerContext, aggregation: Arc<Aggregation>) {
     let Some(row) = find(GROUP, "v1", RESOURCE) else { return };
     let user = Arc::new(UserInfo::master("system:kube-aggregator"));
     let mut asked: HashMap<Box<str>, Asked> = HashMap::new();
     loop {
-        let Some(mut subscription) = core.changes(row) else { return };
+        let Some(mut subscription) = ctx.cache.changes(row) else { return };
         let mut has_changed = true;
         loop {
             let cx = RequestCx::new(user.clone(), "kube-aggregator");
-            let remotes = core.aggregation.remotes();
+            let remotes = aggregation.remotes();
             if has_changed {
-                look_at_own(&core, &cx, row, &remotes).await;
+                look_at_own(&ctx, &cx, row, &remotes).await;
             }
             let mut looks: Vec<BoxFuture<'_, Asked>> = Vec::new();
             for remote in remotes.iter() {
-                looks.push(Box::pin(look(&core, remote.clone(), asked.remove(&remote.name))));
+                looks.push(Box::pin(look(&aggregation, remote.clone(), asked.remove(&remote.name))));
             }
             asked.clear();
             for now in join_all(looks).await {
-                tell(&core, &cx, row, &now.remote.name, &now.found).await;
+                tell(&ctx, &cx, row, &now.remote.name, &now.found).await;
                 asked.insert(now.remote.name.clone(), now);
             }
             has_changed = tokio::select! {
-                () = core.cancel.cancelled() => return,
+                () = ctx.cancel.cancelled() => return,
                 change = subscription.changes.recv() => match change {
                     Some(_) => true,
                     None => break,
@@ -83,21 +86,21 @@ pub(super) async fn run(core: Arc<Core>) {
 }
 
 /// What this server answers for is always there.
-async fn look_at_own(core: &Core, cx: &RequestCx, row: &Row, remotes: &[Arc<Remote>]) {
+async fn look_at_own(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes: &[Arc<Remote>]) {
     let condition = local_condition("");
     let message = condition["message"].as_str().unwrap_or_default().to_owned();
     let local = Availability { status: "True", reason: "Local", message };
-    for entry in core.cacher(row).map(|cacher| cacher.all()).unwrap_or_default() {
+    for entry in ctx.cache.require(row).map(|cacher| cacher.all()).unwrap_or_default() {
         let name = entry.object().name();
         if !remotes.iter().any(|remote| &*remote.name == name) {
-            tell(core, cx, row, name, &local).await;
+            tell(ctx, cx, row, name, &local).await;
         }
     }
 }
 
-async fn look(core: &Core, remote: Arc<Remote>, before: Option<Asked>) -> Asked {
+async fn look(aggregation: &Aggregation, remote: Arc<Remote>, before: Option<Asked>) -> Asked {
     let now = Instant::now();
-    if let Err((status, reason, message)) = structure(core, &remote) {
+    if let Err((status, reason, message)) = structure(&aggregation.cache, &remote) {
         return Asked { remote, found: Availability { status, reason, message }, next: now, pause: LOOK };
     }
     let pause = match before.filter(|before| before.remote.is_like(&remote)) {
@@ -105,7 +108,7 @@ async fn look(core: &Core, remote: Arc<Remote>, before: Option<Asked>) -> Asked 
         Some(before) => before.pause,
         None => LOOK,
     };
-    match ask(core, &remote).await {
+    match ask(aggregation, &remote).await {
         Ok(()) => {
             let message = "all checks passed".to_owned();
             let found = Availability { status: "True", reason: "Passed", message };
@@ -119,10 +122,10 @@ async fn look(core: &Core, remote: Arc<Remote>, before: Option<Asked>) -> Asked 
 }
 
 /// Whether the Service is there, with the port and somebody behind it.
-fn structure(core: &Core, remote: &Remote) -> Result<(), (&'static str, &'static str, String)> {
+fn structure(cache: &WatchCache, remote: &Remote) -> Result<(), (&'static str, &'static str, String)> {
     let (namespace, name, port) = (&remote.service.namespace, &remote.service.name, remote.service.port);
     let no = |reason, message| Err(("False", reason, message));
-    let cacher = |group, resource| find(group, "v1", resource).and_then(|row| core.cache.cacher(row));
+    let cacher = |group, resource| find(group, "v1", resource).and_then(|row| cache.cacher(row));
     let service = cacher("", "services").and_then(|services| services.get(&format!("{namespace}/{name}")));
     let Some(service) = service.map(|service| service.object().to_value()) else {
         return no("ServiceNotFound", format!("service/{name} in {namespace:?} is not present"));
@@ -168,12 +171,14 @@ fn structure(core: &Core, remote: &Remote) -> Result<(), (&'static str, &'static
 }
 
 /// Asks the server for its resources, which shows that it answers, and for its documents.
-async fn ask(core: &Core, remote: &Remote) -> Result<(), String> {
-    let backends = remote.backends(core)?;
+async fn ask(aggregation: &Aggregation, remote: &Remote) -> Result<(), String> {
+    let backends = remote.backends(aggregation)?;
     let root = remote.root();
     let attempts = backends.iter().take(ATTEMPTS).map(|backend| -> BoxFuture<'_, _> {
         let root = &root;
-        Box::pin(async move { Ok::<_, String>((backend, remote.fetch(core, backend, root, "").await?)) })
+        Box::pin(async move {
+            Ok::<_, String>((backend, remote.fetch(&aggregation.tasks, backend, root, "").await?))
+        })
     });
     let ((backend, list), _) = select_ok(attempts).await?;
     let parsed = |body: Option<bytes::Bytes>| serde_json::from_slice::<Value>(&body.unwrap_or_default()).ok();
@@ -182,14 +187,14 @@ async fn ask(core: &Core, remote: &Remote) -> Result<(), String> {
         remote.tell(|told| told.resources = Some(Arc::new(resources)));
     }
     // Not every server has them.
-    if let Ok(index) = remote.fetch(core, backend, "/openapi/v3", "").await {
+    if let Ok(index) = remote.fetch(&aggregation.tasks, backend, "/openapi/v3", "").await {
         let index = parsed(index.body).unwrap_or_default();
         let place = at(&index, &["paths", root.trim_start_matches('/'), "serverRelativeURL"]);
         let place = place.and_then(Value::as_str).map(str::to_owned);
         remote.tell(|told| told.openapi_v3 = place);
     }
     let known = remote.told().openapi_v2.map(|(tag, _)| tag).unwrap_or_default();
-    if let Ok(document) = remote.fetch(core, backend, "/openapi/v2", &known).await
+    if let Ok(document) = remote.fetch(&aggregation.tasks, backend, "/openapi/v2", &known).await
         && let Some(whole) = parsed(document.body)
     {
         let own = Arc::new(documents::own_openapi(whole, &root));
@@ -199,7 +204,7 @@ async fn ask(core: &Core, remote: &Remote) -> Result<(), String> {
 }
 
 /// Writes the condition where it says something else.
-async fn tell(core: &Core, cx: &RequestCx, row: &Row, name: &str, now: &Availability) {
+async fn tell(ctx: &ControllerContext, cx: &RequestCx, row: &Row, name: &str, now: &Availability) {
     let target = Target { row, namespace: "", name, subresource: row.subresource("status") };
     let condition = |object: &Value| {
         let list = at(object, &["status", "conditions"]).and_then(Value::as_array);
@@ -210,7 +215,7 @@ async fn tell(core: &Core, cx: &RequestCx, row: &Row, name: &str, now: &Availabi
             && condition["reason"] == now.reason
             && condition["message"] == now.message.as_str()
     };
-    let known = core.cacher(row).ok().and_then(|cacher| cacher.get(name));
+    let known = ctx.cache.require(row).ok().and_then(|cacher| cacher.get(name));
     let Some(known) = known.map(|entry| entry.object().to_value()) else { return };
     if condition(&known).is_some_and(|condition| says(&condition)) {
         return;
@@ -224,9 +229,10 @@ async fn tell(core: &Core, cx: &RequestCx, row: &Row, name: &str, now: &Availabi
         let new = json!({"type": "Available", "status": now.status, "reason": now.reason,
             "message": now.message, "lastTransitionTime": since});
         set_condition(&mut object, new);
-        Ok::<_, Status>(Wish { object, kind: WriteKind::Update })
+        Ok::<_, Status>(DesiredObject { object, kind: WriteKind::Update })
     };
-    let written = core.update(cx, &target, Part::Status, false, &WriteQuery::default(), &transform).await;
+    let written =
+        ctx.writer.update(cx, &target, Part::Status, false, &WriteQuery::default(), &transform).await;
     match written {
         Err(error) if error.code != 404 => {
             tracing::debug!(name, error = error.message, "the condition of an APIService cannot be written");

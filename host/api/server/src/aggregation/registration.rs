@@ -6,16 +6,18 @@
 //! Source: `kube-aggregator/pkg/controllers/autoregister`.
 
 use super::priority;
-use crate::cache::Entry;
-use crate::core::{Core, RequestCx, Target};
-use crate::delete::DeleteRequest;
-use crate::managed::WriteKind;
-use crate::metadata;
-use crate::query::WriteQuery;
-use crate::write::{Part, Wish};
+use orlop_admission::change::{DesiredObject, Part};
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::WriteKind;
+use orlop_admission::metadata;
+use orlop_admission::query::WriteQuery;
+use orlop_admission::target::Target;
 use orlop_apimachinery::{Reason, Status, UserInfo};
+use orlop_cacher::cache::Entry;
 use orlop_registry::apiregistration::{GROUP, RESOURCE};
 use orlop_registry::{Row, apiextensions, find};
+use orlop_rest::controller::ControllerContext;
+use orlop_rest::delete::DeleteRequest;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,18 +35,18 @@ const MANAGER: &str = "kube-aggregator";
 const METRICS: &str = "metrics.k8s.io";
 
 /// Runs until the server is cancelled.
-pub(super) async fn run(core: Arc<Core>) {
+pub(super) async fn run(ctx: ControllerContext) {
     let services = find(GROUP, "v1", RESOURCE);
     let definitions = find(apiextensions::GROUP, "v1", apiextensions::RESOURCE);
     let (Some(services), Some(definitions)) = (services, definitions) else { return };
     let user = Arc::new(UserInfo::master("system:kube-aggregator"));
     let mut is_start = true;
     loop {
-        let watched = core.changes(services).zip(core.changes(definitions));
+        let watched = ctx.cache.changes(services).zip(ctx.cache.changes(definitions));
         let Some((mut service, mut definition)) = watched else { return };
         loop {
             let cx = RequestCx::new(user.clone(), MANAGER);
-            let failed = match settle(&core, &cx, services, is_start).await {
+            let failed = match settle(&ctx, &cx, services, is_start).await {
                 Ok(()) => {
                     is_start = false;
                     false
@@ -55,7 +57,7 @@ pub(super) async fn run(core: Arc<Core>) {
                 }
             };
             tokio::select! {
-                () = core.cancel.cancelled() => return,
+                () = ctx.cancel.cancelled() => return,
                 change = service.changes.recv() => if change.is_none() { break },
                 change = definition.changes.recv() => if change.is_none() { break },
                 () = tokio::time::sleep(AGAIN), if failed => {}
@@ -82,10 +84,10 @@ fn wanted(served: &[Row]) -> BTreeMap<String, (&'static str, Value)> {
     wanted
 }
 
-async fn settle(core: &Core, cx: &RequestCx, row: &Row, is_start: bool) -> Result<(), Status> {
-    let served: Vec<Row> = core.cache.resources.served();
+async fn settle(ctx: &ControllerContext, cx: &RequestCx, row: &Row, is_start: bool) -> Result<(), Status> {
+    let served: Vec<Row> = ctx.cache.resources.served();
     let mut wanted = wanted(&served);
-    for entry in core.cacher(row)?.all() {
+    for entry in ctx.cache.require(row)?.all() {
         let object = entry.object();
         let label = object.label(LABEL).unwrap_or_default();
         let known = wanted.remove(object.name());
@@ -94,8 +96,8 @@ async fn settle(core: &Core, cx: &RequestCx, row: &Row, is_start: bool) -> Resul
             continue;
         }
         match known {
-            None => remove(core, cx, row, &entry).await?,
-            Some((_, spec)) => correct(core, cx, row, &entry, &spec).await?,
+            None => remove(ctx, cx, row, &entry).await?,
+            Some((_, spec)) => correct(ctx, cx, row, &entry, &spec).await?,
         }
     }
     for (name, (label, spec)) in wanted {
@@ -105,7 +107,7 @@ async fn settle(core: &Core, cx: &RequestCx, row: &Row, is_start: bool) -> Resul
         let body = json!({"apiVersion": row.gvr.api_version(), "kind": row.kind,
             "metadata": {"name": name, "labels": {LABEL: label}}, "spec": spec});
         let target = Target { row, namespace: "", name: "", subresource: None };
-        match core.create(cx, &target, body, &WriteQuery::default()).await {
+        match ctx.writer.create(cx, &target, body, &WriteQuery::default()).await {
             Err(status) if !status.is(Reason::AlreadyExists) => return Err(status),
             _ => {}
         }
@@ -125,7 +127,7 @@ fn is_former_metrics(entry: &Entry) -> bool {
         && managers.any(|entry| entry["manager"] == MANAGER && entry["subresource"].is_null())
 }
 
-async fn remove(core: &Core, cx: &RequestCx, row: &Row, entry: &Entry) -> Result<(), Status> {
+async fn remove(ctx: &ControllerContext, cx: &RequestCx, row: &Row, entry: &Entry) -> Result<(), Status> {
     let object = entry.object();
     let target = Target { row, namespace: "", name: object.name(), subresource: None };
     // Somebody may take it over at this moment.
@@ -134,13 +136,19 @@ async fn remove(core: &Core, cx: &RequestCx, row: &Row, entry: &Entry) -> Result
         resource_version: Some(object.meta().resource_version),
         ..DeleteRequest::default()
     };
-    match core.delete(cx, &target, &request).await {
+    match ctx.writer.delete(cx, &target, &request).await {
         Err(status) if !matches!(status.code, 404 | 409) => Err(status),
         _ => Ok(()),
     }
 }
 
-async fn correct(core: &Core, cx: &RequestCx, row: &Row, entry: &Entry, spec: &Value) -> Result<(), Status> {
+async fn correct(
+    ctx: &ControllerContext,
+    cx: &RequestCx,
+    row: &Row,
+    entry: &Entry,
+    spec: &Value,
+) -> Result<(), Status> {
     let object = entry.object();
     if object.to_value().get("spec") == Some(spec) {
         return Ok(());
@@ -150,9 +158,9 @@ async fn correct(core: &Core, cx: &RequestCx, row: &Row, entry: &Entry, spec: &V
         let mut object = old.cloned().ok_or_else(|| target.not_found())?;
         metadata::of(&mut object)?.remove("resourceVersion");
         object["spec"] = spec.clone();
-        Ok(Wish { object, kind: WriteKind::Update })
+        Ok(DesiredObject { object, kind: WriteKind::Update })
     };
-    match core.update(cx, &target, Part::Main, false, &WriteQuery::default(), &transform).await {
+    match ctx.writer.update(cx, &target, Part::Main, false, &WriteQuery::default(), &transform).await {
         Err(status) if status.code != 404 => Err(status),
         _ => Ok(()),
     }

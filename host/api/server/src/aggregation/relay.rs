@@ -3,15 +3,16 @@
 //! The client was authenticated and authorized here; the other server is told who it is, and decides for itself.
 
 use super::{Remote, identity};
+use crate::aggregation::Aggregation;
 use crate::body::{self, ResponseBody};
-use crate::core::{Core, RequestCx};
-use crate::http::HttpRequest;
-use crate::proxy::{self, encode_path, frames, pipe};
+use crate::proxy::{self, frames, pipe};
+use crate::request::HttpRequest;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{Either, Full};
+use orlop_admission::context::RequestCx;
+use orlop_admission::query::encode_path;
 use orlop_apimachinery::Status;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long discovery may take: every client waits for it.
@@ -22,7 +23,7 @@ const DISCOVERY: Duration = Duration::from_secs(5);
 /// # Errors
 /// 400 where it cannot be written down.
 pub(crate) async fn answer(
-    core: &Arc<Core>,
+    aggregation: &Aggregation,
     cx: &RequestCx,
     mut request: HttpRequest,
     to: &Remote,
@@ -31,7 +32,7 @@ pub(crate) async fn answer(
     if !to.is_available {
         return unavailable("service unavailable");
     }
-    let backend = match to.backends(core) {
+    let backend = match to.backends(aggregation) {
         Ok(backends) => backends.into_iter().next(),
         Err(error) => {
             tracing::warn!(name = &*to.name, error, "an APIService has no endpoint");
@@ -43,7 +44,7 @@ pub(crate) async fn answer(
     let upgrading = request.upgrade.is_some() && proxy::is_upgrade(&request.headers);
     let onward = compose(&mut request, cx, &backend.to_string(), upgrading)?;
     let exchange = async {
-        let mut sender = backend.connect(core).await.map_err(|e| e.to_string())?;
+        let mut sender = backend.connect(&aggregation.tasks).await.map_err(|e| e.to_string())?;
         let answer = sender.send_request(onward).await.map_err(|e| e.to_string())?;
         Ok::<_, String>((answer, sender))
     };
@@ -58,7 +59,7 @@ pub(crate) async fn answer(
         Err(why) => return unavailable(&format!("error trying to reach service: {why}")),
     };
     if upgrading && answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        return pipe(core, request, answer);
+        return pipe(&aggregation.tasks, request, answer);
     }
     let (parts, incoming) = answer.into_parts();
     let mut response = Response::new(body::frames(frames(incoming, sender)));

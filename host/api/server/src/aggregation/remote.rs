@@ -1,15 +1,17 @@
 //! One server that extends the API, and what it has told of itself.
 
 use super::identity;
-use crate::core::Core;
+use crate::aggregation::Aggregation;
 use crate::proxy::Backend;
-use crate::webhooks::{Trust, endpoints};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited};
+use orlop_admission::tasks::Tasks;
+use orlop_admission::webhook_client::endpoints;
 use orlop_apimachinery::UserInfo;
+use orlop_auth::trust::Trust;
 use orlop_pki::FrontProxy;
 use orlop_registry::at;
 use parking_lot::Mutex;
@@ -120,15 +122,15 @@ impl Remote {
     ///
     /// # Errors
     /// Why there is none.
-    pub(super) fn backends(&self, core: &Core) -> Result<Vec<Backend>, String> {
+    pub(super) fn backends(&self, aggregation: &Aggregation) -> Result<Vec<Backend>, String> {
         let Service { namespace, name, port } = &self.service;
         #[cfg(test)]
-        let found = match core.aggregation.places.lock().clone() {
-            places if places.is_empty() => endpoints(core, namespace, name, *port)?,
+        let found = match aggregation.places.lock().clone() {
+            places if places.is_empty() => endpoints(&aggregation.cache, namespace, name, *port)?,
             places => places,
         };
         #[cfg(not(test))]
-        let found = endpoints(core, namespace, name, *port)?;
+        let found = endpoints(&aggregation.cache, namespace, name, *port)?;
         let tls = self.tls.clone()?;
         let server = ServerName::try_from(format!("{name}.{namespace}.svc")).map_err(|e| e.to_string())?;
         let backend = |place: &SocketAddr| Backend {
@@ -151,7 +153,7 @@ impl Remote {
     /// Why there is none, in the words of upstream's controller.
     pub(super) async fn fetch(
         &self,
-        core: &Core,
+        tasks: &Tasks,
         backend: &Backend,
         path: &str,
         known: &str,
@@ -159,7 +161,7 @@ impl Remote {
         let limit = Duration::from_secs(5);
         let url = format!("https://{backend}{path}");
         let exchange = async {
-            let mut sender = backend.connect(core).await.map_err(|e| e.to_string())?;
+            let mut sender = backend.connect(tasks).await.map_err(|e| e.to_string())?;
             let mut request = Request::get(path)
                 .header(header::HOST, backend.to_string())
                 .header(header::ACCEPT, "application/json")

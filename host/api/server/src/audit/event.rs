@@ -1,8 +1,8 @@
 //! `audit.k8s.io/v1 Event`, as it stands in the log.
 
 use super::policy::{Level, Stage};
-use crate::authz::Attributes;
 use jiff::Timestamp;
+use orlop_auth::authz::Attributes;
 use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -10,61 +10,61 @@ use std::collections::BTreeMap;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Event {
-    pub(super) kind: &'static str,
-    pub(super) api_version: &'static str,
-    pub(super) level: Level,
+pub(crate) struct Event {
+    pub(crate) kind: &'static str,
+    pub(crate) api_version: &'static str,
+    pub(crate) level: Level,
     #[serde(rename = "auditID")]
-    pub(super) audit_id: String,
-    pub(super) stage: Stage,
+    pub(crate) audit_id: String,
+    pub(crate) stage: Stage,
     #[serde(rename = "requestURI")]
-    pub(super) request_uri: String,
-    pub(super) verb: String,
-    pub(super) user: Value,
+    pub(crate) request_uri: String,
+    pub(crate) verb: String,
+    pub(crate) user: Value,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) impersonated_user: Option<Value>,
+    pub(crate) impersonated_user: Option<Value>,
     #[serde(rename = "sourceIPs", skip_serializing_if = "Vec::is_empty")]
-    pub(super) source_ips: Vec<String>,
+    pub(crate) source_ips: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) user_agent: String,
+    pub(crate) user_agent: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) object_ref: Option<ObjectReference>,
+    pub(crate) object_ref: Option<ObjectReference>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) response_status: Option<Value>,
+    pub(crate) response_status: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) request_object: Option<Box<RawValue>>,
+    pub(crate) request_object: Option<Box<RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) response_object: Option<Box<RawValue>>,
-    pub(super) request_received_timestamp: String,
-    pub(super) stage_timestamp: String,
+    pub(crate) response_object: Option<Box<RawValue>>,
+    pub(crate) request_received_timestamp: String,
+    pub(crate) stage_timestamp: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) annotations: BTreeMap<String, String>,
+    pub(crate) annotations: BTreeMap<String, String>,
 }
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ObjectReference {
+pub(crate) struct ObjectReference {
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) resource: String,
+    pub(crate) resource: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) name: String,
+    pub(crate) name: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) uid: String,
+    pub(crate) uid: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) api_group: String,
+    pub(crate) api_group: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) api_version: String,
+    pub(crate) api_version: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) resource_version: String,
+    pub(crate) resource_version: String,
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(super) subresource: String,
+    pub(crate) subresource: String,
 }
 
 impl Event {
     /// A request that has just come; nobody knows yet who asks.
-    pub(super) fn new(audit_id: &str, request_uri: String) -> Self {
+    pub(crate) fn new(audit_id: &str, request_uri: String) -> Self {
         let now = micro_time();
         Self {
             kind: "Event",
@@ -91,7 +91,7 @@ impl Event {
 
 impl ObjectReference {
     /// What a request addresses; `None` for paths of no resource.
-    pub(super) fn of(a: &Attributes<'_>) -> Option<Self> {
+    pub(crate) fn of(a: &Attributes<'_>) -> Option<Self> {
         (!a.resource.is_empty()).then(|| Self {
             resource: a.resource.to_owned(),
             namespace: a.namespace.to_owned(),
@@ -105,6 +105,6 @@ impl ObjectReference {
 }
 
 /// Now, as `MicroTime`.
-pub(super) fn micro_time() -> String {
+pub(crate) fn micro_time() -> String {
     Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.6fZ").to_string()
 }

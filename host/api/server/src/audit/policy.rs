@@ -2,12 +2,12 @@
 //!
 //! Source: `apiserver/pkg/audit/policy`, `apiserver/pkg/apis/audit/validation`.
 
-use crate::authz::Attributes;
-use crate::configuration::{self, Configuration, ConfigurationError};
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::field::{Path, invalid, not_supported, required};
 use orlop_apimachinery::names::dns1123_subdomain;
 use orlop_apimachinery::status::Cause;
+use orlop_auth::authz::Attributes;
+use orlop_auth::configuration::{self, Configuration, ConfigurationError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

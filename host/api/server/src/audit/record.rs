@@ -7,10 +7,11 @@ use super::Auditor;
 use super::event::{Event, ObjectReference, micro_time};
 use super::objects::{self, Names};
 use super::policy::{Applied, Level, Stage};
-use crate::authz::{Attributes, Decision};
-use crate::dispatch::Write;
-use crate::review::user_value;
 use orlop_apimachinery::UserInfo;
+use orlop_auth::audit::AuditTrail;
+use orlop_auth::authn::user_value;
+use orlop_auth::authz::Attributes;
+use orlop_rest::dispatch::Write;
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ use std::sync::Arc;
 pub(crate) struct Record {
     auditor: Arc<Auditor>,
     /// Whether its answer takes as long as it likes: then its beginning is an event, too.
-    pub(super) is_long: bool,
+    pub(crate) is_long: bool,
     state: Mutex<State>,
 }
 
@@ -92,7 +93,7 @@ impl State {
 }
 
 impl Record {
-    pub(super) fn new(auditor: Arc<Auditor>, event: Event, is_long: bool) -> Arc<Self> {
+    pub(crate) fn new(auditor: Arc<Auditor>, event: Event, is_long: bool) -> Arc<Self> {
         let state = State { event, applied: None, is_refused: false, has_token: false };
         Arc::new(Self { auditor, is_long, state: Mutex::new(state) })
     }
@@ -121,7 +122,7 @@ impl Record {
     }
 
     /// Whether anything is told of the request.
-    pub(super) fn is_told(&self) -> bool {
+    pub(crate) fn is_told(&self) -> bool {
         self.state.lock().applied.is_some()
     }
 
@@ -131,29 +132,6 @@ impl Record {
         if state.applied.is_some() {
             state.event.impersonated_user = Some(user_value(user));
         }
-    }
-
-    /// Adds a note. The first one of a key stays.
-    pub(crate) fn annotate(&self, key: &str, value: &str) {
-        let mut state = self.state.lock();
-        if state.applied.is_none() {
-            return;
-        }
-        match state.event.annotations.get(key) {
-            None => drop(state.event.annotations.insert(key.to_owned(), value.to_owned())),
-            Some(known) if known == value => {}
-            Some(_) => tracing::warn!(key, "an audit annotation was there already, and stays as it is"),
-        }
-    }
-
-    /// Whether he may, and why.
-    pub(crate) fn decided(&self, decision: &Decision) {
-        let (word, reason) = match decision {
-            Decision::Allow(reason) => ("allow", reason),
-            Decision::Deny(reason) | Decision::NoOpinion(reason) => ("forbid", reason),
-        };
-        self.annotate("authorization.k8s.io/decision", word);
-        self.annotate("authorization.k8s.io/reason", reason);
     }
 
     /// What the client sent.
@@ -217,6 +195,21 @@ impl Record {
         }
         if self.is_long || state.is_refused {
             state.write(&self.auditor, Stage::ResponseStarted);
+        }
+    }
+}
+
+impl AuditTrail for Record {
+    /// Adds a note. The first one of a key stays.
+    fn annotate(&self, key: &str, value: &str) {
+        let mut state = self.state.lock();
+        if state.applied.is_none() {
+            return;
+        }
+        match state.event.annotations.get(key) {
+            None => drop(state.event.annotations.insert(key.to_owned(), value.to_owned())),
+            Some(known) if known == value => {}
+            Some(_) => tracing::warn!(key, "an audit annotation was there already, and stays as it is"),
         }
     }
 }

@@ -1,6 +1,6 @@
 use super::*;
-use crate::authz::Attributes;
 use orlop_apimachinery::UserInfo;
+use orlop_auth::authz::Attributes;
 use serde_json::Value;
 
 #[tokio::test]
@@ -27,14 +27,4 @@ async fn a_panic_is_told() {
     let stages: Vec<&Value> = events.iter().map(|event| &event["stage"]).collect();
     assert_eq!(stages, ["RequestReceived", "Panic"]);
     assert_eq!(events[1]["responseStatus"]["code"], 500);
-}
-
-#[test]
-fn the_last_address_is_the_one_that_nobody_made_up() {
-    let mut headers = HeaderMap::new();
-    let peer = Some("::ffff:10.0.0.9".parse().unwrap());
-    assert_eq!(source_ips(&headers, peer), ["10.0.0.9"]);
-    headers.insert("x-forwarded-for", HeaderValue::from_static("1.2.3.4, no, 10.0.0.9"));
-    headers.insert("x-real-ip", HeaderValue::from_static("5.6.7.8"));
-    assert_eq!(source_ips(&headers, peer), ["1.2.3.4", "10.0.0.9", "5.6.7.8", "10.0.0.9"]);
 }

@@ -7,16 +7,10 @@
 //! The Service does not block another DNS server. Helm may adopt it for the release `coredns`, no field manager owns the fields
 //! that a manifest sets, and a new Service of `kube-system` that asks for its address replaces it.
 
-use crate::audit;
-use crate::authz::Attributes;
-use crate::core::{Core, RequestCx, Target};
-use crate::delete::DeleteRequest;
-use crate::loopback::LoopbackClient;
-use crate::status;
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
+use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ResourceRef, WriteOptions};
+use orlop_rest::builtin::services::dns::{FIELD_MANAGER, LABEL, NAME, NAMESPACE, is_own};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,16 +20,9 @@ use tokio_util::sync::CancellationToken;
 static SERVICES: Gvr = Gvr::new("", "v1", "services");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
-const NAMESPACE: &str = "kube-system";
-/// Of the Service and of its EndpointSlice.
-const NAME: &str = "kube-dns";
-/// Says that the nodes answer; they look for it.
-const LABEL: &str = "dns.orlop.dev/answered-by";
 /// Who made the EndpointSlice.
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "dns.orlop.dev";
-/// Field manager of the Service.
-const FIELD_MANAGER: &str = "kube-apiserver";
 /// The metadata with which Helm adopts an object: the release is the one in the instructions of CoreDNS' chart.
 const ADOPTION: [(&str, &str, &str); 3] = [
     ("labels", "app.kubernetes.io/managed-by", "Helm"),
@@ -87,51 +74,6 @@ fn adoptable(mut service: Value, at: SocketAddr) -> Value {
     service
 }
 
-/// Deletes the built-in Service if `new`, an admitted Service that is about to be created, is in the same namespace and asks for
-/// its address, and the user may delete it. Returns whether that is so; a dry run deletes nothing.
-///
-/// The future is boxed because a deletion may in turn write.
-pub(crate) fn release_dns_address<'a>(
-    core: &'a Core,
-    cx: &'a RequestCx,
-    target: &'a Target<'a>,
-    new: &'a Value,
-    dry_run: bool,
-) -> BoxFuture<'a, Result<bool, Status>> {
-    Box::pin(async move {
-        let target = Target { name: NAME, ..*target };
-        if target.namespace != NAMESPACE || is_own(new) {
-            return Ok(false);
-        }
-        let Some(entry) = core.cacher(target.row)?.get(&target.key()) else { return Ok(false) };
-        let built_in = entry.object().to_value();
-        let address = &built_in["spec"]["clusterIP"];
-        let asks = new["spec"]["clusterIP"] == *address || new["spec"]["clusterIPs"][0] == *address;
-        let deletion = Attributes {
-            verb: "delete",
-            group: "",
-            version: "v1",
-            resource: "services",
-            subresource: "",
-            namespace: NAMESPACE,
-            name: NAME,
-            path: "",
-        };
-        if !asks || !is_own(&built_in) || core.authorize_request(None, &cx.user, &deletion).await.is_err() {
-            return Ok(false);
-        }
-        if !dry_run {
-            let resource_version = Some(entry.object().meta().resource_version);
-            let request = DeleteRequest { resource_version, ..DeleteRequest::default() };
-            core.delete(&RequestCx::new(cx.user.clone(), FIELD_MANAGER), &target, &request).await?;
-            core.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
-            let service = &new["metadata"]["name"];
-            tracing::info!(%service, user = cx.user.name, "a new Service replaces the built-in DNS Service");
-        }
-        Ok(true)
-    })
-}
-
 fn slice(at: SocketAddr, service_uid: &Value) -> Value {
     let port = |name: &str, protocol: &str| json!({"name": name, "port": at.port(), "protocol": protocol});
     json!({
@@ -147,12 +89,6 @@ fn slice(at: SocketAddr, service_uid: &Value) -> Value {
         "endpoints": [{"addresses": [at.ip().to_string()], "conditions": {"ready": true}}],
         "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
     })
-}
-
-/// Whether the nodes answer for a Service.
-fn is_own(service: &Value) -> bool {
-    let selector = service["spec"]["selector"].as_object();
-    service["metadata"]["labels"][LABEL].is_string() && selector.is_none_or(|selector| selector.is_empty())
 }
 
 fn write_options() -> WriteOptions {
@@ -208,28 +144,28 @@ impl ClusterDns {
     /// Corrects what is wrong; whether all was right.
     async fn turn(&self) -> Result<bool, ApiError> {
         let found = self.get(&SERVICES).await?;
-        let wished = self.at.map(service);
+        let desired = self.at.map(service);
         let Some(found) = found else {
-            return match wished {
+            return match desired {
                 Some(service) => self.create(&SERVICES, &service).await.map(|()| false),
                 None => Ok(true),
             };
         };
         let own = is_own(&found);
-        if own && wished.is_none_or(|wished| wished["spec"]["clusterIP"] != found["spec"]["clusterIP"]) {
+        if own && desired.is_none_or(|desired| desired["spec"]["clusterIP"] != found["spec"]["clusterIP"]) {
             return self.delete(&SERVICES, &found).await.map(|()| false);
         }
-        let wished = self.at.filter(|_| own).map(|at| slice(at, &found["metadata"]["uid"]));
-        let same = |slice: &Value, wished: &Value| {
+        let desired = self.at.filter(|_| own).map(|at| slice(at, &found["metadata"]["uid"]));
+        let same = |slice: &Value, desired: &Value| {
             let owner = |slice: &Value| slice["metadata"]["ownerReferences"][0]["uid"].clone();
             let places = |slice: &Value| {
                 (slice["endpoints"][0]["addresses"].clone(), slice["ports"][0]["port"].clone())
             };
-            owner(slice) == owner(wished) && places(slice) == places(wished)
+            owner(slice) == owner(desired) && places(slice) == places(desired)
         };
-        match (self.get(&SLICES).await?, wished) {
-            (None, Some(wished)) => self.create(&SLICES, &wished).await.map(|()| false),
-            (Some(slice), Some(wished)) if same(&slice, &wished) => self.offer(found).await.map(|()| true),
+        match (self.get(&SLICES).await?, desired) {
+            (None, Some(desired)) => self.create(&SLICES, &desired).await.map(|()| false),
+            (Some(slice), Some(desired)) if same(&slice, &desired) => self.offer(found).await.map(|()| true),
             (Some(slice), _) if slice["metadata"]["labels"][MANAGER_LABEL] == MANAGER => {
                 self.delete(&SLICES, &slice).await.map(|()| false)
             }
@@ -252,8 +188,6 @@ impl ClusterDns {
 }
 
 /// Looks after the Service as long as the server runs.
-pub(super) fn start(core: &Arc<Core>) {
-    let client = audit::client(LoopbackClient::new(core.clone(), UserInfo::master("system:apiserver")));
-    let dns = ClusterDns { client, at: core.config.cluster_dns };
-    core.tracker.spawn(dns.keep(core.cancel.clone()));
+pub(super) async fn run(client: Arc<dyn ApiClient>, at: Option<SocketAddr>, cancel: CancellationToken) {
+    ClusterDns { client, at }.keep(cancel).await;
 }

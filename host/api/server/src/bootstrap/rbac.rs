@@ -3,16 +3,18 @@
 //! Source: `plugin/pkg/auth/authorizer/rbac/bootstrappolicy`, `pkg/registry/rbac/reconciliation`.
 
 use super::row;
-use crate::authz::{GROUP, Rule, missing};
-use crate::core::{Core, RequestCx, Target};
-use crate::delete::DeleteRequest;
-use crate::managed::WriteKind;
-use crate::metadata;
-use crate::query::WriteQuery;
-use crate::write::{Part, Wish};
 use futures::{StreamExt, TryStreamExt};
+use orlop_admission::change::{DesiredObject, Part};
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::WriteKind;
+use orlop_admission::metadata;
+use orlop_admission::query::WriteQuery;
+use orlop_admission::target::Target;
 use orlop_apimachinery::{Reason, Status};
+use orlop_auth::authz::{GROUP, Rule, missing};
 use orlop_registry::Row;
+use orlop_rest::controller::ControllerContext;
+use orlop_rest::delete::DeleteRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -79,13 +81,13 @@ fn fill_aggregated(objects: &mut [(&'static Row, Value)]) {
 }
 
 /// Creates what is missing and mends what may be mended.
-pub(super) async fn run(core: &Core, cx: &RequestCx) -> Result<(), Status> {
+pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), Status> {
     let writes = objects()?.into_iter().map(|(row, object)| async move {
         let name = metadata::text(&object, "name").to_owned();
         let namespace = metadata::text(&object, "namespace").to_owned();
         let target = Target { row, namespace: &namespace, name: &name, subresource: None };
         let query = WriteQuery::default();
-        if let Some(entry) = core.cacher(row)?.get(&target.key()) {
+        if let Some(entry) = ctx.cache.require(row)?.get(&target.key()) {
             if mended(&entry.object().to_value(), &object).is_none() {
                 return Ok(());
             }
@@ -93,18 +95,18 @@ pub(super) async fn run(core: &Core, cx: &RequestCx) -> Result<(), Status> {
                 let old = old.cloned().unwrap_or_default();
                 let mut object = mended(&old, &object).unwrap_or(old);
                 metadata::of(&mut object)?.remove("resourceVersion");
-                Ok(Wish { object, kind: WriteKind::Update })
+                Ok(DesiredObject { object, kind: WriteKind::Update })
             };
-            return core.update(cx, &target, Part::Main, false, &query, &transform).await.map(|_| ());
+            return ctx.writer.update(cx, &target, Part::Main, false, &query, &transform).await.map(|_| ());
         }
-        match core.create(cx, &Target { name: "", ..target }, object, &query).await {
+        match ctx.writer.create(cx, &Target { name: "", ..target }, object, &query).await {
             Err(status) if !status.is(Reason::AlreadyExists) => Err(status),
             _ => Ok(()),
         }
     });
     futures::stream::iter(writes).buffer_unordered(WORKERS).try_collect::<()>().await?;
     // A server whose disk is full must still start.
-    if let Err(status) = remove_former_metrics_reader(core, cx).await {
+    if let Err(status) = remove_former_metrics_reader(ctx, cx).await {
         tracing::warn!(
             name = FORMER_METRICS_READER,
             error = status.message,
@@ -115,10 +117,10 @@ pub(super) async fn run(core: &Core, cx: &RequestCx) -> Result<(), Status> {
 }
 
 /// Deletes [`FORMER_METRICS_READER`], unless somebody has changed it or a binding refers to it.
-async fn remove_former_metrics_reader(core: &Core, cx: &RequestCx) -> Result<(), Status> {
+async fn remove_former_metrics_reader(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), Status> {
     let roles = row(GROUP, "v1", "clusterroles")?;
     let target = Target { row: roles, namespace: "", name: FORMER_METRICS_READER, subresource: None };
-    let Some(entry) = core.cacher(roles)?.get(&target.key()) else { return Ok(()) };
+    let Some(entry) = ctx.cache.require(roles)?.get(&target.key()) else { return Ok(()) };
     let object = entry.object();
     let role = object.to_value();
     let mut managers = role["metadata"]["managedFields"].as_array().into_iter().flatten();
@@ -126,7 +128,7 @@ async fn remove_former_metrics_reader(core: &Core, cx: &RequestCx) -> Result<(),
         return Ok(());
     }
     for resource in ["clusterrolebindings", "rolebindings"] {
-        for binding in core.cacher(row(GROUP, "v1", resource)?)?.all() {
+        for binding in ctx.cache.require(row(GROUP, "v1", resource)?)?.all() {
             if binding.object().to_value()["roleRef"]["name"] == FORMER_METRICS_READER {
                 return Ok(());
             }
@@ -134,25 +136,25 @@ async fn remove_former_metrics_reader(core: &Core, cx: &RequestCx) -> Result<(),
     }
     let request =
         DeleteRequest { resource_version: Some(object.meta().resource_version), ..DeleteRequest::default() };
-    match core.delete(cx, &target, &request).await {
+    match ctx.writer.delete(cx, &target, &request).await {
         Err(status) if !matches!(status.code, 404 | 409) => Err(status),
         _ => Ok(()),
     }
 }
 
-/// The object with what it lacks of `wished`; `None` where it lacks nothing or is not to be mended.
-fn mended(object: &Value, wished: &Value) -> Option<Value> {
+/// The object with what it lacks of `desired`; `None` where it lacks nothing or is not to be mended.
+fn mended(object: &Value, desired: &Value) -> Option<Value> {
     if object["metadata"]["annotations"][AUTOUPDATE] != "true" {
         return None;
     }
     let mut new = object.clone();
-    let added: Vec<Value> = match wished["kind"].as_str() {
+    let added: Vec<Value> = match desired["kind"].as_str() {
         Some("ClusterRole" | "Role") => {
-            if wished.get("aggregationRule").is_some_and(Value::is_object) {
+            if desired.get("aggregationRule").is_some_and(Value::is_object) {
                 return None;
             }
             let rules = |o: &Value| Vec::<Rule>::deserialize(&o["rules"]).unwrap_or_default();
-            let lacking = missing(&rules(object), &rules(wished));
+            let lacking = missing(&rules(object), &rules(desired));
             lacking.iter().filter_map(|rule| serde_json::to_value(rule).ok()).collect()
         }
         _ => {
@@ -162,13 +164,13 @@ fn mended(object: &Value, wished: &Value) -> Option<Value> {
                 };
                 !object["subjects"].as_array().into_iter().flatten().any(same)
             };
-            wished["subjects"].as_array().into_iter().flatten().filter(has).cloned().collect()
+            desired["subjects"].as_array().into_iter().flatten().filter(has).cloned().collect()
         }
     };
     if added.is_empty() {
         return None;
     }
-    let key = if wished.get("roleRef").is_some() { "subjects" } else { "rules" };
+    let key = if desired.get("roleRef").is_some() { "subjects" } else { "rules" };
     match new.get_mut(key).and_then(Value::as_array_mut) {
         Some(list) => list.extend(added),
         None => new[key] = added.into(),

@@ -2,14 +2,17 @@
 //! lent.
 
 use super::GROUP;
-use crate::core::{Core, RequestCx, Target};
-use crate::managed::WriteKind;
-use crate::metadata;
-use crate::query::WriteQuery;
-use crate::write::{Part, Wish};
+use crate::fairness::Fairness;
+use orlop_admission::change::{DesiredObject, Part};
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::WriteKind;
+use orlop_admission::metadata;
+use orlop_admission::query::WriteQuery;
+use orlop_admission::target::Target;
 use orlop_apimachinery::{Reason, Status, UserInfo};
 use orlop_registry::flowcontrol::{flow_schemas, priority_levels};
 use orlop_registry::{Row, at, find, set_condition};
+use orlop_rest::controller::ControllerContext;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,17 +23,19 @@ const FOLLOWS: &str = "apf.kubernetes.io/autoupdate-spec";
 const SHARE: Duration = Duration::from_secs(10);
 
 /// Runs until the server is cancelled.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(ctx: ControllerContext, fairness: Arc<Fairness>) {
     let rows = (find(GROUP, "v1", "prioritylevelconfigurations"), find(GROUP, "v1", "flowschemas"));
     let (Some(levels), Some(schemas)) = rows else { return };
     let user = Arc::new(UserInfo::master("system:apiserver"));
     let mut ticks = interval(SHARE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let Some((mut level, mut schema)) = core.changes(levels).zip(core.changes(schemas)) else { return };
+        let Some((mut level, mut schema)) = ctx.cache.changes(levels).zip(ctx.cache.changes(schemas)) else {
+            return;
+        };
         loop {
             let cx = RequestCx::new(user.clone(), "api-priority-and-fairness-config-producer-v1");
-            let failed = settle(&core, &cx, levels, schemas).await;
+            let failed = settle(&ctx, &cx, levels, schemas).await;
             if let Err(error) = &failed {
                 tracing::debug!(
                     error = error.message,
@@ -40,9 +45,9 @@ pub(crate) async fn run(core: Arc<Core>) {
             let mut is_open = true;
             while is_open {
                 tokio::select! {
-                    () = core.cancel.cancelled() => return,
+                    () = ctx.cancel.cancelled() => return,
                     _ = ticks.tick() => {
-                        core.fairness.share();
+                        fairness.share();
                         if failed.is_err() { break }
                     }
                     change = level.changes.recv() => { is_open = change.is_some(); break }
@@ -57,29 +62,29 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-async fn settle(core: &Core, cx: &RequestCx, levels: &Row, schemas: &Row) -> Result<(), Status> {
+async fn settle(ctx: &ControllerContext, cx: &RequestCx, levels: &Row, schemas: &Row) -> Result<(), Status> {
     for (row, wanted) in [(levels, priority_levels()), (schemas, flow_schemas())] {
         for object in wanted {
-            keep(core, cx, row, object).await?;
+            keep(ctx, cx, row, object).await?;
         }
     }
-    let levels = core.cacher(levels)?;
-    for entry in core.cacher(schemas)?.all() {
+    let levels = ctx.cache.require(levels)?;
+    for entry in ctx.cache.require(schemas)?.all() {
         let schema = entry.object().to_value();
         let level = at(&schema, &["spec", "priorityLevelConfiguration", "name"]).and_then(Value::as_str);
         let level = level.unwrap_or_default();
-        tell(core, cx, schemas, &schema, level, levels.get(level).is_some()).await?;
+        tell(ctx, cx, schemas, &schema, level, levels.get(level).is_some()).await?;
     }
     Ok(())
 }
 
 /// Makes an object that is missing, and corrects one that follows the server.
-async fn keep(core: &Core, cx: &RequestCx, row: &Row, wanted: Value) -> Result<(), Status> {
+async fn keep(ctx: &ControllerContext, cx: &RequestCx, row: &Row, wanted: Value) -> Result<(), Status> {
     let name = metadata::text(&wanted, "name").to_owned();
     let query = WriteQuery::default();
     let target = Target { row, namespace: "", name: &name, subresource: None };
-    let Some(known) = core.cacher(row)?.get(&name) else {
-        return match core.create(cx, &Target { name: "", ..target }, wanted, &query).await {
+    let Some(known) = ctx.cache.require(row)?.get(&name) else {
+        return match ctx.writer.create(cx, &Target { name: "", ..target }, wanted, &query).await {
             Err(status) if !status.is(Reason::AlreadyExists) => Err(status),
             _ => Ok(()),
         };
@@ -93,14 +98,14 @@ async fn keep(core: &Core, cx: &RequestCx, row: &Row, wanted: Value) -> Result<(
         let mut object = old.cloned().ok_or_else(|| target.not_found())?;
         metadata::of(&mut object)?.remove("resourceVersion");
         object["spec"] = wanted["spec"].clone();
-        Ok(Wish { object, kind: WriteKind::Update })
+        Ok(DesiredObject { object, kind: WriteKind::Update })
     };
-    core.update(cx, &target, Part::Main, false, &query, &transform).await.map(drop)
+    ctx.writer.update(cx, &target, Part::Main, false, &query, &transform).await.map(drop)
 }
 
 /// Says in the status of a schema whether its level is there.
 async fn tell(
-    core: &Core,
+    ctx: &ControllerContext,
     cx: &RequestCx,
     row: &Row,
     schema: &Value,
@@ -128,9 +133,9 @@ async fn tell(
         let mut object = old.cloned().ok_or_else(|| target.not_found())?;
         metadata::of(&mut object)?.remove("resourceVersion");
         set_condition(&mut object, condition.clone());
-        Ok(Wish { object, kind: WriteKind::Update })
+        Ok(DesiredObject { object, kind: WriteKind::Update })
     };
-    match core.update(cx, &target, Part::Status, false, &WriteQuery::default(), &transform).await {
+    match ctx.writer.update(cx, &target, Part::Status, false, &WriteQuery::default(), &transform).await {
         Err(status) if status.code != 404 => Err(status),
         _ => Ok(()),
     }

@@ -1,10 +1,10 @@
 //! Which requests a FlowSchema is for.
 
 use super::level::Level;
-use crate::authz::Attributes;
 use http::HeaderValue;
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::SERVICE_ACCOUNT_PREFIX;
+use orlop_auth::authz::Attributes;
 use orlop_registry::at;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,18 +1,26 @@
 //! `/healthz`, `/livez` and `/readyz`, and their results as metrics at `/metrics/slis`.
 
-use super::Answer;
-use crate::core::Core;
-use crate::query::Query;
-use crate::status;
+use super::{Answer, UrlQuery};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
+use orlop_cacher::cache::WatchCache;
+use orlop_cacher::status;
+use orlop_store::Store;
 use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 
 pub(super) const ENDPOINTS: [&str; 3] = ["healthz", "livez", "readyz"];
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the health checks examine.
+pub(crate) struct Health {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) cancel: CancellationToken,
+}
 
 /// The checks of an endpoint, under upstream's names where it has them.
 fn checks(endpoint: &str) -> &'static [&'static str] {
@@ -22,20 +30,20 @@ fn checks(endpoint: &str) -> &'static [&'static str] {
     }
 }
 
-async fn passes(core: &Core, check: &str) -> bool {
+async fn passes(health: &Health, check: &str) -> bool {
     match check {
-        "etcd" => matches!(tokio::time::timeout(STORE_TIMEOUT, core.store.read_index()).await, Ok(Ok(_))),
-        "informer-sync" => core.cache.wait_for(core.store.revision()).await,
-        "objects-readable" => !core.cache.is_degraded(),
-        "shutdown" => !core.cancel.is_cancelled(),
+        "etcd" => matches!(tokio::time::timeout(STORE_TIMEOUT, health.store.read_index()).await, Ok(Ok(_))),
+        "informer-sync" => health.cache.wait_for(health.store.revision()).await,
+        "objects-readable" => !health.cache.is_degraded(),
+        "shutdown" => !health.cancel.is_cancelled(),
         _ => true,
     }
 }
 
 /// Runs the checks of `endpoint`, or `only` one of them.
 pub(super) async fn report(
-    State(core): State<Arc<Core>>,
-    query: Query,
+    State(health): State<Arc<Health>>,
+    UrlQuery(query): UrlQuery,
     endpoint: &'static str,
     only: Option<String>,
 ) -> Answer {
@@ -49,7 +57,7 @@ pub(super) async fn report(
     for check in checks {
         let _ = if excluded.iter().any(|e| e == check) {
             writeln!(text, "[+]{check} excluded: ok")
-        } else if passes(&core, check).await {
+        } else if passes(&health, check).await {
             writeln!(text, "[+]{check} ok")
         } else {
             is_healthy = false;
@@ -68,12 +76,12 @@ pub(super) async fn report(
 }
 
 /// Runs every check once.
-pub(super) async fn slis(State(core): State<Arc<Core>>) -> Response {
+pub(super) async fn slis(State(health): State<Arc<Health>>) -> Response {
     let mut text = String::from(
         "# HELP kubernetes_healthcheck Whether a health check passes.\n# TYPE kubernetes_healthcheck gauge\n",
     );
     for check in checks("readyz") {
-        let value = u8::from(passes(&core, check).await);
+        let value = u8::from(passes(&health, check).await);
         for endpoint in ENDPOINTS.into_iter().filter(|endpoint| checks(endpoint).contains(check)) {
             let _ = writeln!(text, "kubernetes_healthcheck{{name=\"{check}\",type=\"{endpoint}\"}} {value}");
         }

@@ -1,26 +1,20 @@
 //! One request over HTTPS as metrics count it and a trace shows it, with what it waits for: a seat, webhooks, the store.
 
-use crate::core::{Core, Target};
 use crate::fairness::Refused;
-use crate::http::HttpRequest;
 use crate::path::Route;
+use crate::request::HttpRequest;
 use http::{HeaderValue, Method, StatusCode, header};
+use orlop_admission::metrics::{excuse, with_excused_time};
+use orlop_cacher::cache::WatchCache;
 use orlop_registry::Row;
-use orlop_store::{Compare, Op, Txn};
+use orlop_rest::metrics::BUCKETS;
 use orlop_telemetry::metrics::{Histogram, HistogramVec, IntCounterVec, counters, histogram, histograms};
 use orlop_telemetry::traces::{self, Span};
 use rustls::pki_types::CertificateDer;
-use std::cell::Cell;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 const TRACEPARENT: &str = "traceparent";
-
-/// Upstream's, on which its rules of recording rely.
-const BUCKETS: [f64; 23] = [
-    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0,
-    20.0, 30.0, 45.0, 60.0,
-];
 
 struct Metrics {
     count: IntCounterVec,
@@ -31,9 +25,6 @@ struct Metrics {
     dispatched: IntCounterVec,
     rejected: IntCounterVec,
     waited: HistogramVec,
-    webhooks: HistogramVec,
-    store: HistogramVec,
-    store_errors: IntCounterVec,
 }
 
 static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
@@ -43,7 +34,7 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
     let [_, own @ ..] = timed;
     let days =
         [0.0, 1.0 / 48.0, 1.0 / 24.0, 1.0 / 12.0, 0.25, 0.5, 1.0, 2.0, 4.0, 7.0, 30.0, 90.0, 180.0, 360.0];
-    let stored = &["group", "operation", "resource"];
+
     Metrics {
         count: counters("apiserver_request_total", "Requests that were answered.", &all),
         terminated: counters(
@@ -79,34 +70,8 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
             &["execute", "flow_schema", "priority_level"],
             &[0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0],
         ),
-        webhooks: histograms(
-            "apiserver_admission_webhook_admission_duration_seconds",
-            "How long webhooks took.",
-            &["name", "operation", "rejected", "type"],
-            &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0],
-        ),
-        store: histograms(
-            "etcd_request_duration_seconds",
-            "How long the store took for writes.",
-            stored,
-            &BUCKETS,
-        ),
-        store_errors: counters("etcd_request_errors_total", "Writes at which the store failed.", stored),
     }
 });
-
-tokio::task_local! {
-    /// Time of the request for which this server is not to blame, and when the last part of it ended.
-    static EXCUSED: Cell<(Duration, Option<Instant>)>;
-}
-
-/// The request of this task has waited for somebody else since `began`. What overlaps counts once.
-fn excuse(began: Instant) {
-    let _ = EXCUSED.try_with(|excused| {
-        let (sum, until) = excused.get();
-        excused.set((sum + until.map_or(began, |until| until.max(began)).elapsed(), Some(Instant::now())));
-    });
-}
 
 /// A request that is under way.
 pub(crate) struct Measured {
@@ -124,7 +89,7 @@ pub(crate) struct Measured {
 impl Measured {
     /// `verb` is that of authorization. Servers to which the request is passed on are told of its span.
     pub(crate) fn begin(
-        core: &Core,
+        cache: &WatchCache,
         request: &mut HttpRequest,
         route: &Route,
         verb: &str,
@@ -134,7 +99,7 @@ impl Measured {
             Route::Resource(path) => Some(path),
             Route::Other => None,
         };
-        let row = path.and_then(|path| core.cache.resources.find(&path.group, &path.version, &path.resource));
+        let row = path.and_then(|path| cache.resources.find(&path.group, &path.version, &path.resource));
         let subresource = row.as_ref().zip(path).and_then(|(row, path)| row.subresource(&path.subresource));
         let subresource = subresource.map_or("", |subresource| subresource.name);
         let is_apply =
@@ -178,10 +143,8 @@ impl Measured {
 
     /// Does the work of the request.
     pub(crate) async fn around<T>(&mut self, work: std::pin::Pin<&mut impl Future<Output = T>>) -> T {
-        let work = async { (work.await, EXCUSED.with(|excused| excused.get().0)) };
         let done;
-        (done, self.excused) =
-            traces::within(self.span.context(), EXCUSED.scope(Cell::default(), work)).await;
+        (done, self.excused) = traces::within(self.span.context(), with_excused_time(work)).await;
         done
     }
 
@@ -248,34 +211,4 @@ pub(crate) fn seated(schema: &str, level: &str, refused: Option<&Refused>, began
     }
     let executes = if reason.is_none() { "true" } else { "false" };
     METRICS.waited.with_label_values(&[executes, schema, level]).observe(began.elapsed().as_secs_f64());
-}
-
-/// A webhook that was asked at `began` has answered, or never will.
-pub(crate) fn webhook(name: &str, operation: &str, is_mutating: bool, is_rejected: bool, began: Instant) {
-    excuse(began);
-    let (rejected, kind) =
-        (if is_rejected { "true" } else { "false" }, if is_mutating { "admit" } else { "validating" });
-    METRICS
-        .webhooks
-        .with_label_values(&[name, operation, rejected, kind])
-        .observe(began.elapsed().as_secs_f64());
-}
-
-/// A write begins. What is returned is told whether the store failed.
-pub(crate) fn stored<'t>(target: &Target<'t>, txn: &Txn) -> impl FnOnce(bool) + use<'t> {
-    let operation = match (txn.compares.first(), txn.success.first()) {
-        (_, Some(Op::Delete { .. })) => "delete",
-        (Some(Compare::ModRevision { revision: 0, .. }), _) => "create",
-        _ => "update",
-    };
-    let (gvr, began, mut span) = (&target.row.gvr, Instant::now(), Span::child("Store"));
-    move |has_failed| {
-        let labels = [&*gvr.group, operation, &*gvr.resource];
-        METRICS.store.with_label_values(&labels).observe(began.elapsed().as_secs_f64());
-        span.set("db.operation.name", operation);
-        if has_failed {
-            METRICS.store_errors.with_label_values(&labels).inc();
-            span.fail("the store did not take it");
-        }
-    }
 }

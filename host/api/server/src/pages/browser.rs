@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn only_browsers_are_asked_where_they_come_from() {
-        let judged = |pairs: &[(&'static str, &'static str)]| {
+        let classification = |pairs: &[(&'static str, &'static str)]| {
             let pairs = pairs.iter().chain(&[("host", "master:6443")]);
             let headers =
                 pairs.map(|(n, v)| (HeaderName::from_static(n), HeaderValue::from_static(v))).collect();
@@ -99,16 +99,21 @@ mod tests {
         };
         let chrome = ("user-agent", "Mozilla/5.0");
         for site in ["cross-site", "same-site", ""] {
-            assert!(judged(&[("sec-fetch-site", site)]), "{site}");
+            assert!(classification(&[("sec-fetch-site", site)]), "{site}");
         }
         for origin in ["null", "https://master:8443", "http://master:6443", "https://master:6443.example"] {
-            assert!(judged(&[chrome, ("origin", origin)]), "{origin}");
+            assert!(classification(&[chrome, ("origin", origin)]), "{origin}");
         }
         assert!(
-            !judged(&[chrome, ("sec-fetch-site", "same-origin")]) && !judged(&[("sec-fetch-site", "none")])
+            !classification(&[chrome, ("sec-fetch-site", "same-origin")])
+                && !classification(&[("sec-fetch-site", "none")])
         );
-        assert!(!judged(&[chrome, ("origin", "https://master:6443")]));
-        assert!(!judged(&[("user-agent", "Go-http-client/1.1"), ("origin", "http://localhost")]));
-        assert!(!judged(&[chrome, ("origin", "http://localhost:8001"), ("x-forwarded-for", "127.0.0.1")]));
+        assert!(!classification(&[chrome, ("origin", "https://master:6443")]));
+        assert!(!classification(&[("user-agent", "Go-http-client/1.1"), ("origin", "http://localhost")]));
+        assert!(!classification(&[
+            chrome,
+            ("origin", "http://localhost:8001"),
+            ("x-forwarded-for", "127.0.0.1")
+        ]));
     }
 }

@@ -5,13 +5,13 @@
 
 use super::LINKS;
 use super::passes::{self, Pass, Purpose, now};
-use crate::authn::{Certificate, bearer};
-use crate::authz::Attributes;
-use crate::core::Core;
+use crate::pages::Dashboard;
 use crate::path::ResourcePath;
 use http::HeaderMap;
 use orlop_apimachinery::{Reason, Status, UserInfo};
-use orlop_pki::Shown;
+use orlop_auth::authn::{Certificate, bearer};
+use orlop_auth::authz::Attributes;
+use orlop_pki::ClientIdentity;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -74,8 +74,8 @@ fn known<T: DeserializeOwned>(meaning: Option<Vec<u8>>) -> Option<T> {
     serde_json::from_slice(&meaning?).ok()
 }
 
-fn keys(core: &Core) -> u64 {
-    *core.authenticator.clients.generation().borrow()
+fn keys(dashboard: &Dashboard) -> u64 {
+    *dashboard.authenticator.clients.generation().borrow()
 }
 
 fn ended(what: &str) -> Status {
@@ -83,15 +83,15 @@ fn ended(what: &str) -> Status {
 }
 
 impl Asker<'_> {
-    fn login(&self, core: &Core, seconds: u64) -> Result<Login, Status> {
+    fn login(&self, dashboard: &Dashboard, seconds: u64) -> Result<Login, Status> {
         if self.headers.contains_key("impersonate-user") {
             return Err(Status::bad_request("logins and links are not made for an impersonated user"));
         }
         let until = now() + seconds;
         let UserInfo { name, uid, groups, extra } = self.user.clone();
-        let user = Proof::User { name, uid, groups, extra, keys: keys(core) };
+        let user = Proof::User { name, uid, groups, extra, keys: keys(dashboard) };
         Ok(match (&self.certificate.shown, bearer(self.headers)) {
-            (Shown::User { user: named, until: end, .. }, _) if **named == *self.user => {
+            (ClientIdentity::User { user: named, until: end, .. }, _) if **named == *self.user => {
                 Login { proof: user, until: until.min(*end) }
             }
             (_, Some(token)) => Login { proof: Proof::Token(token), until },
@@ -102,65 +102,66 @@ impl Asker<'_> {
 }
 
 impl Proof {
-    async fn user(self, core: &Core) -> Option<Arc<UserInfo>> {
+    async fn user(self, dashboard: &Dashboard) -> Option<Arc<UserInfo>> {
         match self {
-            Self::Token(token) => core.authenticator.token(&token).await,
+            Self::Token(token) => dashboard.authenticator.token(&token).await,
             Self::User { name, uid, groups, extra, keys: then } => {
-                (keys(core) <= then).then(|| Arc::new(UserInfo { name, uid, groups, extra }))
+                (keys(dashboard) <= then).then(|| Arc::new(UserInfo { name, uid, groups, extra }))
             }
         }
     }
 }
 
 /// The user of a session; `pass` is its token without [`SESSION`].
-pub(crate) async fn user(core: &Core, pass: &str) -> Result<Option<Arc<UserInfo>>, Status> {
+pub(crate) async fn user(dashboard: &Dashboard, pass: &str) -> Result<Option<Arc<UserInfo>>, Status> {
     let Some(pass) = Pass::parse(Purpose::Session, pass) else { return Ok(None) };
-    let Some(login) = known::<Login>(pass.read(&*core.store).await?) else { return Ok(None) };
-    Ok(login.proof.user(core).await)
+    let Some(login) = known::<Login>(pass.read(&*dashboard.store).await?) else { return Ok(None) };
+    Ok(login.proof.user(dashboard).await)
 }
 
 /// Gives out a code.
-pub(super) async fn begin(core: &Core, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
+pub(super) async fn begin(dashboard: &Dashboard, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
     #[derive(Deserialize)]
     #[serde(deny_unknown_fields)]
-    struct Wish {
+    struct DesiredObject {
         seconds: u64,
     }
-    let Wish { seconds } = parse(body)?;
+    let DesiredObject { seconds } = parse(body)?;
     if !(1..=MAX_SESSION).contains(&seconds) {
         return Err(Status::bad_request("a login lasts from 1 second to 12 hours"));
     }
-    let login = asker.login(core, seconds)?;
+    let login = asker.login(dashboard, seconds)?;
     if matches!(&login.proof, Proof::Token(token) if token.starts_with(SESSION)) {
         return Err(Status::failure(Reason::Forbidden, "a login of the dashboard cannot make another"));
     }
     let until = login.until.min(now() + CODE_LIFE);
-    let code = passes::issue(&*core.store, (Purpose::Code, &asker.user.name), until, text(&login)?).await?;
+    let code =
+        passes::issue(&*dashboard.store, (Purpose::Code, &asker.user.name), until, text(&login)?).await?;
     Ok(json!({"code": code, "user": asker.user.name, "until": login.until}))
 }
 
 /// Takes a code, and gives out its session.
-pub(super) async fn redeem(core: &Core, body: &[u8]) -> Result<Value, Status> {
+pub(super) async fn redeem(dashboard: &Dashboard, body: &[u8]) -> Result<Value, Status> {
     let used = || ended("this login was used already, or is too old; run `orlop dashboard` again");
     let code = Pass::parse(Purpose::Code, std::str::from_utf8(body).unwrap_or_default()).ok_or_else(used)?;
-    let meaning = code.take(&*core.store).await?.ok_or_else(used)?;
+    let meaning = code.take(&*dashboard.store).await?.ok_or_else(used)?;
     let Login { proof, until } = parse(&meaning)?;
-    let user = proof.user(core).await.ok_or_else(used)?;
-    let pass = passes::issue(&*core.store, (Purpose::Session, &user.name), until, meaning).await?;
+    let user = proof.user(dashboard).await.ok_or_else(used)?;
+    let pass = passes::issue(&*dashboard.store, (Purpose::Session, &user.name), until, meaning).await?;
     Ok(json!({"token": format!("{SESSION}{pass}"), "until": until}))
 }
 
 /// Ends the session that asks, and with it its links.
-pub(super) async fn end(core: &Core, asker: &Asker<'_>) -> Result<Value, Status> {
+pub(super) async fn end(dashboard: &Dashboard, asker: &Asker<'_>) -> Result<Value, Status> {
     let token = bearer(asker.headers).unwrap_or_default();
     let Some(pass) = token.strip_prefix(SESSION).and_then(|pass| Pass::parse(Purpose::Session, pass)) else {
         return Ok(json!({"ended": false}));
     };
-    Ok(json!({"ended": pass.take(&*core.store).await?.is_some()}))
+    Ok(json!({"ended": pass.take(&*dashboard.store).await?.is_some()}))
 }
 
 /// Gives out a link.
-pub(super) async fn link(core: &Core, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
+pub(super) async fn link(dashboard: &Dashboard, asker: &Asker<'_>, body: &[u8]) -> Result<Value, Status> {
     let to: Destination = parse(body)?;
     let is_name = |text: &str| {
         (1..=330).contains(&text.len())
@@ -171,23 +172,27 @@ pub(super) async fn link(core: &Core, asker: &Asker<'_>, body: &[u8]) -> Result<
     }
     let Destination { namespace, resource, name } = &to;
     let base = Attributes { verb: "get", version: "v1", subresource: "proxy", ..Attributes::default() };
-    core.authorize(asker.user, &Attributes { namespace, resource, name, ..base }).await?;
-    let Login { proof, until } = asker.login(core, LINK_LIFE)?;
+    dashboard.authorizer.require(asker.user, &Attributes { namespace, resource, name, ..base }).await?;
+    let Login { proof, until } = asker.login(dashboard, LINK_LIFE)?;
     let pass =
-        passes::issue(&*core.store, (Purpose::Link, &asker.user.name), until, text(&(proof, to))?).await?;
+        passes::issue(&*dashboard.store, (Purpose::Link, &asker.user.name), until, text(&(proof, to))?)
+            .await?;
     Ok(json!({"path": format!("{LINKS}{pass}/"), "until": until}))
 }
 
 /// Who made the link that a path begins with, and what the path stands for.
-pub(crate) async fn follow(core: &Core, path: &str) -> Result<(Arc<UserInfo>, ResourcePath), Status> {
+pub(crate) async fn follow(
+    dashboard: &Dashboard,
+    path: &str,
+) -> Result<(Arc<UserInfo>, ResourcePath), Status> {
     let gone = || ended("this link has ended; the dashboard makes a new one");
     let path = path.strip_prefix(LINKS).unwrap_or_default();
     let (pass, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
-    let meaning = Pass::parse(Purpose::Link, pass).ok_or_else(gone)?.read(&*core.store).await?;
+    let meaning = Pass::parse(Purpose::Link, pass).ok_or_else(gone)?.read(&*dashboard.store).await?;
     let (proof, Destination { namespace, resource, name }) = known(meaning).ok_or_else(gone)?;
     let user = match proof {
-        Proof::Token(token) if token.starts_with(SESSION) => user(core, &token[SESSION.len()..]).await?,
-        proof => proof.user(core).await,
+        Proof::Token(token) if token.starts_with(SESSION) => user(dashboard, &token[SESSION.len()..]).await?,
+        proof => proof.user(dashboard).await,
     };
     let (version, subresource, rest) = ("v1".to_owned(), "proxy".to_owned(), rest.to_owned());
     let path =

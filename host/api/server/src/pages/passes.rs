@@ -2,10 +2,10 @@
 //!
 //! The store has a digest of the secret, and what it stands for encrypted by it: a copy of the store logs nobody in.
 
-use crate::status;
-use crate::storage::prefix_end;
 use bytes::Bytes;
 use orlop_apimachinery::Status;
+use orlop_cacher::status;
+use orlop_cacher::storage::prefix_end;
 use orlop_store::{Detail, Op, OpResult, Range, Store, Txn};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use sha2::{Digest, Sha256};

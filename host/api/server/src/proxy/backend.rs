@@ -1,11 +1,11 @@
 //! A connection to the server that a request goes on to.
 
-use crate::core::Core;
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
+use orlop_admission::tasks::Tasks;
 use orlop_serving::prepare;
 use rustls::pki_types::ServerName;
 use std::fmt;
@@ -50,9 +50,9 @@ pub(crate) struct DialError {
 
 impl Backend {
     /// Connects. The connection lives until the sender and the body of the answer are dropped, or the server stops.
-    pub(crate) async fn connect(&self, core: &Core) -> Result<SendRequest<Outgoing>, DialError> {
+    pub(crate) async fn connect(&self, tasks: &Tasks) -> Result<SendRequest<Outgoing>, DialError> {
         let failed = |why: String| DialError { to: self.to_string(), why, is_certificate_invalid: false };
-        match tokio::time::timeout(CONNECT, self.dial(core)).await {
+        match tokio::time::timeout(CONNECT, self.dial(tasks)).await {
             Ok(Ok(sender)) => Ok(sender),
             Ok(Err(error))
                 if matches!(
@@ -72,26 +72,26 @@ impl Backend {
         }
     }
 
-    async fn dial(&self, core: &Core) -> std::io::Result<SendRequest<Outgoing>> {
+    async fn dial(&self, tasks: &Tasks) -> std::io::Result<SendRequest<Outgoing>> {
         let stream = TcpStream::connect((self.ip, self.port)).await?;
         prepare(&stream);
         match &self.tls {
             Some(tls) => {
                 let name = self.name.clone().unwrap_or_else(|| ServerName::from(self.ip));
-                speak(core, TlsConnector::from(tls.clone()).connect(name, stream).await?).await
+                speak(tasks, TlsConnector::from(tls.clone()).connect(name, stream).await?).await
             }
-            None => speak(core, stream).await,
+            None => speak(tasks, stream).await,
         }
     }
 }
 
-async fn speak<S>(core: &Core, stream: S) -> std::io::Result<SendRequest<Outgoing>>
+async fn speak<S>(tasks: &Tasks, stream: S) -> std::io::Result<SendRequest<Outgoing>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(std::io::Error::other)?;
-    let cancel = core.cancel.clone();
-    core.tracker.spawn(async move {
+    let cancel = tasks.cancel.clone();
+    tasks.tracker.spawn(async move {
         tokio::select! {
             () = cancel.cancelled() => {}
             ended = connection.with_upgrades() => if let Err(error) = ended {

@@ -5,8 +5,7 @@ use super::html::Rewriter;
 use super::links::Links;
 use super::{encode_path, headers};
 use crate::body::{self, Chain, ResponseBody};
-use crate::core::Core;
-use crate::http::HttpRequest;
+use crate::request::HttpRequest;
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
 use futures::{Stream, StreamExt, stream};
@@ -15,9 +14,9 @@ use http_body_util::{BodyExt, Either, Full};
 use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
+use orlop_admission::tasks::Tasks;
 use orlop_apimachinery::{Reason, Status};
 use std::io::{self, Write};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
@@ -40,7 +39,7 @@ pub(crate) struct Destination {
 /// # Errors
 /// 503 where the backend cannot be reached.
 pub(crate) async fn answer(
-    core: &Arc<Core>,
+    tasks: &Tasks,
     mut request: HttpRequest,
     to: &Destination,
 ) -> Result<Response<ResponseBody>, Status> {
@@ -54,12 +53,12 @@ pub(crate) async fn answer(
         true => Status { message: format!("error dialing backend: {why}"), ..Status::internal("") },
         false => Status::failure(Reason::ServiceUnavailable, format!("error trying to reach service: {why}")),
     };
-    let mut sender = to.backend.connect(core).await.map_err(|e| failed(e.to_string()))?;
+    let mut sender = to.backend.connect(tasks).await.map_err(|e| failed(e.to_string()))?;
     let onward = compose(&mut request, to, upgrading)?;
     let answer = sender.send_request(onward).await.map_err(|e| failed(e.to_string()))?;
     if upgrading {
         return match answer.status() {
-            StatusCode::SWITCHING_PROTOCOLS => pipe(core, request, answer),
+            StatusCode::SWITCHING_PROTOCOLS => pipe(tasks, request, answer),
             code if code.as_u16() < 400 => {
                 Err(Status::internal(format!("invalid upgrade response: status code {}", code.as_u16())))
             }
@@ -246,7 +245,7 @@ impl<F: Fn(&str) -> Option<String>> Reader<F> {
 /// # Errors
 /// 500 where the client did not ask for it.
 pub(crate) fn pipe(
-    core: &Arc<Core>,
+    tasks: &Tasks,
     mut request: HttpRequest,
     mut answer: Response<Incoming>,
 ) -> Result<Response<ResponseBody>, Status> {
@@ -254,8 +253,8 @@ pub(crate) fn pipe(
         return Err(Status::internal("the backend switched protocols unasked"));
     };
     let backend = hyper::upgrade::on(&mut answer);
-    let (cancel, record) = (core.cancel.clone(), request.audit.take());
-    core.tracker.spawn(async move {
+    let (cancel, record) = (tasks.cancel.clone(), request.audit.take());
+    tasks.tracker.spawn(async move {
         let _open = record;
         let talk = async {
             match tokio::try_join!(client, backend) {

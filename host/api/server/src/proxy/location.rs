@@ -2,11 +2,11 @@
 //!
 //! A name may say more: `name`, `name:port` or `scheme:name:port`; ports have numbers or names.
 
-use super::Backend;
-use crate::core::{Core, Target};
+use super::{Backend, Proxy};
 use crate::node_proxy;
-use crate::status;
+use orlop_admission::target::Target;
 use orlop_apimachinery::{Reason, Status};
+use orlop_cacher::status;
 use orlop_pki::trust_anyone;
 use orlop_registry::{at, find as row};
 use serde_json::Value;
@@ -44,15 +44,15 @@ impl<'a> Name<'a> {
 }
 
 /// Finds the server of an object.
-pub(super) async fn find(core: &Core, target: &Target<'_>) -> Result<Backend, Status> {
+pub(super) async fn find(proxy: &Proxy, target: &Target<'_>) -> Result<Backend, Status> {
     let name = Name::parse(target.name).ok_or_else(|| {
         Status::bad_request(format!("invalid {} request {:?}", target.row.singular, target.name))
     })?;
     let target = Target { name: name.name, subresource: None, ..*target };
     match &*target.row.gvr.resource {
-        "pods" => pod(&name, &core.get(&target, None).await?.to_value()),
-        "services" => service(core, &target, &name).await,
-        "nodes" => node(core, &name, &core.get(&target, Some(0)).await?.to_value()),
+        "pods" => pod(&name, &proxy.reader.get(&target, None).await?.to_value()),
+        "services" => service(proxy, &target, &name).await,
+        "nodes" => node(proxy, &name, &proxy.reader.get(&target, Some(0)).await?.to_value()),
         _ => Err(status::no_such_path()),
     }
 }
@@ -104,11 +104,11 @@ fn pod(name: &Name<'_>, pod: &Value) -> Result<Backend, Status> {
 }
 
 /// Any ready endpoint that is a pod: an address that somebody wrote down by hand may lead anywhere.
-async fn service(core: &Core, target: &Target<'_>, name: &Name<'_>) -> Result<Backend, Status> {
+async fn service(proxy: &Proxy, target: &Target<'_>, name: &Name<'_>) -> Result<Backend, Status> {
     let unavailable = |why: String| Status::failure(Reason::ServiceUnavailable, why);
     let mut wanted = name.port.to_owned();
     if let Ok(number) = name.port.parse::<u64>() {
-        let service = core.get(target, None).await?.to_value();
+        let service = proxy.reader.get(target, None).await?.to_value();
         let found = items(&service, &["spec", "ports"])
             .find(|p| p.get("port").and_then(Value::as_u64) == Some(number))
             .ok_or_else(|| {
@@ -117,9 +117,9 @@ async fn service(core: &Core, target: &Target<'_>, name: &Name<'_>) -> Result<Ba
         wanted = text(found, "name").to_owned();
     }
     let endpoints = row("", "v1", "endpoints").ok_or_else(status::no_such_path)?;
-    let endpoints = core.get(&Target { row: endpoints, ..*target }, None).await?.to_value();
+    let endpoints = proxy.reader.get(&Target { row: endpoints, ..*target }, None).await?.to_value();
     let pods = row("", "v1", "pods").ok_or_else(status::no_such_path)?;
-    let pods = core.cacher(pods)?;
+    let pods = proxy.cache.require(pods)?;
     let of_pod = |address: &Value| {
         let reference = address.get("targetRef")?;
         let own = text(reference, "namespace") == target.namespace && text(reference, "kind") == "Pod";
@@ -148,8 +148,8 @@ async fn service(core: &Core, target: &Target<'_>, name: &Name<'_>) -> Result<Ba
 }
 
 /// The node's agent, unless the name has another port.
-fn node(core: &Core, name: &Name<'_>, node: &Value) -> Result<Backend, Status> {
-    let agent = node_proxy::agent(core, name.name, node)?;
+fn node(proxy: &Proxy, name: &Name<'_>, node: &Value) -> Result<Backend, Status> {
+    let agent = node_proxy::agent(proxy.nodes.as_deref(), name.name, node)?;
     if name.port.is_empty() || name.port == agent.port.to_string() {
         return Ok(agent);
     }

@@ -1,8 +1,8 @@
 //! Answers as Kubernetes' protobuf: made of the canonical JSON that the cache has.
 
 use crate::body::Chain;
-use crate::schema::of_kind;
 use bytes::Bytes;
+use orlop_admission::schema::of_kind;
 use orlop_apimachinery::schema::TypeId;
 use orlop_apimachinery::schema::protobuf::{EncodeError, around, put_bytes};
 use orlop_apimachinery::{Gvk, Object, Status, raw};

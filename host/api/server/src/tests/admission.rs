@@ -1,7 +1,7 @@
 //! What admission plugins change counts for all that the server derives.
 
 use super::*;
-use crate::core::Target;
+use orlop_admission::target::Target;
 use orlop_apimachinery::Gvr;
 use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
 use orlop_registry::find;
@@ -80,7 +80,17 @@ fn a_pod_that_was_stored_with_another_class_gets_the_right_one_with_its_next_sta
         made["metadata"].as_object_mut().unwrap().remove("resourceVersion");
         let row = find("", "v1", "pods").unwrap();
         let target = Target { row, namespace: "default", name: "p", subresource: None };
-        assert!(f.server.core.put_raw(&target, &made, revision).await.unwrap().is_some());
+        assert!(
+            f.server
+                .loopback
+                .rest
+                .writer
+                .transactions
+                .put_raw(&target, &made, revision)
+                .await
+                .unwrap()
+                .is_some()
+        );
 
         f.delete(&format!("{PODS}/p"), None).await.ok();
         let ended = json!({"status": {"phase": "Succeeded", "qosClass": "Burstable"}});

@@ -120,7 +120,7 @@ fn another_server_answers_for_its_types() {
     run(async {
         let f = start().await;
         let server = extension(&f).await;
-        f.server.core.aggregation.places.lock().push(server.address);
+        f.server.pipeline.aggregation.places.lock().push(server.address);
         f.post(SERVICES, &service(&server.bundle)).await.ok();
         assert_eq!(available(&f, "ServiceNotFound").await, "service/api in \"default\" is not present");
         assert_eq!(f.get(FLUNDERS).await.code, 503);
@@ -173,7 +173,7 @@ fn discovery_and_openapi_tell_of_other_servers() {
     run(async {
         let f = start().await;
         let server = extension(&f).await;
-        f.server.core.aggregation.places.lock().push(server.address);
+        f.server.pipeline.aggregation.places.lock().push(server.address);
         let api =
             json!({"metadata": {"name": "api"}, "spec": {"type": "NodePort", "ports": [{"port": 443}]}});
         f.post("/api/v1/namespaces/default/services", &api).await.ok();

@@ -127,7 +127,7 @@ fn what_policies_note_is_told() {
         let binding = json!({"metadata": {"name": "noted"},
             "spec": {"policyName": "noted", "validationActions": ["Audit"]}});
         f.post(&format!("{group}/validatingadmissionpolicybindings"), &binding).await.ok();
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         let headers = [("audit-id", "noted"), ("content-type", "application/json")];
         let map = config_map("a", json!({}), "1").to_string();
         f.call(Caller::Admin, "POST", MAPS, &headers, map).await.ok();

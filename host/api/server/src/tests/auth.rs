@@ -174,7 +174,7 @@ fn a_secret_keeps_the_token_of_its_account() {
         let binding = json!({"metadata": {"name": "s"}, "subjects": [{"kind": "User", "name": "joe"}],
             "roleRef": {"kind": "ClusterRole", "name": "s"}});
         f.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await.ok();
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         let joe = f.call(Caller::Admin, "PATCH", &path, &kind, confirm(&uid).to_string()).await.ok();
         assert_eq!(joe.get("data"), None, "who may not have the token does not get it this way");
         let filled = f.patch(&path, "merge-patch+json", &confirm(&uid)).await.ok();

@@ -44,7 +44,7 @@ fn a_request_is_its_authors_and_decided_by_those_who_may() {
         let binding = json!({"metadata": {"name": "joe"}, "subjects": [{"kind": "User", "name": "joe"}],
             "roleRef": {"kind": "ClusterRole", "name": "approver"}});
         f.post("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding).await.ok();
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         let headers = [("impersonate-user", "joe"), ("content-type", "application/merge-patch+json")];
         let body = condition("Approved").to_string();
         let words = f.call(Caller::Admin, "PATCH", &approval, &headers, body).await.refused(403);

@@ -175,7 +175,7 @@ fn events_vanish_after_their_time() {
         let live = json!({"metadata":{"name":"l"},"involvedObject":{"kind":"Pod","namespace":"default","name":"p"},
             "lastTimestamp":"2999-01-01T00:00:00Z"});
         f.post(events, &live).await.ok();
-        crate::expiry::expire(&f.server.core).await;
+        crate::expiry::expire(&f.server.cache, &*f.store, &f.server.config).await;
         f.get(&format!("{events}/e")).await.refused(404);
         f.get(&format!("{events}/l")).await.ok();
     });
@@ -195,7 +195,7 @@ fn of_too_many_events_the_oldest_of_the_loudest_namespace_go() {
             }
         }
         for _ in 0..2 {
-            crate::expiry::expire(&f.server.core).await;
+            crate::expiry::expire(&f.server.cache, &*f.store, &f.server.config).await;
             let left = f.get("/api/v1/events").await.body;
             let left =
                 left["items"].as_array().unwrap().iter().map(|e| e["metadata"]["name"].as_str().unwrap());

@@ -64,10 +64,10 @@ fn a_full_level_refuses_and_others_go_on() {
             "priorityLevelConfiguration": {"name": "tight"}, "rules": [rule]}});
         let made = f.post(&format!("{FLOW}/flowschemas"), &schema).await.ok();
         let user = orlop_apimachinery::UserInfo::anonymous();
-        let asked = crate::authz::Attributes { verb: "get", path: "/version", ..Default::default() };
-        let core = &f.server.core;
-        core.cache.wait_for(made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap()).await;
-        let (_, seat) = core.fairness.enter(&user, &asked, || 1).await;
+        let asked = orlop_auth::authz::Attributes { verb: "get", path: "/version", ..Default::default() };
+        let server = &f.server;
+        server.cache.wait_for(made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap()).await;
+        let (_, seat) = server.pipeline.fairness.enter(&user, &asked, || 1).await;
         let refused = f.call(Caller::Nobody, "GET", "/version", &[], "").await;
         assert_eq!((&refused.headers["retry-after"], refused.code), (&"1".parse().unwrap(), 429));
         assert!(refused.headers.contains_key("x-kubernetes-pf-flowschema-uid"));

@@ -2,25 +2,34 @@
 
 use super::crds::{CRDS, until};
 use super::*;
-use crate::core::Target;
+use orlop_admission::target::Target;
 
 const THINGS: &str = "/apis/example.com/v1/namespaces/default/things";
 const MERGE: &str = "merge-patch+json";
 
 /// Replaces a stored object without admission or validation, as an earlier version may have written it.
 pub(super) async fn store_unchecked(f: &Fixture, (group, resource): (&str, &str), mut object: Value) {
-    let core = &f.server.core;
-    let row = core.cache.resources.find(group, "v1", resource).unwrap();
+    let server = &f.server;
+    let row = server.cache.resources.find(group, "v1", resource).unwrap();
     object["metadata"].as_object_mut().unwrap().remove("resourceVersion");
-    let text = |key| crate::metadata::text(&object, key);
+    let text = |key| orlop_admission::metadata::text(&object, key);
     let target = Target { row: &row, namespace: text("namespace"), name: text("name"), subresource: None };
     loop {
-        let revision = core.get(&target, None).await.unwrap().meta().resource_version;
-        if core.put_raw(&target, &object, revision).await.unwrap().is_some() {
+        let revision = server.loopback.rest.reader.get(&target, None).await.unwrap().meta().resource_version;
+        if server
+            .loopback
+            .rest
+            .writer
+            .transactions
+            .put_raw(&target, &object, revision)
+            .await
+            .unwrap()
+            .is_some()
+        {
             break;
         }
     }
-    core.cache.wait_current().await.unwrap();
+    server.cache.wait_current().await.unwrap();
 }
 
 fn crd(spec: Value) -> Value {

@@ -253,7 +253,7 @@ fn a_long_list_that_the_cache_has_forgotten_comes_whole_from_the_store() {
         for at in 0..30 {
             f.post(MAPS, &config_map(&format!("m020-{at}"), json!({}), "1")).await.ok();
         }
-        f.server.core.cache.load().await.unwrap();
+        f.server.cache.load().await.unwrap();
         let mut seen = Vec::new();
         loop {
             seen.extend(

@@ -2,8 +2,7 @@
 
 use super::*;
 use futures::StreamExt;
-use orlop_apimachinery::UserInfo;
-use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
 use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
 use orlop_client::{
     DeleteOptions, Informer, ListOptions, PatchType, ResourceRef, WatchEvent, WatchOptions, WriteOptions,

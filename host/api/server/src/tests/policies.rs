@@ -12,7 +12,7 @@ async fn put_in_force(f: &Fixture, resource: &str, name: &str, spec: Value) {
     let object = json!({"metadata": {"name": name}, "spec": spec});
     let made = f.post(&format!("{GROUP}/{resource}"), &object).await.ok();
     let revision = made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
-    assert!(f.server.core.cache.wait_for(revision).await);
+    assert!(f.server.cache.wait_for(revision).await);
 }
 
 fn rules(group: &str, resource: &str) -> Value {

@@ -1,8 +1,9 @@
 //! The proxy before a backend that we control.
 
 use super::*;
-use crate::http::{HttpRequest, status_response};
 use crate::proxy::{Backend, Destination, relay};
+use crate::request::HttpRequest;
+use crate::response::status_response;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use futures::StreamExt;
@@ -113,13 +114,13 @@ async fn proxy(f: &Fixture) -> (SocketAddr, Count) {
     });
     let front = TcpListener::bind((local, 0)).await.unwrap();
     let address = front.local_addr().unwrap();
-    let core = f.server.core.clone();
+    let tasks = f.server.tasks.clone();
     tokio::task::spawn_local(async move {
         loop {
             let (stream, _) = front.accept().await.unwrap();
-            let core = core.clone();
+            let tasks = tasks.clone();
             let service = service_fn(move |request| {
-                let core = core.clone();
+                let tasks = tasks.clone();
                 async move {
                     let peer = Arc::new(orlop_serving::Peer::new(Some(local), Vec::new()));
                     let request = HttpRequest::new(request, peer, 1024);
@@ -128,7 +129,7 @@ async fn proxy(f: &Fixture) -> (SocketAddr, Count) {
                     let port = if path == "/nobody" { 1 } else { to.port() };
                     let backend = Backend { ip: local, port, tls: None, name: None };
                     let to = Destination { backend, base: BASE.to_owned(), path };
-                    let answer = relay(&core, request, &to).await;
+                    let answer = relay(&tasks, request, &to).await;
                     Ok::<_, Infallible>(answer.unwrap_or_else(|status| status_response(&status)))
                 }
             });
@@ -259,7 +260,7 @@ fn an_endless_backend_waits_for_its_client_and_goes_with_it() {
         };
         let held = tokio::time::timeout(TIMEOUT, settled).await.unwrap() * 64 * 1024;
         assert!(held < 64 << 20, "{held} bytes are held for a client that does not read");
-        let open = f.server.core.tracker.clone();
+        let open = f.server.tasks.tracker.clone();
         let before = open.len();
         drop(answer);
         let gone = async {

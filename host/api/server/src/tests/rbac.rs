@@ -14,7 +14,7 @@ impl Fixture {
 
     /// Waits until the cache has seen everything that was written.
     async fn settled(&self) {
-        self.server.core.cache.wait_current().await.unwrap();
+        self.server.cache.wait_current().await.unwrap();
     }
 
     async fn bind(&self, namespace: &str, role: &str, user: &str) {

@@ -122,11 +122,11 @@ fn another_range_gives_addresses_until_it_is_deleted() {
         assert!(words.contains("range is full"), "{words}");
         let ranges = "/apis/networking.k8s.io/v1/servicecidrs";
         f.post(ranges, &json!({"metadata":{"name":"more"},"spec":{"cidrs":["10.9.1.0/30"]}})).await.ok();
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         let more = f.post(SERVICES, &service("b", json!({"ports":[{"port":80}]}))).await.ok();
         assert!(more["spec"]["clusterIP"].as_str().unwrap().starts_with("10.9.1."), "{more}");
         f.delete(&format!("{ranges}/more"), None).await.ok();
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         let asked = service("c", json!({"clusterIP":"10.9.1.2","ports":[{"port":80}]}));
         let words = f.post(SERVICES, &asked).await.refused(422);
         assert!(words.contains("The range of valid IPs is 10.9.0.0/30"), "{words}");

@@ -138,7 +138,7 @@ async fn allow(f: &Fixture, user: &str, verbs: Value) {
     let binding = json!({"metadata": {"name": user}, "subjects": [{"kind": "User", "name": user}],
         "roleRef": {"kind": "Role", "name": user}});
     f.post(&format!("{rbac}/rolebindings"), &binding).await.ok();
-    f.server.core.cache.wait_current().await.unwrap();
+    f.server.cache.wait_current().await.unwrap();
 }
 
 #[test]

@@ -10,7 +10,7 @@ async fn issue(f: &Fixture, spec: Value) -> String {
 }
 
 async fn review(f: &Fixture, token: &str, audiences: &[&str]) -> Value {
-    f.server.core.cache.wait_current().await.unwrap();
+    f.server.cache.wait_current().await.unwrap();
     let review = json!({"spec": {"token": token, "audiences": audiences}});
     f.post("/apis/authentication.k8s.io/v1/tokenreviews", &review).await.ok()["status"].clone()
 }
@@ -21,7 +21,7 @@ fn a_review_names_only_audiences_that_the_token_has() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "static,jane,1\n").unwrap();
         let f = start_with(|config| config.token_file = Some(file.path().to_owned())).await;
-        let own = f.server.core.config.api_audiences[0].as_str();
+        let own = f.server.config.api_audiences[0].as_str();
         f.post(ACCOUNTS, &json!({"metadata": {"name": "bot"}})).await.ok();
         let token = issue(&f, json!({"audiences": ["reader", "other"]})).await;
         for (token, asked, expected) in [
@@ -59,7 +59,7 @@ fn a_token_expires_a_minute_after_a_deletion_that_a_finalizer_holds() {
             let mut held = f.delete(&path, None).await.ok();
             assert_eq!(review(&f, &token, &[]).await["authenticated"], true, "{resource}");
             let earlier = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(62);
-            held["metadata"]["deletionTimestamp"] = crate::core::rfc3339(earlier).into();
+            held["metadata"]["deletionTimestamp"] = orlop_admission::context::rfc3339(earlier).into();
             limits::store_unchecked(&f, ("", resource), held).await;
             assert_eq!(review(&f, &token, &[]).await.get("authenticated"), None, "{resource}");
         }

@@ -15,7 +15,7 @@ impl Fixture {
             None => Op::Delete { key },
         };
         self.store.txn(Txn::of([op])).await.unwrap();
-        self.server.core.cache.wait_current().await.unwrap();
+        self.server.cache.wait_current().await.unwrap();
     }
 }
 
@@ -71,7 +71,7 @@ fn an_unreadable_policy_rejects_writes_also_after_a_restart() {
             f.delete("/api/v1/namespaces/kube-public/configmaps/cluster-info", None).await.refused(503);
             f.get(MAPS).await.ok();
             assert_eq!(f.get("/readyz").await.code, 500);
-            assert!(f.second().await.core.cache.unreadable_policy().is_some());
+            assert!(f.second().await.cache.unreadable_policy().is_some());
             f.write_raw(key, None).await;
         }
         f.post(MAPS, &named("ConfigMap", "a")).await.ok();

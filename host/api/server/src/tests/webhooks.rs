@@ -159,7 +159,7 @@ const VALIDATING: &str = "/apis/admissionregistration.k8s.io/v1/validatingwebhoo
 async fn configure(f: &Fixture, path: &str, name: &str, webhooks: Value) {
     let made = f.post(path, &json!({"metadata": {"name": name}, "webhooks": webhooks})).await.ok();
     let revision = made["metadata"]["resourceVersion"].as_str().unwrap().parse().unwrap();
-    assert!(f.server.core.cache.wait_for(revision).await);
+    assert!(f.server.cache.wait_for(revision).await);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_webhook_for_everything_can_still_be_removed() {
         let asked = mock.asked();
         assert!(asked.iter().all(|asked| asked["resource"]["group"] != "admissionregistration.k8s.io"));
         assert_eq!(asked.iter().filter(|asked| asked["name"] == "m").count(), 1);
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         f.post(MAPS, &config_map("m", json!({}), "1")).await.ok();
     });
 }

@@ -1,7 +1,7 @@
 //! Zero and absence, which clients in Go cannot tell apart.
 
 use super::*;
-use crate::core::Target;
+use orlop_admission::target::Target;
 
 fn spec() -> Value {
     json!({"hostNetwork": false, "enableServiceLinks": false, "dnsPolicy": "",
@@ -40,19 +40,26 @@ fn a_zero_is_no_change() {
 fn templates_of_the_first_release_stay_equal_to_those_made_of_them() {
     run(async {
         let f = start().await;
-        let core = &f.server.core;
+        let server = &f.server;
         let labels = json!({"a": "b"});
         let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": spec()}});
         let old = json!({"apiVersion": "apps/v1", "kind": "Deployment", "spec": spec,
             "metadata": {"name": "d", "namespace": "default", "uid": "u", "generation": 1}});
         let row = orlop_registry::find("apps", "v1", "deployments").unwrap();
-        core.put_raw(&Target { row, namespace: "default", name: "d", subresource: None }, &old, 0)
+        server
+            .loopback
+            .rest
+            .writer
+            .transactions
+            .put_raw(&Target { row, namespace: "default", name: "d", subresource: None }, &old, 0)
             .await
             .unwrap();
         let at = "/apis/apps/v1/namespaces/default/deployments/d";
         let stored = f.call(Caller::Admin, "GET", at, &[("user-agent", "orlop")], "").await.ok();
         assert_eq!(stored["spec"], spec);
-        crate::bootstrap::run(core).await.unwrap();
+        // A server respells the stored templates when it starts.
+        f.second().await;
+        server.cache.wait_current().await.unwrap();
         let set = f
             .post(
                 "/apis/apps/v1/namespaces/default/replicasets",

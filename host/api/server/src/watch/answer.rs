@@ -1,18 +1,21 @@
 //! The answer to a GET with `watch`: lines of JSON or, over a WebSocket, a message for each event.
 
-use super::{Flow, Writer, push_error};
+use super::{Watcher, Writer, push_error};
 use crate::body::{self, Chain, ResponseBody};
-use crate::core::{Core, RequestCx, Target};
-use crate::http::{HttpRequest, respond};
 use crate::negotiate::{Accepted, Encoding, Shape};
-use crate::query::ListQuery;
 use crate::render::IncludeObject;
+use crate::request::HttpRequest;
+use crate::response::respond;
+use crate::watch::Watches;
 use crate::websocket;
 use futures::StreamExt;
 use futures::future::ready;
 use futures::stream::once;
 use http::{HeaderValue, Response};
+use orlop_admission::context::RequestCx;
+use orlop_admission::target::Target;
 use orlop_apimachinery::Status;
+use orlop_rest::list_options::ListQuery;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_tungstenite::tungstenite::Message;
@@ -26,7 +29,7 @@ const BATCH: usize = 256;
 /// What is wrong with the request, or that the store is not there. Where only its revision does not fit, the watch begins
 /// all the same and ends with an event that says so.
 pub(crate) async fn answer(
-    core: &Arc<Core>,
+    watches: &Arc<Watches>,
     cx: &RequestCx,
     target: &Target<'_>,
     accepted: Accepted,
@@ -36,7 +39,7 @@ pub(crate) async fn answer(
     query.watch = true;
     query.peer_view = cx.peer_view;
     let include = IncludeObject::parse(request.query.get("includeObject"))?;
-    let least = core.config.min_request_timeout;
+    let least = watches.min_timeout;
     let timeout = match query.timeout_seconds {
         Some(seconds) => Duration::from_secs(seconds),
         None => least.mul_f64(rand::random_range(1.0..2.0)),
@@ -46,13 +49,13 @@ pub(crate) async fn answer(
     let accepted = if talks { Accepted { encoding: Encoding::Json, ..accepted } } else { accepted };
     let watching = async {
         if cx.user.in_group("system:nodes") {
-            core.cache.check_node_revision(query.resource_version).await?;
+            watches.cache.check_node_revision(query.resource_version).await?;
         }
-        core.watch(target, &query).await
+        watches.reader.watch(target, &query).await
     };
     let pieces = match watching.await {
         Ok(watching) => {
-            let flow = Flow::new(core, target.row, watching, query.bookmarks, Some(timeout));
+            let flow = Watcher::new(watches, target.row, watching, query.bookmarks, Some(timeout));
             let writer = Writer::new(accepted, include, cx.user.clone());
             flow.into_bytes(writer, if talks { 1 } else { BATCH }).left_stream()
         }
@@ -69,7 +72,7 @@ pub(crate) async fn answer(
         let protocol = websocket::offered(&request.headers).first().map(|p| (*p).to_owned());
         let messages =
             pieces.map(|event| Message::text(String::from_utf8_lossy(&event.into_bytes()).into_owned()));
-        return websocket::serve(core, request, protocol.as_deref().unwrap_or_default(), messages);
+        return websocket::serve(&watches.tasks, request, protocol.as_deref().unwrap_or_default(), messages);
     }
     let content_type = match accepted.shape {
         _ if accepted.encoding == Encoding::Protobuf => "application/vnd.kubernetes.protobuf;stream=watch",

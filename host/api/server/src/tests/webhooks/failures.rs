@@ -1,7 +1,7 @@
 //! Webhooks that cannot be asked, or answer with something else.
 
 use super::*;
-use crate::webhooks::HookClient;
+use orlop_admission::webhook_client::HookClient;
 
 fn plain(code: u16, body: impl Into<Bytes>) -> Reply {
     http::Response::builder()
@@ -50,7 +50,7 @@ fn failures_are_named_in_upstreams_words_or_passed_over() {
             assert!(message.starts_with(&expected), "{message}\n{expected}");
             let ignore = json!([{"op": "add", "path": "/webhooks/0/failurePolicy", "value": "Ignore"}]);
             f.patch(&format!("{VALIDATING}/a"), "json-patch+json", &ignore).await.ok();
-            f.server.core.cache.wait_current().await.unwrap();
+            f.server.cache.wait_current().await.unwrap();
             f.post(MAPS, &config_map("m", json!({}), "1")).await.ok();
             f.delete(&format!("{MAPS}/m"), None).await.ok();
             f.delete(&format!("{VALIDATING}/a"), None).await.ok();
@@ -101,7 +101,7 @@ fn a_service_shows_a_certificate_for_its_name() {
         let other = mock_of(certificates(&["hooks.other.svc"], None), |_, request| allow(request)).await;
         let ask = async |mock: &Mock, bundle: &str| {
             let (client, body) = (of_service(bundle), Bytes::from_static(b"{\"request\": {}}"));
-            client.exchange(&f.server.core, &[mock.address], body, TIMEOUT).await.map(|answer| answer.status)
+            client.exchange(&f.server.tasks, &[mock.address], body, TIMEOUT).await.map(|answer| answer.status)
         };
         assert_eq!(ask(&good, &good.bundle).await.unwrap(), 200);
         assert_eq!(

@@ -87,7 +87,7 @@ fn equal_pods_are_each_shown() {
         }
         assert_eq!(mock.asked().len(), 4);
         f.delete(&format!("{MUTATING}/a"), None).await.ok();
-        f.server.core.cache.wait_current().await.unwrap();
+        f.server.cache.wait_current().await.unwrap();
         for _ in 0..4 {
             assert_eq!(f.post(PODS, &unnamed).await.ok()["metadata"].get("labels"), None);
         }
@@ -130,7 +130,7 @@ fn a_patch_has_its_bounds() {
             };
             assert!(message.starts_with("Internal error occurred: ") && message.contains(why), "{message}");
             f.delete(&format!("{MUTATING}/a"), None).await.ok();
-            f.server.core.cache.wait_current().await.unwrap();
+            f.server.cache.wait_current().await.unwrap();
             f.delete(&format!("{MAPS}/m"), None).await.ok();
         }
     });

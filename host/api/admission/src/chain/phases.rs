@@ -1,0 +1,161 @@
+//! The two phases of admission: those who may change the object, then those who check it; plugins, then policies, then
+//! webhooks.
+
+use super::{AdmissionChain, admission_request, options};
+use crate::context::RequestCx;
+use crate::query::WriteQuery;
+use crate::reinvocation::{Normalize, Reinvocation};
+use crate::target::Target;
+use crate::webhooks::Hooks;
+use orlop_apimachinery::Status;
+use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
+use orlop_telemetry::traces::Span;
+use serde_json::Value;
+
+/// What policies and webhooks leave for their second round.
+#[derive(Default)]
+struct Reinvocations {
+    is_second: bool,
+    policies: Reinvocation,
+    webhooks: Reinvocation,
+}
+
+impl AdmissionChain {
+    /// Has the webhooks and policies alone judge a Binding: what plugins see of it is the pod. Returns it as they left it; `None` where
+    /// none wants to see it.
+    ///
+    /// # Errors
+    /// Who refuses it, and why.
+    pub async fn admit_binding(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        body: impl FnOnce() -> Value,
+        query: &WriteQuery,
+    ) -> Result<Option<Value>, Status> {
+        self.ensure_policies_readable(cx, target)?;
+        let hooks = self.webhooks.hooks(cx, target, Operation::Create);
+        if hooks.is_empty() {
+            return Ok(None);
+        }
+        let options = options(Operation::Create, query);
+        let mut request = AdmissionRequest {
+            object: Some(body()),
+            ..admission_request(cx, target, Operation::Create, options, query.dry_run)
+        };
+        let (mut reinvocations, normalize) = (Reinvocations::default(), |_: &mut Value| Ok(()));
+        if self.mutate_by_users(cx, target, &hooks, &mut request, &mut reinvocations, &normalize).await? {
+            self.mutate_by_users(cx, target, &hooks, &mut request, &mut reinvocations, &normalize).await?;
+        }
+        self.webhooks.evaluator.validate_by_policies(cx, target, &hooks.checks, &request).await?;
+        self.webhooks.validate_by_webhooks(cx, target, &hooks, &request).await?;
+        Ok(request.object)
+    }
+
+    /// Has the policies of users change the object, then their webhooks. `true` where anybody did.
+    async fn mutate_by_users(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        hooks: &Hooks,
+        request: &mut AdmissionRequest,
+        reinvocations: &mut Reinvocations,
+        normalize: &Normalize<'_>,
+    ) -> Result<bool, Status> {
+        if reinvocations.is_second {
+            reinvocations.policies.next(request.object.as_ref());
+        }
+        let by_policies = self
+            .webhooks
+            .evaluator
+            .mutate_by_policies(cx, target, &hooks.changes, request, &mut reinvocations.policies, normalize)
+            .await?;
+        if reinvocations.is_second {
+            reinvocations.webhooks.next(request.object.as_ref());
+        }
+        let by_webhooks = self
+            .webhooks
+            .mutate_by_webhooks(cx, target, hooks, request, &mut reinvocations.webhooks, normalize)
+            .await?;
+        reinvocations.is_second = true;
+        Ok(by_policies || by_webhooks)
+    }
+
+    /// Has all change the object who may: plugins, policies, webhooks, and all once more where one of the latter changed it.
+    /// `true` where anybody did.
+    pub(super) async fn mutate(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        hooks: &Hooks,
+        request: &mut AdmissionRequest,
+        normalize: &Normalize<'_>,
+    ) -> Result<bool, Status> {
+        let changed = self.mutate_by_plugins(cx, target, request, normalize).await?;
+        let mut reinvocations = Reinvocations::default();
+        if !self.mutate_by_users(cx, target, hooks, request, &mut reinvocations, normalize).await? {
+            return Ok(changed);
+        }
+        self.mutate_by_plugins(cx, target, request, normalize).await?;
+        self.mutate_by_users(cx, target, hooks, request, &mut reinvocations, normalize).await?;
+        Ok(true)
+    }
+
+    async fn mutate_by_plugins(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        request: &mut AdmissionRequest,
+        normalize: &Normalize<'_>,
+    ) -> Result<bool, Status> {
+        if !self.admits(target, request.operation) {
+            return Ok(false);
+        }
+        let _span = Span::child("Mutating admission plugins");
+        let verdicts = self.plugins().mutate(std::slice::from_mut(request)).await;
+        let changed = judge(cx, verdicts)?.changed;
+        if let Some(object) = request.object.as_mut().filter(|_| changed) {
+            normalize(object)?;
+        }
+        Ok(changed)
+    }
+
+    /// Has all check the object who want: plugins, policies, webhooks.
+    pub(super) async fn validate(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        hooks: &Hooks,
+        request: &AdmissionRequest,
+    ) -> Result<(), Status> {
+        if self.admits(target, request.operation) {
+            let _span = Span::child("Validating admission plugins");
+            let verdicts = self.plugins().validate(std::slice::from_ref(request)).await;
+            judge(cx, verdicts)?;
+        }
+        self.webhooks.evaluator.validate_by_policies(cx, target, &hooks.checks, request).await?;
+        self.webhooks.validate_by_webhooks(cx, target, hooks, request).await
+    }
+
+    /// Whether plugins want to see such a request.
+    pub fn admits(&self, target: &Target<'_>, operation: Operation) -> bool {
+        self.plugins().handles(operation, &target.row.gvr, target.subresource_name())
+    }
+}
+
+fn judge(cx: &RequestCx, verdicts: Vec<Verdict>) -> Result<Verdict, Status> {
+    let Some(mut verdict) = verdicts.into_iter().next() else {
+        return Err(Status::internal("admission gave no verdict"));
+    };
+    for warning in &verdict.warnings {
+        cx.warn(warning.clone());
+    }
+    for (key, value) in &verdict.audit_annotations {
+        cx.annotate(key, value);
+    }
+    cx.admission_annotations.lock().append(&mut verdict.audit_annotations);
+    match verdict.denied {
+        Some(status) => Err(*status),
+        None => Ok(verdict),
+    }
+}

@@ -1,0 +1,223 @@
+//! Objects in the form of the version that somebody asked for.
+//!
+//! Built-in types and most custom ones convert by themselves. Those whose definition names a conversion webhook are sent
+//! there, all of a list together, and what comes back is kept beside the cached object: the next reader and every other
+//! watcher of that version get the same one.
+//!
+//! Source: `apiextensions-apiserver/pkg/apiserver/conversion`.
+
+mod review;
+
+use crate::context::new_uid;
+use crate::target::set_type;
+use crate::webhook_client::{Dialer, HookClient};
+use bytes::Bytes;
+use futures::future::{BoxFuture, OptionFuture};
+use futures::{StreamExt, TryStreamExt, stream};
+use orlop_apimachinery::{Object, Status};
+use orlop_cacher::cache::{Delivery, Entry, EventType};
+use orlop_cacher::resources::conversion_webhook;
+use orlop_registry::Row;
+use orlop_registry::apiextensions::Conversion;
+use orlop_registry::apiextensions::custom::structural;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// How long a webhook may take, as upstream's.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Objects of one question, and bytes of them where they are large.
+const MOST: usize = 500;
+const BYTES: usize = 2 << 20;
+/// Questions about one list at a time.
+const AT_ONCE: usize = 4;
+/// Watchers of as many objects wait for their conversions side by side,
+const TURNS: usize = 16;
+/// and after this time ask themselves.
+const TURN: Duration = Duration::from_secs(1);
+
+/// The webhooks of the definitions in use.
+#[derive(Default)]
+struct Webhooks(Mutex<Vec<(Weak<Conversion>, Arc<Webhook>)>>);
+
+/// One conversion webhook.
+struct Webhook {
+    /// The other side, or why there is none.
+    client: Result<HookClient, String>,
+    /// Who wants one object converted has the turn of it, so that many watchers ask once.
+    turns: [tokio::sync::Mutex<()>; TURNS],
+}
+
+impl Webhooks {
+    fn of(&self, conversion: &Arc<Conversion>) -> Arc<Webhook> {
+        let mut known = self.0.lock();
+        let found = known.iter().find(|(one, _)| std::ptr::eq(one.as_ptr(), Arc::as_ptr(conversion)));
+        if let Some((_, webhook)) = found {
+            return webhook.clone();
+        }
+        known.retain(|(one, _)| one.strong_count() > 0);
+        let client = HookClient::read(&conversion.client_config);
+        let webhook = Arc::new(Webhook { client, turns: Default::default() });
+        known.push((Arc::downgrade(conversion), webhook.clone()));
+        webhook
+    }
+}
+
+/// An object that has the version of `row` already, as its schema is now.
+fn shown(row: &Row, mut value: Value) -> Result<Arc<Object>, Status> {
+    row.strategy.from_storage(&mut value);
+    set_type(&mut value, row);
+    Object::from_value(&value).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
+}
+
+fn has_version(object: &Object, api_version: &str) -> bool {
+    let said = object.part("apiVersion");
+    said.is_some_and(|said| said.get(1..said.len() - 1) == Some(api_version.as_bytes()))
+}
+
+/// Converts objects between their stored version and the version of a request.
+pub struct Converter {
+    webhooks: Webhooks,
+    dialer: Dialer,
+}
+
+impl Converter {
+    pub fn new(dialer: Dialer) -> Self {
+        Self { webhooks: Webhooks::default(), dialer }
+    }
+
+    /// The object as `row` shows it.
+    pub async fn view(&self, row: &Row, entry: &Arc<Entry>) -> Result<Arc<Object>, Status> {
+        if !row.converts {
+            return Ok(entry.object().clone());
+        }
+        let Some(conversion) = conversion_webhook(row) else { return shown(row, entry.object().to_value()) };
+        if has_version(entry.object(), &row.gvr.api_version()) {
+            return shown(row, entry.object().to_value());
+        }
+        if let Some(known) = entry.converted(row) {
+            return Ok(known);
+        }
+        let webhook = self.webhooks.of(conversion);
+        let turn = webhook.turns.get((Arc::as_ptr(entry).addr() >> 6) % TURNS);
+        let turn = turn.map(|turn| tokio::time::timeout(TURN, turn.lock()));
+        let turn = OptionFuture::from(turn).await;
+        let views = self.views(row, std::slice::from_ref(entry)).await?;
+        drop(turn);
+        views.into_iter().next().ok_or_else(|| Status::internal("the conversion brought nothing"))
+    }
+
+    /// Many objects as `row` shows them.
+    pub async fn views(&self, row: &Row, entries: &[Arc<Entry>]) -> Result<Vec<Arc<Object>>, Status> {
+        if !row.converts {
+            return Ok(entries.iter().map(|entry| entry.object().clone()).collect());
+        }
+        let Some(conversion) = conversion_webhook(row) else {
+            return entries.iter().map(|entry| shown(row, entry.object().to_value())).collect();
+        };
+        let wanted = row.gvr.api_version();
+        let mut needy = entries.to_vec();
+        needy.retain(|entry| !has_version(entry.object(), &wanted) && entry.converted(row).is_none());
+        let mut questions: Vec<BoxFuture<'_, Result<(), Status>>> = Vec::new();
+        for batch in batches(needy) {
+            questions.push(Box::pin(self.convert_batch(row, conversion, batch)));
+        }
+        stream::iter(questions).buffer_unordered(AT_ONCE).try_collect::<Vec<()>>().await?;
+        let view = |entry: &Arc<Entry>| match entry.converted(row) {
+            Some(object) => Ok(object),
+            None => shown(row, entry.object().to_value()),
+        };
+        entries.iter().map(view).collect()
+    }
+
+    async fn convert_batch(
+        &self,
+        row: &Row,
+        conversion: &Arc<Conversion>,
+        batch: Vec<Arc<Entry>>,
+    ) -> Result<(), Status> {
+        let texts: Vec<Bytes> = batch.iter().map(|entry| entry.object().bytes()).collect();
+        let values = self.convert(conversion, &row.gvr.api_version(), &texts).await?;
+        for (entry, value) in batch.iter().zip(values) {
+            entry.keep_converted(row, shown(row, value)?);
+        }
+        Ok(())
+    }
+
+    /// What a watcher of `row` is shown of a change.
+    pub async fn view_change(&self, row: &Row, delivery: &Delivery) -> Result<Arc<Object>, Status> {
+        let change = &delivery.change;
+        let nothing = || Status::internal("event without object");
+        if !row.converts {
+            return change.object(delivery.event).ok_or_else(nothing);
+        }
+        if delivery.event != EventType::Deleted {
+            return self.view(row, change.new.as_ref().ok_or_else(nothing)?).await;
+        }
+        let mut gone = self.view(row, change.old.as_ref().ok_or_else(nothing)?).await?.to_value();
+        if let Some(meta) = gone.get_mut("metadata").and_then(Value::as_object_mut) {
+            meta.insert("resourceVersion".to_owned(), change.revision.to_string().into());
+        }
+        Object::from_value(&gone).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
+    }
+
+    /// An object of one row's version in that of another row of the same custom type.
+    pub async fn convert_custom(&self, from: &Row, to: &Row, mut value: Value) -> Result<Value, Status> {
+        if from.gvr.version != to.gvr.version
+            && let Some(conversion) = conversion_webhook(from)
+        {
+            set_type(&mut value, from);
+            let text = serde_json::to_vec(&value).map_err(|e| Status::internal(e.to_string()))?;
+            let converted = self.convert(conversion, &to.gvr.api_version(), &[text.into()]).await?;
+            value = converted.into_iter().next().unwrap_or_default();
+            if let Some(custom) = &to.custom {
+                structural::prune(&custom.schema, &mut value);
+            }
+        }
+        set_type(&mut value, to);
+        Ok(value)
+    }
+
+    /// Asks the webhook.
+    async fn convert(
+        &self,
+        conversion: &Arc<Conversion>,
+        api_version: &str,
+        objects: &[Bytes],
+    ) -> Result<Vec<Value>, Status> {
+        let kind = review::kind_of(objects);
+        let fails = |why: String| review::failure(&format!("conversion webhook for {kind} {why}"));
+        let webhook = self.webhooks.of(conversion);
+        let version = conversion.review_versions.iter().find_map(|v| review::Version::named(v));
+        let version = version.ok_or_else(|| review::failure("no supported conversion review versions"))?;
+        let client = webhook.client.as_ref().map_err(|why| fails(format!("failed: {why}")))?;
+        let uid = new_uid();
+        let question = review::question(version, &uid, api_version, objects);
+        let answer = client.post(&self.dialer, question, TIMEOUT).await;
+        let answer = answer.map_err(|why| fails(format!("failed: {why}")))?;
+        let converted =
+            review::read(version, &uid, &answer).map_err(|why| fails(format!("failed: {why}")))?;
+        review::settle(objects, converted, api_version).map_err(fails)
+    }
+}
+
+/// Cuts a list into questions.
+fn batches(entries: Vec<Arc<Entry>>) -> Vec<Vec<Arc<Entry>>> {
+    let mut out: Vec<Vec<Arc<Entry>>> = Vec::new();
+    let mut bytes = 0;
+    for entry in entries {
+        let size = entry.object().size();
+        match out.last_mut() {
+            Some(batch) if batch.len() < MOST && bytes + size <= BYTES => {
+                bytes += size;
+                batch.push(entry);
+            }
+            _ => {
+                bytes = size;
+                out.push(vec![entry]);
+            }
+        }
+    }
+    out
+}

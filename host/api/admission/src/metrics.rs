@@ -1,0 +1,42 @@
+//! Webhook latency, and the time that a request spends waiting for others, which the latency SLI excludes.
+
+use orlop_telemetry::metrics::{HistogramVec, histograms};
+use std::cell::Cell;
+use std::pin::Pin;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+static WEBHOOKS: LazyLock<HistogramVec> = LazyLock::new(|| {
+    histograms(
+        "apiserver_admission_webhook_admission_duration_seconds",
+        "How long webhooks took.",
+        &["name", "operation", "rejected", "type"],
+        &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5, 10.0, 25.0],
+    )
+});
+
+tokio::task_local! {
+    /// Time of the request for which this server is not to blame, and when the last part of it ended.
+    static EXCUSED: Cell<(Duration, Option<Instant>)>;
+}
+
+/// The request of this task has waited for somebody else since `began`. What overlaps counts once.
+pub fn excuse(began: Instant) {
+    let _ = EXCUSED.try_with(|excused| {
+        let (sum, until) = excused.get();
+        excused.set((sum + until.map_or(began, |until| until.max(began)).elapsed(), Some(Instant::now())));
+    });
+}
+
+/// Runs the work of a request. Returns its result and the total time that was passed to [`excuse`].
+pub fn with_excused_time<T>(work: Pin<&mut impl Future<Output = T>>) -> impl Future<Output = (T, Duration)> {
+    EXCUSED.scope(Cell::default(), async { (work.await, EXCUSED.with(|excused| excused.get().0)) })
+}
+
+/// A webhook that was asked at `began` has answered, or never will.
+pub fn webhook(name: &str, operation: &str, is_mutating: bool, is_rejected: bool, began: Instant) {
+    excuse(began);
+    let (rejected, kind) =
+        (if is_rejected { "true" } else { "false" }, if is_mutating { "admit" } else { "validating" });
+    WEBHOOKS.with_label_values(&[name, operation, rejected, kind]).observe(began.elapsed().as_secs_f64());
+}

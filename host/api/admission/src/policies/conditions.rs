@@ -1,0 +1,63 @@
+//! `matchConditions`: the last word on whether a request is meant.
+//!
+//! Source: `apiserver/pkg/admission/plugin/webhook/matchconditions`.
+
+use super::evaluation::Budget;
+use orlop_cel::{Activation, Env, Program, Type, Value};
+use orlop_registry::admissionregistration::expressions::{CompileError, Given, compile, env};
+use serde_json::Value as Json;
+
+/// What all conditions of an object may cost.
+const BUDGET: u64 = 2_500_000;
+
+/// Compiled conditions.
+pub(crate) struct Conditions(Vec<Condition>);
+
+struct Condition {
+    source: String,
+    program: Result<Program, CompileError>,
+}
+
+impl Conditions {
+    /// Of a policy, whose variables they may name.
+    pub(super) fn read(of: &Json, env: &Env) -> Self {
+        let conditions = of.get("matchConditions").and_then(Json::as_array).into_iter().flatten();
+        let conditions = conditions.map(|condition| {
+            let source = condition.get("expression").and_then(Json::as_str).unwrap_or_default();
+            Condition { source: source.to_owned(), program: compile(env, source, &[Type::Bool]) }
+        });
+        Self(conditions.collect())
+    }
+
+    /// Of a webhook; `None` where it has none.
+    pub(crate) fn of_webhook(hook: &Json) -> Option<(Self, Env)> {
+        hook.get("matchConditions").and_then(Json::as_array).filter(|conditions| !conditions.is_empty())?;
+        let env = env(&Given { authorizer: true, ..Given::default() });
+        Some((Self::read(hook, &env), env))
+    }
+
+    /// Whether all hold. One that does not decides, whatever others failed.
+    ///
+    /// # Errors
+    /// Why it cannot be said.
+    pub(crate) fn hold<'a>(&'a self, activation: &mut Activation<'a>) -> Result<bool, String> {
+        let mut budget = Budget(BUDGET);
+        let mut failures = Vec::new();
+        for condition in &self.0 {
+            let value = match &condition.program {
+                Ok(program) => budget.run(activation, program, &condition.source)?,
+                Err(why) => Err(format!("compilation error: {why}")),
+            };
+            match value {
+                Ok(Value::Bool(true)) => {}
+                Ok(_) => return Ok(false),
+                Err(why) => failures.push(why),
+            }
+        }
+        match failures.as_slice() {
+            [] => Ok(true),
+            [one] => Err(one.clone()),
+            many => Err(format!("[{}]", many.join(", "))),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! A request as expressions see it.
+
+use super::Evaluator;
+use crate::context::RequestCx;
+use crate::form::Form;
+use crate::matching::is_namespace;
+use crate::target::Target;
+use futures::FutureExt;
+use orlop_apimachinery::{Gvk, Gvr, Status, UserInfo};
+use orlop_auth::authz::{Attributes, Decision};
+use orlop_cel::{Activation, Authorizer, Check, Env, Subject as Who, Value as Cel};
+use orlop_client::admission::AdmissionRequest;
+use orlop_registry::admissionregistration::expressions::Subject;
+use orlop_registry::{Row, find};
+use serde_json::{Value, json};
+use std::borrow::Cow;
+
+/// What the expressions of one policy or webhook speak of.
+pub(crate) struct Shown<'a> {
+    authorizer: &'a dyn orlop_client::authorization::Authorizer,
+    user: &'a UserInfo,
+    object: Cow<'a, Value>,
+    old: Value,
+    namespace: Value,
+    request: Value,
+    /// The request's own resource, for the authorizer.
+    check: Check,
+}
+
+fn kind(gvk: &Gvk) -> Value {
+    json!({"group": gvk.group, "version": gvk.version, "kind": gvk.kind})
+}
+
+fn resource(gvr: &Gvr) -> Value {
+    json!({"group": gvr.group, "version": gvr.version, "resource": gvr.resource})
+}
+
+fn request_of(request: &AdmissionRequest, form: Form<'_>, row: &Row, namespace: &str) -> Value {
+    let user = &request.user;
+    json!({
+        "kind": kind(&form.kind()),
+        "resource": resource(&row.gvr),
+        "subResource": request.subresource,
+        "requestKind": kind(&request.gvk),
+        "requestResource": resource(&request.gvr),
+        "requestSubResource": request.subresource,
+        "name": request.name,
+        "namespace": namespace,
+        "operation": request.operation.as_str(),
+        "userInfo": {"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra},
+        "dryRun": request.dry_run,
+        "options": request.options,
+    })
+}
+
+impl Evaluator {
+    /// Prepares a request for expressions that want to see it in the form of `row`.
+    ///
+    /// # Errors
+    /// 404 where its namespace does not exist; what a conversion ended with.
+    pub(crate) async fn show_to_expressions<'a>(
+        &'a self,
+        cx: &'a RequestCx,
+        target: &'a Target<'a>,
+        request: &'a AdmissionRequest,
+        row: &'a Row,
+    ) -> Result<Shown<'a>, Status> {
+        let form = Form::new(target, row);
+        let object = form.show(&self.converter, request.object.as_ref()).await?;
+        let before = request.old_object.as_ref().map(|old| old.to_value());
+        let old = match form.show(&self.converter, before.as_ref()).await? {
+            Some(Cow::Owned(old)) => Some(old),
+            Some(Cow::Borrowed(_)) | None => None,
+        };
+        let is_namespace = is_namespace(target);
+        let namespace = if is_namespace { &request.name } else { &request.namespace };
+        let surrounding = if is_namespace || request.namespace.is_empty() {
+            Value::Null
+        } else {
+            self.surrounding_namespace(&request.namespace).await?
+        };
+        let check = Check {
+            group: request.gvr.group.to_string(),
+            resource: request.gvr.resource.to_string(),
+            subresource: request.subresource.clone(),
+            namespace: namespace.clone(),
+            name: request.name.clone(),
+            ..Check::default()
+        };
+        Ok(Shown {
+            authorizer: &*self.authorizer,
+            user: &cx.user,
+            object: object.unwrap_or(Cow::Owned(Value::Null)),
+            old: old.or(before).unwrap_or_default(),
+            namespace: surrounding,
+            request: request_of(request, form, row, namespace),
+            check,
+        })
+    }
+
+    async fn surrounding_namespace(&self, name: &str) -> Result<Value, Status> {
+        let row = find("", "v1", "namespaces").ok_or_else(orlop_cacher::status::no_such_path)?;
+        let found = match self.cache.require(row)?.get(name) {
+            Some(entry) => Some(entry),
+            None => self.cache.read_from_store(row, "", name).await?,
+        };
+        Ok(found.ok_or_else(|| Status::not_found(&row.gvr, name))?.object().to_value())
+    }
+}
+
+impl Shown<'_> {
+    /// The object as it is shown.
+    pub(super) fn object(&self) -> &Value {
+        &self.object
+    }
+
+    /// The values of the variables.
+    pub(crate) fn activation<'s>(&'s self, env: &'s Env, params: &'s Value) -> Activation<'s> {
+        let subject = Subject {
+            object: &self.object,
+            old_object: &self.old,
+            namespace: &self.namespace,
+            request: &self.request,
+        };
+        let resource = Cel::resource_check(self, self.check.clone());
+        subject.activation(env, params, Some((Cel::authorizer(self), resource)))
+    }
+}
+
+impl Authorizer for Shown<'_> {
+    fn authorize(&self, check: &Check) -> orlop_cel::Decision {
+        let account = match &check.subject {
+            Who::Requester => None,
+            Who::ServiceAccount { namespace, name } => Some(UserInfo::service_account(namespace, name, "")),
+        };
+        let attributes = Attributes {
+            verb: &check.verb,
+            group: &check.group,
+            version: if check.path.is_none() { "*" } else { "" },
+            resource: &check.resource,
+            subresource: &check.subresource,
+            namespace: &check.namespace,
+            name: &check.name,
+            path: check.path.as_deref().unwrap_or_default(),
+        };
+        let user = account.as_ref().unwrap_or(self.user);
+        // All that authorizers ask is in memory.
+        let decision = self.authorizer.authorize(user, &attributes).now_or_never();
+        let (allowed, reason, error) = match decision {
+            Some(Decision::Allow(reason)) => (true, reason, None),
+            Some(Decision::Deny(reason) | Decision::NoOpinion(reason)) => (false, reason, None),
+            None => (false, String::new(), Some("the authorizer cannot decide at once".to_owned())),
+        };
+        orlop_cel::Decision { allowed, reason, error }
+    }
+}

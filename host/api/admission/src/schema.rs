@@ -1,0 +1,157 @@
+//! What the pipeline asks of schemas: those of the built-in types, and those of custom ones.
+
+use bytes::Bytes;
+use orlop_apimachinery::extent::{Extent, MAX_PATH_BYTES, paths_too_long};
+use orlop_apimachinery::schema::protobuf::ProtobufError;
+use orlop_apimachinery::schema::{DecodeError, Decoded, SchemaSet, TypeId};
+use orlop_apimachinery::{Gvk, Reason, Status};
+use orlop_registry::apiextensions::Custom;
+use orlop_registry::apiextensions::custom::structural;
+use orlop_registry::{Resource, schemas};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// What the object in a body must be.
+#[derive(Clone, Debug)]
+pub struct Kind {
+    pub gvk: Gvk,
+    /// Of a kind that is defined at run time.
+    custom: Option<Arc<Custom>>,
+}
+
+impl From<&Resource> for Kind {
+    fn from(row: &Resource) -> Self {
+        Self { gvk: row.gvk(), custom: row.custom.clone() }
+    }
+}
+
+impl From<Gvk> for Kind {
+    fn from(gvk: Gvk) -> Self {
+        Self { gvk, custom: None }
+    }
+}
+
+/// The type of a kind; `None` for kinds without a schema, whose fields are all taken.
+pub fn of_kind(gvk: &Gvk) -> Option<TypeId> {
+    schemas().by_kind(gvk)
+}
+
+/// Whether objects of a kind can be written as protobuf.
+pub fn has_protobuf(gvk: &Gvk) -> bool {
+    go_type(gvk).is_some()
+}
+
+/// The type of a kind that kube-apiserver has a Go type for.
+pub fn go_type(gvk: &Gvk) -> Option<TypeId> {
+    of_kind(gvk).filter(|id| schemas().has_protobuf(*id))
+}
+
+/// A stored object with its unset fields, as kube-apiserver encodes it.
+pub fn encode_json(id: TypeId, stored: Bytes, is_list_item: bool) -> Bytes {
+    schemas().encode_json(id, &stored, is_list_item).map_or(stored, Bytes::from)
+}
+
+/// The types of a row's objects, for merging.
+pub fn merged(row: &Resource) -> Option<(&SchemaSet, TypeId)> {
+    match &row.custom {
+        Some(custom) => Some((&custom.types, custom.root)),
+        None => of_kind(&row.gvk()).map(|id| (schemas(), id)),
+    }
+}
+
+/// Parses and checks JSON of a kind, without defaults.
+pub fn decode(kind: &Kind, json: &[u8]) -> Result<Decoded, DecodeError> {
+    match of_kind(&kind.gvk) {
+        Some(id) => schemas().decode(id, json),
+        None => {
+            let mut decoded = orlop_apimachinery::schema::decode::parse_json(json)?;
+            decoded.faults.extend(normalize(kind, &mut decoded.value)?);
+            Ok(decoded)
+        }
+    }
+}
+
+/// Reads the protobuf message of a kind, without its envelope.
+pub fn decode_protobuf(gvk: &Gvk, raw: &[u8]) -> Result<Decoded, DecodeError> {
+    let broken = |message: String| DecodeError::Type { message };
+    let id = of_kind(gvk).ok_or_else(|| broken(format!("{gvk} has no protobuf form")))?;
+    let mut value = schemas().decode_protobuf(id, raw).map_err(|e| broken(e.to_string()))?;
+    let errors = schemas().normalize(id, &mut value)?;
+    Ok(Decoded { value, faults: errors })
+}
+
+const DELETE_OPTIONS: &str = "apimachinery.pkg.apis.meta.v1.DeleteOptions";
+
+/// Reads the protobuf message of `DeleteOptions`.
+pub fn delete_options(raw: &[u8]) -> Result<Value, ProtobufError> {
+    match schemas().by_name(DELETE_OPTIONS) {
+        Some(id) => schemas().decode_protobuf(id, raw),
+        None => Ok(Value::Null),
+    }
+}
+
+/// Checks and cleans `DeleteOptions`; returns the unknown fields.
+pub fn normalize_delete_options(value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    schemas().by_name(DELETE_OPTIONS).map_or_else(|| Ok(Vec::new()), |id| schemas().normalize(id, value))
+}
+
+/// Checks and cleans a value of a kind; returns the unknown fields.
+pub fn normalize(kind: &Kind, value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    if Extent::of(value).path_bytes > MAX_PATH_BYTES {
+        return Err(DecodeError::Type { message: paths_too_long() });
+    }
+    match (of_kind(&kind.gvk), &kind.custom) {
+        (Some(id), _) => schemas().normalize(id, value),
+        (None, Some(custom)) => normalize_custom(custom, value),
+        (None, None) => Ok(Vec::new()),
+    }
+}
+
+fn normalize_custom(custom: &Custom, value: &mut Value) -> Result<Vec<String>, DecodeError> {
+    let mut errors = Vec::new();
+    if let (Some(id), Some(meta)) =
+        (schemas().by_name("apimachinery.pkg.apis.meta.v1.ObjectMeta"), value.get_mut("metadata"))
+    {
+        let unknown = schemas().normalize(id, meta)?;
+        errors.extend(unknown.iter().map(|f| f.replacen("field \"", "field \"metadata.", 1)));
+    }
+    let unknown = structural::prune(&custom.schema, value);
+    errors.extend(unknown.iter().map(|path| format!("unknown field \"{path}\"")));
+    Ok(errors)
+}
+
+/// Applies the schema's static defaults.
+///
+/// # Errors
+/// 413 if the defaults of a CRD make the object too large.
+pub fn defaults(row: &Resource, value: &mut Value) -> Result<(), Status> {
+    if let Some(custom) = &row.custom {
+        let why = "the object is too large once the defaults of its schema are applied; shorten its lists";
+        structural::defaults(&custom.schema, value)
+            .map_err(|_| Status::failure(Reason::RequestEntityTooLarge, why))?;
+    } else if let Some(id) = of_kind(&row.gvk()) {
+        schemas().settle_zeros(id, value);
+        schemas().apply_defaults(id, value);
+    }
+    Ok(())
+}
+
+/// Spells a stored object as it would be stored today, so that only what differs in meaning counts as a change.
+pub fn respell(row: &Resource, value: &mut Value) {
+    if row.custom.is_none() && defaults(row, value).is_ok() {
+        row.strategy.default(value);
+    }
+}
+
+/// Cleans and defaults what an admission plugin left behind.
+///
+/// # Errors
+/// 500 where a plugin made something that is no object of the type.
+pub(crate) fn after_admission(row: &Resource, value: &mut Value) -> Result<(), Status> {
+    let unknown = normalize(&row.into(), value)
+        .map_err(|e| Status::internal(format!("an admission plugin returned an invalid object: {e}")))?;
+    if !unknown.is_empty() {
+        tracing::warn!(gvk = %row.gvk(), fields = unknown.join(", "), "admission plugin set unknown fields");
+    }
+    defaults(row, value)
+}

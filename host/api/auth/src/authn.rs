@@ -1,0 +1,217 @@
+//! Who is asking: client certificate, bearer token, nobody.
+
+mod bootstrap;
+mod configuration;
+mod fetch;
+mod jwt;
+mod remote;
+mod request_header;
+mod secrets;
+mod token_file;
+mod webhook;
+
+pub use configuration::{
+    AuthenticationConfig, AuthenticationError, OidcConfig, TokenIssuers, TokenWebhookConfig,
+};
+pub use remote::{Remote, follow_issuers};
+pub use request_header::{FrontProxies, RequestHeader};
+pub use secrets::{LAST_USED, date};
+pub use token_file::StaticTokens;
+pub use token_file::TokenFileError;
+
+use jiff::{SignedDuration, Timestamp};
+use orlop_apimachinery::{Object, UserInfo};
+use orlop_cacher::cache::WatchCache;
+use orlop_pki::token::{Claims, TokenIssuer};
+use orlop_pki::{ClientIdentity, Clients};
+use orlop_registry::find;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use serde_json::{Map, Value, json};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// How long a token stays valid after the `deletionTimestamp` of an object that it is bound to; as upstream.
+const DELETION_LEEWAY: SignedDuration = SignedDuration::from_secs(60);
+
+/// The result of authenticating a token.
+#[derive(Clone, Debug)]
+pub struct Authenticated {
+    pub user: Arc<UserInfo>,
+    /// Those of the requested audiences that the token is for; never empty.
+    pub audiences: Vec<String>,
+}
+
+impl Authenticated {
+    /// `None` if the token, which is for `granted`, is for none of `requested`.
+    fn new(user: Arc<UserInfo>, requested: &[String], granted: &[String]) -> Option<Self> {
+        let requested: HashSet<&String> = requested.iter().collect();
+        let audiences: Vec<String> =
+            granted.iter().filter(|audience| requested.contains(audience)).cloned().collect();
+        (!audiences.is_empty()).then_some(Self { user, audiences })
+    }
+}
+
+/// What the certificate of a connection says.
+pub struct Certificate {
+    pub shown: ClientIdentity,
+    /// Until when its owner may speak for others, in seconds since 1970.
+    speaks_until: Option<u64>,
+}
+
+/// Tells users from their credentials.
+pub struct Authenticator {
+    pub clients: Arc<Clients>,
+    proxies: FrontProxies,
+    tokens: Arc<TokenIssuer>,
+    statics: StaticTokens,
+    cache: Arc<WatchCache>,
+    remote: Remote,
+    anonymous: Arc<UserInfo>,
+    used: secrets::Used,
+}
+
+impl Authenticator {
+    pub fn new(
+        clients: Arc<Clients>,
+        proxies: FrontProxies,
+        tokens: Arc<TokenIssuer>,
+        statics: StaticTokens,
+        cache: Arc<WatchCache>,
+        remote: Remote,
+    ) -> Self {
+        let anonymous = Arc::new(UserInfo::anonymous());
+        Self { clients, proxies, tokens, statics, cache, remote, anonymous, used: secrets::Used::default() }
+    }
+
+    /// What others must know of those who speak for clients.
+    pub fn front_proxies(&self) -> Value {
+        self.proxies.published()
+    }
+
+    /// What the certificates say that a client has shown in its handshake.
+    pub fn certificate(&self, shown: &[CertificateDer<'_>]) -> Certificate {
+        let speaks_until = self.proxies.knows(shown);
+        Certificate { shown: self.clients.identify(shown, UnixTime::now()), speaks_until }
+    }
+
+    /// The user of a request for `path` on a connection with this certificate. `None`: credentials were shown
+    /// of which none is valid (401).
+    pub async fn authenticate(
+        &self,
+        certificate: &Certificate,
+        headers: &http::HeaderMap,
+        path: &str,
+    ) -> Option<Arc<UserInfo>> {
+        let speaks = certificate.speaks_until.is_some_and(|until| UnixTime::now().as_secs() <= until);
+        if let Some(user) = speaks.then(|| self.proxies.user(headers)).flatten() {
+            return Some(Arc::new(user));
+        }
+        let certificate = &certificate.shown;
+        if let Some(user) = certificate.user(UnixTime::now()) {
+            return Some(user.clone());
+        }
+        match (bearer(headers), certificate) {
+            (Some(token), _) => self.token(&token).await,
+            (None, ClientIdentity::Nothing) => {
+                self.remote.admits_anonymous(path).then(|| self.anonymous.clone())
+            }
+            (None, _) => None,
+        }
+    }
+
+    /// The user of a token that is valid for this server.
+    pub async fn token(&self, token: &str) -> Option<Arc<UserInfo>> {
+        Some(self.review(token, &[]).await?.user)
+    }
+
+    /// Authenticates a token for any of `audiences` (empty: for this server).
+    pub async fn review(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
+        let audiences = if audiences.is_empty() { self.tokens.audiences() } else { audiences };
+        match self.own_token(token, audiences) {
+            Some(authenticated) => Some(authenticated),
+            None => self.remote.review(token, audiences).await,
+        }
+    }
+
+    /// The same of a token that the cluster itself knows.
+    fn own_token(&self, token: &str, audiences: &[String]) -> Option<Authenticated> {
+        // A token without audiences of its own is for this server alone.
+        let for_this_server = |user| Authenticated::new(user, audiences, self.tokens.audiences());
+        if let Some(user) = self.statics.user(token) {
+            return for_this_server(user);
+        }
+        if let Some((id, secret)) = bootstrap::parts(token) {
+            return for_this_server(self.bootstrapper(id, secret)?);
+        }
+        match self.tokens.verify(token, audiences) {
+            Some(claims) if self.still_bound(&claims) => {
+                Authenticated::new(Arc::new(claims.user()), audiences, &claims.aud)
+            }
+            Some(_) => None,
+            None => for_this_server(self.kept_in_secret(token, audiences)?),
+        }
+    }
+
+    fn bootstrapper(&self, id: &str, shown: &str) -> Option<Arc<UserInfo>> {
+        let cacher = find("", "v1", "secrets").and_then(|row| self.cache.cacher(row))?;
+        let entry = cacher.get(&format!("{}/bootstrap-token-{id}", bootstrap::NAMESPACE))?;
+        bootstrap::user(&entry.object().to_value(), id, shown, Timestamp::now()).map(Arc::new)
+    }
+
+    /// Whether account, pod and secret of a token are still those that it was issued for.
+    fn still_bound(&self, claims: &Claims) -> bool {
+        let bound = &claims.kubernetes;
+        let namespace = &bound.namespace;
+        let holds = |resource: &str, reference: &orlop_pki::token::Reference| {
+            let Some(cacher) = find("", "v1", resource).and_then(|row| self.cache.cacher(row)) else {
+                return false;
+            };
+            cacher.get(&format!("{namespace}/{}", reference.name)).is_some_and(|entry| {
+                let object = entry.object();
+                (reference.uid.is_empty() || object.uid() == reference.uid) && !is_deletion_overdue(object)
+            })
+        };
+        holds("serviceaccounts", &bound.serviceaccount)
+            && bound.pod.as_ref().is_none_or(|p| holds("pods", p))
+            && bound.secret.as_ref().is_none_or(|s| holds("secrets", s))
+    }
+}
+
+/// Whether only a finalizer, or a node that does not respond, keeps the object from being gone.
+fn is_deletion_overdue(object: &Object) -> bool {
+    let is_overdue = |at: Timestamp| Timestamp::now().duration_since(at) > DELETION_LEEWAY;
+    object.meta().deletion_timestamp.as_ref().is_some_and(|at| at.parse().map_or(true, is_overdue))
+}
+
+/// The token in `Authorization` or, for browsers' WebSockets, in the subprotocols.
+pub fn bearer(headers: &http::HeaderMap) -> Option<String> {
+    use base64::Engine;
+    if let Some(value) = headers.get(http::header::AUTHORIZATION).and_then(|v| v.to_str().ok())
+        && let Some((scheme, token)) = value.split_once(' ')
+        && scheme.eq_ignore_ascii_case("bearer")
+    {
+        return Some(token.trim().to_owned());
+    }
+    let protocols =
+        headers.get_all(http::header::SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|v| v.to_str().ok());
+    let encoded = protocols
+        .flat_map(|v| v.split(','))
+        .find_map(|p| p.trim().strip_prefix("base64url.bearer.authorization.k8s.io."))?;
+    let bytes =
+        base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(encoded.trim_end_matches('=')).ok()?;
+    String::from_utf8(bytes).ok()
+}
+
+/// `UserInfo` as clients see it.
+pub fn user_value(user: &UserInfo) -> Value {
+    let mut out = Map::new();
+    out.insert("username".to_owned(), user.name.clone().into());
+    if !user.uid.is_empty() {
+        out.insert("uid".to_owned(), user.uid.clone().into());
+    }
+    out.insert("groups".to_owned(), user.groups.clone().into());
+    if !user.extra.is_empty() {
+        out.insert("extra".to_owned(), json!(user.extra));
+    }
+    Value::Object(out)
+}

@@ -1,0 +1,146 @@
+//! Issuers of tokens outside of the cluster: OpenID Connect.
+
+mod expression;
+mod keys;
+mod mapping;
+
+use super::configuration::JwtBody;
+use crate::trust::Trust;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jsonwebtoken::{Algorithm, DecodingKey, Validation};
+use keys::Keys;
+use mapping::Mappings;
+use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::field::{Path, invalid};
+use orlop_apimachinery::status::Cause;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+/// Seconds by which clocks may differ for `nbf`, as upstream.
+const LEEWAY: f64 = 300.0;
+
+/// See the module.
+pub(super) struct Issuer {
+    url: String,
+    audiences: Vec<String>,
+    algorithms: Vec<Algorithm>,
+    keys: Keys,
+    mappings: Mappings,
+}
+
+/// Who says that he has issued a token. Nobody has checked it.
+pub(super) fn claimed_issuer(token: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Claims {
+        iss: String,
+    }
+    let mut parts = token.split('.');
+    let (Some(_), Some(claims), Some(_), None) = (parts.next(), parts.next(), parts.next(), parts.next())
+    else {
+        return None;
+    };
+    let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).ok()?).ok()?;
+    Some(whole(&claims.iss).to_owned())
+}
+
+/// Google leaves out the scheme.
+fn whole(issuer: &str) -> &str {
+    if issuer == "accounts.google.com" { "https://accounts.google.com" } else { issuer }
+}
+
+impl Issuer {
+    /// One as it is configured at `path`; what is wrong with it goes to `errors`.
+    pub(super) fn new(
+        body: &JwtBody,
+        algorithms: &[Algorithm],
+        path: &Path,
+        errors: &mut Vec<Cause>,
+    ) -> Option<Self> {
+        let mappings = Mappings::new(body, path, errors);
+        let issuer = &body.issuer;
+        let trust = match Trust::read(issuer.certificate_authority.as_bytes()) {
+            Ok(trust) => trust,
+            Err(why) => {
+                let path = path.child("issuer").child("certificateAuthority");
+                errors.push(invalid(&path, "<omitted>", &why));
+                return None;
+            }
+        };
+        Some(Self {
+            url: issuer.url.clone(),
+            audiences: issuer.audiences.clone(),
+            algorithms: algorithms.to_vec(),
+            keys: Keys::new(&issuer.url, &issuer.discovery_url, trust),
+            mappings,
+        })
+    }
+
+    pub(super) fn url(&self) -> &str {
+        &self.url
+    }
+
+    /// Fetches the keys, and says whether it could.
+    pub(super) async fn renew(&self) -> bool {
+        self.keys.renew().await
+    }
+
+    /// Keeps the keys current, for ever.
+    pub(super) async fn keep(&self) {
+        self.keys.keep().await;
+    }
+
+    /// The user of a token.
+    ///
+    /// # Errors
+    /// Why it stands for nobody.
+    pub(super) async fn user(&self, token: &str) -> Result<UserInfo, String> {
+        let header = jsonwebtoken::decode_header(token).map_err(|e| format!("malformed jwt: {e}"))?;
+        if !self.algorithms.contains(&header.alg) {
+            return Err(format!("id token signed with unsupported algorithm {:?}", header.alg));
+        }
+        // The claims are checked below, in the way of upstream.
+        let mut validation = Validation::new(header.alg);
+        validation.required_spec_claims.clear();
+        validation.validate_exp = false;
+        validation.validate_aud = false;
+        let signed = |key: &DecodingKey| {
+            let decoded = orlop_pki::jwt::decode::<Map<String, Value>>(token, key, &validation);
+            decoded.ok().map(|decoded| decoded.claims)
+        };
+        let claims = self.keys.find(header.kid.as_deref(), signed).await?;
+        self.check(&claims, jiff::Timestamp::now().as_second() as f64)?;
+        self.map(claims)
+    }
+
+    /// The user whom claims name.
+    pub(super) fn map(&self, claims: Map<String, Value>) -> Result<UserInfo, String> {
+        self.mappings.user(claims)
+    }
+
+    fn check(&self, claims: &Map<String, Value>, now: f64) -> Result<(), String> {
+        let issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
+        if whole(issuer) != self.url {
+            return Err(format!(
+                "id token issued by a different provider, expected {:?} got {issuer:?}",
+                self.url
+            ));
+        }
+        let audiences: Vec<&str> = match claims.get("aud") {
+            Some(Value::String(one)) => vec![one],
+            Some(Value::Array(many)) => many.iter().filter_map(Value::as_str).collect(),
+            _ => Vec::new(),
+        };
+        if !self.audiences.iter().any(|audience| audiences.contains(&audience.as_str())) {
+            return Err(format!("expected audience in {:?} got {audiences:?}", self.audiences));
+        }
+        let time = |name: &str| claims.get(name).and_then(Value::as_f64);
+        if time("exp").is_none_or(|end| end < now) {
+            return Err("token is expired".to_owned());
+        }
+        if time("nbf").is_some_and(|begin| begin > now + LEEWAY) {
+            return Err("token is not valid yet".to_owned());
+        }
+        Ok(())
+    }
+}

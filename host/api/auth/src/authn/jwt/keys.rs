@@ -1,0 +1,143 @@
+//! The keys of an issuer: found by its discovery document, fetched in the background, and again where a token is signed by one
+//! that nobody knows.
+
+use crate::authn::fetch;
+use crate::trust::Trust;
+use jsonwebtoken::DecodingKey;
+use jsonwebtoken::jwk::Jwk;
+use serde::Deserialize;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+/// After which time keys are fetched anew, so that those that the issuer withdrew count no more.
+const RENEWAL: Duration = Duration::from_secs(600);
+/// Least time between two fetches.
+const PAUSE: Duration = Duration::from_secs(10);
+/// How long a request waits for new keys.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct Keys {
+    /// `iss`
+    issuer: String,
+    /// Of the discovery document.
+    url: String,
+    trust: Trust,
+    known: watch::Sender<Option<Arc<Known>>>,
+    wanted: Notify,
+}
+
+struct Known {
+    keys: Vec<(Option<String>, DecodingKey)>,
+    since: Instant,
+}
+
+#[derive(Deserialize)]
+struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+}
+
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<Value>,
+}
+
+impl Known {
+    /// What `check` makes of the first key that it accepts. A token that names no key may be signed by any.
+    fn find<T>(&self, id: Option<&str>, check: &impl Fn(&DecodingKey) -> Option<T>) -> Option<T> {
+        let meant = |known: &Option<String>| id.is_none_or(|id| known.as_deref() == Some(id));
+        self.keys.iter().filter(|(known, _)| meant(known)).find_map(|(_, key)| check(key))
+    }
+}
+
+impl Keys {
+    /// `discovery` is where the issuer's document is; empty for the usual place.
+    pub(super) fn new(issuer: &str, discovery: &str, trust: Trust) -> Self {
+        let url = match discovery {
+            "" => format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/')),
+            url => url.to_owned(),
+        };
+        let (known, _) = watch::channel(None);
+        Self { issuer: issuer.to_owned(), url, trust, known, wanted: Notify::new() }
+    }
+
+    /// What `check` makes of the key that it accepts, among those with that id.
+    ///
+    /// # Errors
+    /// There is none, or no key is known yet.
+    pub(super) async fn find<T>(
+        &self,
+        id: Option<&str>,
+        check: impl Fn(&DecodingKey) -> Option<T>,
+    ) -> Result<T, String> {
+        let mut renewed = self.known.subscribe();
+        let known = renewed.borrow_and_update().clone();
+        let known = known.ok_or("authenticator not initialized")?;
+        let unknown = || "failed to verify id token signature".to_owned();
+        if let Some(found) = known.find(id, &check) {
+            return Ok(found);
+        }
+        if known.since.elapsed() < PAUSE {
+            return Err(unknown());
+        }
+        self.wanted.notify_one();
+        if !matches!(tokio::time::timeout(TIMEOUT, renewed.changed()).await, Ok(Ok(()))) {
+            return Err(unknown());
+        }
+        let known = renewed.borrow().clone();
+        known.and_then(|known| known.find(id, &check)).ok_or_else(unknown)
+    }
+
+    /// Fetches the keys, and says whether it could.
+    pub(super) async fn renew(&self) -> bool {
+        match self.fetch().await {
+            Ok(keys) => {
+                self.known.send_replace(Some(Arc::new(Known { keys, since: Instant::now() })));
+                true
+            }
+            Err(why) => {
+                let issuer = &self.issuer;
+                tracing::warn!(
+                    issuer,
+                    why,
+                    "the keys of a token issuer cannot be fetched, trying again later"
+                );
+                false
+            }
+        }
+    }
+
+    /// Keeps the keys current, for ever.
+    pub(super) async fn keep(&self) {
+        loop {
+            let is_fresh = self.known.borrow().as_ref().is_some_and(|known| known.since.elapsed() < PAUSE);
+            let rest = if is_fresh || self.renew().await { RENEWAL } else { PAUSE };
+            tokio::time::sleep(PAUSE).await;
+            // Somebody who has asked meanwhile is heard at once.
+            let _ = tokio::time::timeout(rest - PAUSE, self.wanted.notified()).await;
+        }
+    }
+
+    async fn fetch(&self) -> Result<Vec<(Option<String>, DecodingKey)>, String> {
+        let found: Discovery = fetch::get(&self.url, &self.trust).await?;
+        if found.issuer != self.issuer {
+            return Err(format!(
+                "issuer did not match the issuer returned by provider, expected {:?} got {:?}",
+                self.issuer, found.issuer
+            ));
+        }
+        if !found.jwks_uri.starts_with("https://") {
+            return Err(format!("jwks_uri {:?} is no address of https", found.jwks_uri));
+        }
+        let set: KeySet = fetch::get(&found.jwks_uri, &self.trust).await?;
+        // Keys of other kinds are for other purposes.
+        let keys = set.keys.into_iter().filter_map(|key| {
+            let key: Jwk = serde_json::from_value(key).ok()?;
+            Some((key.common.key_id.clone(), DecodingKey::from_jwk(&key).ok()?))
+        });
+        Ok(keys.collect())
+    }
+}

@@ -1,0 +1,121 @@
+//! A server that is asked what users may do, where nothing here says that they may: `SubjectAccessReview`.
+//!
+//! Source: `apiserver/plugin/pkg/authorizer/webhook`.
+
+use super::{Attributes, Authorizer, Decision};
+use crate::reviewer::{Question, Reviewer};
+use async_trait::async_trait;
+use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::user::GROUP_PLUGINS;
+use orlop_client::https::KubeconfigError;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Bytes of what a client names; decisions about more are not remembered.
+const MAX_NAMED: usize = 10_000;
+
+/// Where that server is, and how long its answers count.
+#[derive(Clone, Debug)]
+pub struct AuthorizationWebhookConfig {
+    /// The kubeconfig that says where it is.
+    pub kubeconfig: PathBuf,
+    /// For how long a user may what he may.
+    pub authorized_ttl: Duration,
+    /// For how long he may not what he may not.
+    pub unauthorized_ttl: Duration,
+}
+
+/// See the module.
+pub struct AuthorizationWebhook {
+    reviewer: Reviewer<Decision>,
+    authorized_ttl: Duration,
+    unauthorized_ttl: Duration,
+}
+
+#[derive(Deserialize)]
+struct Review {
+    status: Status,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Status {
+    allowed: bool,
+    denied: bool,
+    reason: String,
+}
+
+impl AuthorizationWebhook {
+    /// # Errors
+    /// [`KubeconfigError`]
+    pub fn new(
+        config: &AuthorizationWebhookConfig,
+        tracker: &TaskTracker,
+        cancel: &CancellationToken,
+    ) -> Result<Self, KubeconfigError> {
+        Ok(Self {
+            reviewer: Reviewer::new(&config.kubeconfig, tracker, cancel)?,
+            authorized_ttl: config.authorized_ttl,
+            unauthorized_ttl: config.unauthorized_ttl,
+        })
+    }
+}
+
+fn question(user: &UserInfo, a: &Attributes<'_>) -> Value {
+    let mut spec = json!({"user": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
+    if a.resource.is_empty() {
+        spec["nonResourceAttributes"] = json!({"path": a.path, "verb": a.verb});
+    } else {
+        spec["resourceAttributes"] = json!({
+            "namespace": a.namespace, "verb": a.verb, "group": a.group, "version": a.version,
+            "resource": a.resource, "subresource": a.subresource, "name": a.name,
+        });
+    }
+    json!({
+        "apiVersion": "authorization.k8s.io/v1",
+        "kind": "SubjectAccessReview",
+        "metadata": {"creationTimestamp": null},
+        "spec": spec,
+        "status": {"allowed": false},
+    })
+}
+
+#[async_trait]
+impl Authorizer for AuthorizationWebhook {
+    async fn authorize(&self, user: &UserInfo, a: &Attributes<'_>) -> Decision {
+        // What plugins may do is said by their own objects.
+        if user.in_group(GROUP_PLUGINS) {
+            return Decision::NoOpinion(String::new());
+        }
+        let question = Question::from(&question(user, a));
+        if let Some(decision) = self.reviewer.known(&question) {
+            return decision;
+        }
+        let Status { allowed, denied, reason } = match self.reviewer.ask::<Review>(&question).await {
+            Ok(review) => review.status,
+            Err(why) => {
+                tracing::warn!(why, "the authorization webhook gave no answer");
+                return Decision::NoOpinion(String::new());
+            }
+        };
+        let (decision, ttl) = match (denied, allowed) {
+            (true, _) => (Decision::Deny(reason), self.unauthorized_ttl),
+            (false, true) => (Decision::Allow(reason), self.authorized_ttl),
+            (false, false) => (Decision::NoOpinion(reason), self.unauthorized_ttl),
+        };
+        let named = [a.namespace, a.verb, a.group, a.version, a.resource, a.subresource, a.name, a.path];
+        if named.iter().map(|text| text.len()).sum::<usize>() < MAX_NAMED {
+            self.reviewer.keep(&question, decision.clone(), ttl);
+        }
+        decision
+    }
+
+    async fn rules(&self, _: &UserInfo, _: &str) -> (Vec<Value>, Vec<Value>, bool) {
+        // It cannot be asked for all that a user may do.
+        (Vec::new(), Vec::new(), true)
+    }
+}

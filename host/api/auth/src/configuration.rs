@@ -1,0 +1,114 @@
+//! Files that hold an object of configuration: YAML or JSON that says its `apiVersion` and `kind`.
+
+use orlop_apimachinery::status::Cause;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+
+/// Why such a file cannot be used. The operator must correct it.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigurationError {
+    /// It cannot be read.
+    #[error("{} cannot be read", path.display())]
+    Read {
+        /// Which file.
+        path: PathBuf,
+        /// Why.
+        #[source]
+        source: std::io::Error,
+    },
+    /// It is no YAML.
+    #[error("{} is no YAML", path.display())]
+    Yaml {
+        /// Which file.
+        path: PathBuf,
+        /// Where and why.
+        #[source]
+        source: orlop_yaml::Error,
+    },
+    /// It is something else, or says something that makes no sense.
+    #[error("{}: {errors}", path.display())]
+    Invalid {
+        /// Which file.
+        path: PathBuf,
+        /// All that is wrong with it.
+        errors: String,
+    },
+}
+
+/// A file's object, and the fields in it that nobody knows.
+pub struct Configuration<T> {
+    pub object: T,
+    pub unknown: Vec<String>,
+}
+
+/// Reads an object of `kind` in one of `versions`. `T` writes all of its fields, so that what it does not write is unknown.
+///
+/// # Errors
+/// [`ConfigurationError`]
+pub fn read<T: DeserializeOwned + Serialize>(
+    path: &Path,
+    kind: &str,
+    versions: &[&str],
+) -> Result<Configuration<T>, ConfigurationError> {
+    let invalid = |errors: String| ConfigurationError::Invalid { path: path.to_owned(), errors };
+    let text =
+        std::fs::read(path).map_err(|source| ConfigurationError::Read { path: path.to_owned(), source })?;
+    let mut value: Value = orlop_yaml::from_slice(&text)
+        .map_err(|source| ConfigurationError::Yaml { path: path.to_owned(), source })?;
+    let said = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
+    if said("kind") != kind || !versions.contains(&said("apiVersion")) {
+        return Err(invalid(format!(
+            "it must be a {kind} of {}, and is apiVersion {:?}, kind {:?}",
+            versions.join(" or "),
+            said("apiVersion"),
+            said("kind")
+        )));
+    }
+    without_nulls(&mut value);
+    let object: T = serde_json::from_value(value.clone()).map_err(|e| invalid(e.to_string()))?;
+    let known = serde_json::to_value(&object).map_err(|e| invalid(e.to_string()))?;
+    let mut unknown = Vec::new();
+    find_unknown(&value, &known, "", &mut unknown);
+    Ok(Configuration { object, unknown })
+}
+
+/// What is wrong with an object, as one text.
+pub fn told(errors: &[Cause]) -> String {
+    let told: Vec<String> =
+        errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
+    told.join(", ")
+}
+
+/// A field that says null is as good as none.
+fn without_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(without_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(without_nulls),
+        _ => {}
+    }
+}
+
+fn find_unknown(given: &Value, known: &Value, path: &str, found: &mut Vec<String>) {
+    match (given, known) {
+        (Value::Object(given), Value::Object(known)) => {
+            for (key, value) in given {
+                let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                match known.get(key) {
+                    Some(known) => find_unknown(value, known, &path, found),
+                    None => found.push(path),
+                }
+            }
+        }
+        (Value::Array(given), Value::Array(known)) => {
+            for (index, (given, known)) in given.iter().zip(known).enumerate() {
+                find_unknown(given, known, &format!("{path}[{index}]"), found);
+            }
+        }
+        _ => {}
+    }
+}

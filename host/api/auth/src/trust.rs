@@ -1,0 +1,85 @@
+//! Which servers are taken for a webhook: those whose certificate is of its `caBundle`, or of the system's CAs.
+
+use orlop_pki::ServerTrust;
+use rustls::client::ResolvesClientCert;
+use rustls::{CertificateError, ClientConfig, Error};
+use std::sync::{Arc, OnceLock};
+
+/// See the module.
+pub struct Trust {
+    servers: ServerTrust,
+    /// What is shown to them; nothing where there is none.
+    own: Option<Arc<dyn ResolvesClientCert>>,
+    config: OnceLock<Result<Arc<ClientConfig>, String>>,
+}
+
+impl Trust {
+    /// From PEM; empty for the CAs of the system.
+    ///
+    /// # Errors
+    /// Where it has no certificate.
+    pub fn read(bundle: &[u8]) -> Result<Self, String> {
+        let servers = match bundle {
+            [] => ServerTrust::system(),
+            _ => ServerTrust::from_pem(bundle)
+                .map_err(|_| "unable to load root certificates: unable to parse bytes as PEM block")?,
+        };
+        Ok(Self { servers, own: None, config: OnceLock::new() })
+    }
+
+    /// The same, showing a certificate.
+    pub fn showing(self, own: Arc<dyn ResolvesClientCert>) -> Self {
+        Self { own: Some(own), ..self }
+    }
+
+    /// Made when it is first needed.
+    pub fn config(&self) -> Result<Arc<ClientConfig>, String> {
+        self.config.get_or_init(|| self.build()).clone()
+    }
+
+    fn build(&self) -> Result<Arc<ClientConfig>, String> {
+        let config = self.servers.builder().map_err(|e| e.to_string())?;
+        let mut config = match &self.own {
+            Some(own) => config.with_client_cert_resolver(own.clone()),
+            None => config.with_no_client_auth(),
+        };
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Ok(Arc::new(config))
+    }
+}
+
+/// Why a handshake failed, in the words of Go's libraries, for which people look.
+pub fn describe(error: &std::io::Error) -> String {
+    use CertificateError as C;
+    let inner = error.get_ref().and_then(|e| e.downcast_ref::<Error>());
+    let Some(Error::InvalidCertificate(fault)) = inner else {
+        return if error.kind() == std::io::ErrorKind::UnexpectedEof {
+            "EOF".to_owned()
+        } else {
+            error.to_string()
+        };
+    };
+    let why = match fault {
+        // The second is that of a CA of the same name.
+        C::UnknownIssuer | C::BadSignature => "certificate signed by unknown authority".to_owned(),
+        C::Expired | C::ExpiredContext { .. } | C::NotValidYet | C::NotValidYetContext { .. } => {
+            "certificate has expired or is not yet valid".to_owned()
+        }
+        C::NotValidForNameContext { expected, presented } => {
+            // `DnsName("a.b")`
+            let inside = |name: &String| {
+                let inside =
+                    name.split_once('(').map_or(name.as_str(), |(_, rest)| rest.trim_end_matches(')'));
+                inside.trim_matches('"').to_owned()
+            };
+            let names: Vec<String> = presented.iter().map(inside).collect();
+            let expected = expected.to_str();
+            match names.as_slice() {
+                [] => format!("certificate is not valid for any names, but wanted to match {expected}"),
+                names => format!("certificate is valid for {}, not {expected}", names.join(", ")),
+            }
+        }
+        other => other.to_string(),
+    };
+    format!("tls: failed to verify certificate: x509: {why}")
+}

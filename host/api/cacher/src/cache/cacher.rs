@@ -1,0 +1,387 @@
+//! The cached objects of one storage prefix.
+
+use super::entry::{Change, Entry};
+use super::objects::{Earlier, Objects, rewound};
+use super::packer::Packer;
+use super::recall::Past;
+use super::unreadable::{Unreadable, UnreadableByKey};
+use super::watcher::{Delivery, Filter, Scope, Subscription, Watchers};
+use orlop_apimachinery::Status;
+use orlop_registry::{Row, SelectableField};
+use parking_lot::{Mutex, RwLock};
+use std::collections::VecDeque;
+use std::ops::Bound;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// Changes younger than this stay in the ring, as far as [`State::capacity`] and [`BYTES`] allow.
+const FRESH: Duration = Duration::from_secs(75);
+const FEWEST: usize = 128;
+pub(super) const MOST: usize = 16_384;
+/// Fresh changes that stay however few objects there are.
+const CAPACITY: usize = 2_048;
+/// Fresh changes that stay for each object: to read more of them again takes longer than to list the objects.
+const CAPACITY_PER_OBJECT: usize = 4;
+/// Size of the states that the changes in the ring brought, whatever their number.
+pub(super) const BYTES: usize = 32 << 20;
+/// From so many objects on, one is packed when its last change leaves the ring. Of Nodes and Services, which all nodes read
+/// whole, most clusters have fewer.
+pub(super) const MANY: usize = 8_192;
+
+/// Is told of each change of a cacher while its lock is held: the key, the state before, the state after.
+pub(crate) type Observer = Box<dyn Fn(&str, Option<&Arc<Entry>>, Option<&Arc<Entry>>) + Send + Sync>;
+
+/// Objects, recent changes and watchers of one storage prefix.
+pub struct Cacher {
+    /// First row that uses the prefix: its strategy names the selectable fields.
+    row: Row,
+    observer: OnceLock<Observer>,
+    state: RwLock<State>,
+    packer: Mutex<Packer>,
+    /// The revision of the load whose past was asked for.
+    pub(super) recalled: tokio::sync::Mutex<u64>,
+}
+
+struct State {
+    objects: Objects,
+    /// Stored objects that are not among `objects`, because they cannot be read.
+    unreadable: UnreadableByKey,
+    ring: VecDeque<(Instant, Arc<Change>)>,
+    /// Sum of [`Change::weight`] over the ring.
+    bytes: usize,
+    /// Every change after this revision is in the ring.
+    floor: u64,
+    /// Revision at which the objects were loaded.
+    loaded: u64,
+    /// Revision of the last change.
+    changed: u64,
+    watchers: Watchers,
+}
+
+/// A consistent look at part of a cacher.
+pub struct Snapshot {
+    /// In key order, at most as many as asked for.
+    pub entries: Vec<Arc<Entry>>,
+    /// The last change of the cacher when the look was taken.
+    pub changed: u64,
+    /// Whether the limit cut the result; then the number of entries left, or any number where a selector filters.
+    pub remaining: Option<u64>,
+}
+
+/// Why a watch cannot begin: changes after its revision are no longer known.
+#[derive(Clone, Copy, Debug)]
+pub struct TooOld {
+    /// Oldest revision from which a watch can begin.
+    pub floor: u64,
+}
+
+impl Cacher {
+    pub fn new(row: &Row) -> Self {
+        let state = State {
+            objects: Objects::new(if row.custom.is_none() { row.strategy.selectable_fields() } else { &[] }),
+            unreadable: UnreadableByKey::new(),
+            ring: VecDeque::new(),
+            bytes: 0,
+            floor: 0,
+            loaded: 0,
+            changed: 0,
+            watchers: Watchers::default(),
+        };
+        Self {
+            row: row.clone(),
+            observer: OnceLock::new(),
+            state: RwLock::new(state),
+            packer: Mutex::default(),
+            recalled: 0.into(),
+        }
+    }
+
+    /// Has `observer` told of every change from now on; there is one at most.
+    pub fn observe(&self, observer: Observer) {
+        if self.observer.set(observer).is_err() {
+            tracing::error!(resource = %self.row.gvr, "two observers of one cacher; the second is ignored");
+        }
+    }
+
+    /// First row that uses the prefix.
+    pub fn row(&self) -> &Row {
+        &self.row
+    }
+
+    /// What can be selected.
+    pub fn fields(&self) -> &[SelectableField] {
+        self.row.strategy.selectable_fields()
+    }
+
+    /// Replaces everything; watchers are closed and must begin again.
+    pub(super) fn reset(
+        &self,
+        objects: Vec<(Box<str>, Arc<Entry>)>,
+        unreadable: UnreadableByKey,
+        revision: u64,
+    ) {
+        let mut state = self.state.write();
+        state.unreadable = unreadable;
+        let mut before = state.objects.take();
+        for (key, entry) in &objects {
+            state.objects.set(key, Some(entry));
+        }
+        if let Some(observer) = self.observer.get() {
+            for (key, new) in state.objects.all() {
+                observer(key, before.remove(key).as_ref(), Some(new));
+            }
+            for (key, old) in &before {
+                observer(key, Some(old), None);
+            }
+        }
+        state.ring.clear();
+        state.bytes = 0;
+        (state.floor, state.loaded) = (revision, revision);
+        state.changed =
+            state.objects.all().values().map(|e| e.object().meta().resource_version).max().unwrap_or(0);
+        state.watchers.clear();
+    }
+
+    /// Takes an object out of the cache without a DELETED event: watchers are closed and must list again.
+    pub(super) fn set_unreadable(&self, key: &str, unreadable: Unreadable) {
+        let (mut state, revision) = (self.state.write(), unreadable.revision);
+        if state.unreadable.insert(key.into(), unreadable).is_some() {
+            return;
+        }
+        if let (Some(old), Some(observer)) = (state.objects.set(key, None), self.observer.get()) {
+            observer(key, Some(&old), None);
+        }
+        state.restart_history(revision);
+    }
+
+    /// Notes that an unreadable object was overwritten or deleted at `revision`.
+    pub(super) fn set_readable(&self, key: &str, revision: u64) {
+        let mut state = self.state.write();
+        state.unreadable.remove(key);
+        state.restart_history(revision);
+    }
+
+    pub(super) fn with_unreadable<T>(&self, read: impl FnOnce(&UnreadableByKey) -> T) -> T {
+        read(&self.state.read().unreadable)
+    }
+
+    /// Fails if `scope` has an unreadable object. Call it after reading the scope.
+    pub fn ensure_readable(&self, scope: &Scope) -> Result<(), Status> {
+        let state = self.state.read();
+        if state.unreadable.is_empty() {
+            return Ok(());
+        }
+        let first = match scope {
+            Scope::All => String::new(),
+            Scope::Namespace(namespace) => format!("{namespace}/"),
+            Scope::Key(key) => key.to_string(),
+        };
+        match state.unreadable.range::<str, _>((Bound::Included(&*first), Bound::Unbounded)).next() {
+            Some((key, found)) if scope.contains(key) => {
+                Err(Status::internal(found.describe(&self.row, key)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The revision of the load, where the ring begins with it and `since` is earlier. Not for a type with [`MANY`] objects,
+    /// whose past is long, nor for one that may have had another definition.
+    pub(super) fn lacks(&self, since: u64) -> Option<u64> {
+        let state = self.state.read();
+        let is_wanted = self.row.custom.is_none() && state.objects.all().len() < MANY;
+        (is_wanted && since < state.floor && state.floor == state.loaded).then_some(state.loaded)
+    }
+
+    /// Puts what happened up to a load before the ring, if that still begins there.
+    pub(super) fn remember(&self, past: Past, loaded: u64) {
+        let (mut state, now) = (self.state.write(), Instant::now());
+        if state.floor == loaded && state.loaded == loaded {
+            state.floor = past.floor;
+            for change in past.changes.into_iter().rev() {
+                state.bytes += change.weight();
+                state.ring.push_front((now, Arc::new(change)));
+            }
+        }
+    }
+
+    /// The entries as another row may look at them.
+    pub fn renewed(&self) -> Vec<(Box<str>, Arc<Entry>)> {
+        let state = self.state.read();
+        state
+            .objects
+            .all()
+            .iter()
+            .map(|(key, entry)| (key.as_ref().into(), Arc::new(entry.renewed())))
+            .collect()
+    }
+
+    /// Ends all watches.
+    pub fn close(&self) {
+        self.state.write().watchers.clear();
+    }
+
+    /// Applies changes in revision order.
+    pub fn apply<'k>(&self, events: impl Iterator<Item = (&'k str, u64, Option<Arc<Entry>>)>) {
+        let declared = self.fields();
+        let now = Instant::now();
+        let mut state = self.state.write();
+        for (key, revision, new) in events {
+            let old = state.objects.set(key, new.as_ref());
+            if old.is_none() && new.is_none() {
+                continue;
+            }
+            if let Some(observer) = self.observer.get() {
+                observer(key, old.as_ref(), new.as_ref());
+            }
+            let change = Arc::new(Change::new(key.into(), revision, old, new));
+            state.changed = revision;
+            state.watchers.dispatch(&change, declared);
+            state.bytes += change.weight();
+            state.ring.push_back((now, change));
+        }
+        let resting = state.trim(now);
+        drop(state);
+        self.pack(&resting);
+    }
+
+    /// Has entries take less room.
+    pub(super) fn pack(&self, entries: &[Arc<Entry>]) {
+        for entry in entries {
+            self.packer.lock().pack(entry.object());
+        }
+    }
+
+    /// One object as the cache has it.
+    pub fn get(&self, key: &str) -> Option<Arc<Entry>> {
+        self.state.read().objects.all().get(key).cloned()
+    }
+
+    /// Matching entries whose key is greater than `after` (all, where empty), at most `limit`
+    /// (all, where 0).
+    pub fn list(&self, filter: &Filter, after: &str, limit: usize) -> Snapshot {
+        self.page(&self.state.read(), filter, after, limit, u64::MAX)
+    }
+
+    /// The same as it was at a revision that the cache has reached; `None` where the changes since are forgotten.
+    pub fn list_at(&self, filter: &Filter, after: &str, limit: usize, revision: u64) -> Option<Snapshot> {
+        let state = self.state.read();
+        (revision >= state.floor).then(|| self.page(&state, filter, after, limit, revision))
+    }
+
+    fn page(&self, state: &State, filter: &Filter, after: &str, limit: usize, revision: u64) -> Snapshot {
+        let since =
+            state.ring.iter().rev().map(|(_, change)| change).take_while(|change| change.revision > revision);
+        let mut earlier = Earlier::new();
+        for change in since.filter(|change| *change.key > *after && filter.scope.contains(&change.key)) {
+            earlier.insert(&change.key, change.old.as_ref());
+        }
+        let selects_all = filter.labels.is_everything() && filter.fields.is_everything();
+        let total = (selects_all && limit > 0).then(|| state.objects.count(filter, after, &earlier));
+        let found = rewound(state.objects.candidates(filter, after), earlier).map(|(_, entry)| entry);
+        let mut found = found.filter(|entry| selects_all || filter.matches(entry, self.fields()));
+        let entries: Vec<_> =
+            found.by_ref().take(if limit == 0 { usize::MAX } else { limit }).cloned().collect();
+        // Where a selector filters, nobody is told the number.
+        let remaining =
+            total.map_or_else(|| found.take(1).count(), |total| total.saturating_sub(entries.len()));
+        Snapshot { entries, changed: state.changed, remaining: (remaining > 0).then_some(remaining as u64) }
+    }
+
+    /// Begins a watch after `since`. Missed changes are in the queue already.
+    ///
+    /// # Errors
+    /// [`TooOld`] where the ring no longer reaches back that far.
+    pub fn watch_since(&self, filter: Filter, since: u64) -> Result<(Vec<Delivery>, Subscription), TooOld> {
+        let declared = self.fields();
+        let mut state = self.state.write();
+        if since < state.floor {
+            return Err(TooOld { floor: state.floor });
+        }
+        let from = state.ring.partition_point(|(_, c)| c.revision <= since);
+        let minded = state.watchers.narrow(&filter);
+        let missed = state
+            .ring
+            .range(from..)
+            .filter(|(_, c)| {
+                filter.scope.contains(&c.key) && minded.as_ref().is_none_or(|paths| c.touches(paths))
+            })
+            .filter_map(|(_, c)| Some(Delivery { event: filter.classify(c, declared)?, change: c.clone() }))
+            .collect();
+        let after = since.max(state.changed);
+        let subscription = state.watchers.add(filter, after);
+        Ok((missed, subscription))
+    }
+
+    /// Begins a watch with a look at the current state.
+    pub fn watch_now(&self, filter: Filter) -> (Snapshot, Subscription) {
+        let mut state = self.state.write();
+        let snapshot = self.page(&state, &filter, "", 0, u64::MAX);
+        let subscription = state.watchers.add(filter, snapshot.changed);
+        (snapshot, subscription)
+    }
+
+    /// All entries.
+    pub fn all(&self) -> Vec<Arc<Entry>> {
+        self.state.read().objects.all().values().cloned().collect()
+    }
+
+    /// Number of objects.
+    pub fn len(&self) -> usize {
+        self.state.read().objects.all().len()
+    }
+
+    /// Whether there are no objects.
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Number of watches.
+    pub fn watches(&self) -> usize {
+        self.state.read().watchers.len()
+    }
+
+    /// Forgets what is no longer needed: old changes, watchers that have gone.
+    pub fn sweep(&self) {
+        let mut state = self.state.write();
+        let resting = state.trim(Instant::now());
+        state.watchers.sweep();
+        drop(state);
+        self.pack(&resting);
+    }
+}
+
+impl State {
+    /// Closes all watches, and lets none resume from before `revision`.
+    fn restart_history(&mut self, revision: u64) {
+        self.ring.clear();
+        (self.bytes, self.floor, self.changed) = (0, revision, revision);
+        self.watchers.clear();
+    }
+
+    /// Changes that the ring holds at most.
+    fn capacity(&self) -> usize {
+        (self.objects.all().len() * CAPACITY_PER_OBJECT).clamp(CAPACITY, MOST)
+    }
+
+    /// Forgets old changes; returns the entries that are to be packed.
+    fn trim(&mut self, now: Instant) -> Vec<Arc<Entry>> {
+        let (capacity, all, mut resting) = (self.capacity(), self.objects.all(), Vec::new());
+        while let Some((at, _)) = self.ring.front() {
+            let old = self.ring.len() > FEWEST && now.duration_since(*at) > FRESH;
+            if !old && self.ring.len() <= capacity && self.bytes <= BYTES {
+                break;
+            }
+            if let Some((_, change)) = self.ring.pop_front() {
+                self.floor = change.revision;
+                self.bytes = self.bytes.saturating_sub(change.weight());
+                let is_current =
+                    |new: &&Arc<Entry>| all.get(&*change.key).is_some_and(|now| Arc::ptr_eq(now, new));
+                resting.extend(change.new.as_ref().filter(|_| all.len() >= MANY).filter(is_current).cloned());
+            }
+        }
+        resting
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,102 @@
+//! Changes from before the cache was loaded, read from the store's history when a watch asks for them.
+//!
+//! Without them the restart of a master would have every node list all Nodes, Services and EndpointSlices again.
+
+use super::WatchCache;
+use super::cacher::{BYTES, Cacher, MOST};
+use super::entry::{Change, Entry};
+use crate::storage;
+use orlop_store::{Event, EventKind, KeyValue, StoreError};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Revisions that are looked through. A watch hears once a minute how far they have come, and 5,000 nodes write a thousand
+/// a second.
+const REACH: u64 = 1 << 18;
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// All changes of a type after `floor`, up to the revision at which it was loaded.
+pub(super) struct Past {
+    pub(super) floor: u64,
+    pub(super) changes: VecDeque<Change>,
+    bytes: usize,
+}
+
+impl Past {
+    /// `root` is what stands before the key.
+    fn add(&mut self, root: usize, event: &Event) {
+        let Some(change) = change(root, event) else {
+            (self.floor, self.bytes) = (event.kv.mod_revision, 0);
+            return self.changes.clear();
+        };
+        self.bytes += change.weight();
+        self.changes.push_back(change);
+        while (self.bytes > BYTES || self.changes.len() > MOST)
+            && let Some(oldest) = self.changes.pop_front()
+        {
+            (self.floor, self.bytes) = (oldest.revision, self.bytes - oldest.weight());
+        }
+    }
+}
+
+/// `None` where one of its states is not known or cannot be read.
+fn change(root: usize, event: &Event) -> Option<Change> {
+    let entry = |kv: &KeyValue| Entry::decode(&kv.value, kv.mod_revision).ok().map(Arc::new);
+    let is_put = event.kind != EventKind::Delete;
+    let old = if is_put && event.kv.version == 1 { None } else { Some(entry(event.prev.as_ref()?)?) };
+    let new = if is_put { Some(entry(&event.kv)?) } else { None };
+    let key = std::str::from_utf8(event.kv.key.get(root..)?).ok()?;
+    Some(Change::new(key.into(), event.kv.mod_revision, old, new))
+}
+
+impl WatchCache {
+    /// Has a cacher know what happened after `since`, if that was shortly before it was loaded. The store is asked once for
+    /// all watches. Cancel-safe.
+    pub async fn recall(&self, cacher: &Cacher, since: u64) {
+        let lacking = || cacher.lacks(since).filter(|loaded| loaded - since <= REACH);
+        if lacking().is_none() {
+            return;
+        }
+        let mut tried = cacher.recalled.lock().await;
+        let Some(loaded) = lacking().filter(|loaded| loaded != &*tried) else { return };
+        let past = tokio::time::timeout(TIMEOUT, self.past(cacher, loaded)).await;
+        *tried = loaded;
+        match past.unwrap_or(Err(StoreError::Unavailable)) {
+            Ok(past) => cacher.remember(past, loaded),
+            Err(error) => tracing::debug!(resource = %cacher.row().gvr, %error, "the history cannot be read"),
+        }
+    }
+
+    async fn past(&self, cacher: &Cacher, loaded: u64) -> Result<Past, StoreError> {
+        match self.between(cacher, loaded.saturating_sub(REACH).max(1), loaded).await {
+            Err(StoreError::Compacted { compacted, .. }) if compacted < loaded => {
+                self.between(cacher, compacted, loaded).await
+            }
+            past => past,
+        }
+    }
+
+    async fn between(&self, cacher: &Cacher, floor: u64, until: u64) -> Result<Past, StoreError> {
+        let root = storage::key(cacher.row().storage().ok_or(StoreError::Unavailable)?, "", "");
+        let mut batches = self.store.watch(root.clone(), storage::prefix_end(&root), floor).await?;
+        let mut past = Past { floor, changes: VecDeque::new(), bytes: 0 };
+        loop {
+            // A watch that has caught up says so only when it is asked.
+            self.store.request_progress();
+            let Ok(batch) = tokio::time::timeout(Duration::from_millis(50), batches.recv()).await else {
+                continue;
+            };
+            let batch = batch.ok_or(StoreError::Unavailable)??;
+            let is_own = |event: &&Event| {
+                self.locate(&event.kv.key).is_some_and(|(found, _)| std::ptr::eq(&*found, cacher))
+            };
+            for event in batch.events.iter().filter(|event| event.kv.mod_revision <= until).filter(is_own) {
+                past.add(root.len(), event);
+            }
+            if batch.revision >= until {
+                return Ok(past);
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Field selectors resolved against what a type declares as selectable.
+
+use crate::cache::{Entry, Filter, field_values};
+use crate::resources::conversion_webhook;
+use orlop_apimachinery::selector::{FieldSelector, Selector};
+use orlop_apimachinery::{Object, Status};
+use orlop_registry::{Resource, Row, SelectableField};
+
+/// Requirements of one selector. Each is evaluated for every object of a list and every event of a watch.
+const MAX_REQUIREMENTS: usize = 100;
+
+/// What a requirement looks at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Field {
+    Name,
+    Namespace,
+    /// Index among the declared fields.
+    Declared(usize),
+}
+
+/// A field selector whose fields are known to exist.
+#[derive(Clone, Debug, Default)]
+pub struct FieldFilter {
+    requirements: Vec<(Field, Box<str>, bool)>,
+    /// A watcher need not be told of changes that are not at these paths. It selects nothing.
+    pub changed: Option<std::sync::Arc<str>>,
+}
+
+impl FieldFilter {
+    /// Parses the query parameter for a type.
+    ///
+    /// # Errors
+    /// 400 with upstream's words for a bad grammar or an unknown field.
+    pub fn parse(text: &str, row: &Resource, stored: &Resource) -> Result<Self, Status> {
+        if text.is_empty() {
+            return Ok(Self::default());
+        }
+        let selector = FieldSelector::parse(text).map_err(|e| Status::bad_request(e.to_string()))?;
+        check_length("fieldSelector", selector.requirements().len())?;
+        let mut requirements = Vec::new();
+        for r in selector.requirements() {
+            let field = match r.field.as_ref() {
+                "metadata.name" => Field::Name,
+                "metadata.namespace" => Field::Namespace,
+                other => match declared(row, stored, other) {
+                    Some(at) => Field::Declared(at),
+                    None => {
+                        return Err(Status::bad_request(format!("field label not supported: {other}")));
+                    }
+                },
+            };
+            requirements.push((field, r.value.clone(), r.negated));
+        }
+        Ok(Self { requirements, changed: None })
+    }
+
+    /// Selects the objects that have this value in a field; `None` where the type declares no such field.
+    pub fn equal(row: &Resource, field: &str, value: &str) -> Option<Self> {
+        Some(Self {
+            requirements: vec![(Field::Declared(declared(row, row, field)?), value.into(), false)],
+            changed: None,
+        })
+    }
+
+    /// Whether everything is selected.
+    pub fn is_everything(&self) -> bool {
+        self.requirements.is_empty()
+    }
+
+    /// The name that every selected object must have.
+    pub fn exact_name(&self) -> Option<&str> {
+        self.exact(Field::Name)
+    }
+
+    /// The namespace that every selected object must have.
+    pub fn exact_namespace(&self) -> Option<&str> {
+        self.exact(Field::Namespace)
+    }
+
+    /// The value that every selected object must have in a declared field.
+    pub(crate) fn exact_declared(&self, at: usize) -> Option<&str> {
+        self.exact(Field::Declared(at))
+    }
+
+    fn exact(&self, field: Field) -> Option<&str> {
+        self.requirements.iter().find(|(f, _, negated)| *f == field && !negated).map(|(_, v, _)| v.as_ref())
+    }
+
+    /// A declared field with the one value that it must have.
+    pub(crate) fn indexable(&self) -> Option<(usize, &str)> {
+        self.requirements.iter().find_map(|(f, v, negated)| match f {
+            Field::Declared(at) if !negated => Some((*at, v.as_ref())),
+            _ => None,
+        })
+    }
+
+    /// Whether an object is selected.
+    pub fn matches(&self, entry: &Entry, declared: &[SelectableField]) -> bool {
+        self.selects(entry.object(), |at| entry.fields(declared).get(at).map_or("", AsRef::as_ref))
+    }
+
+    fn selects<'f>(&'f self, object: &'f Object, declared: impl Fn(usize) -> &'f str) -> bool {
+        self.requirements.iter().all(|(field, value, negated)| {
+            let actual = match field {
+                Field::Name => object.name(),
+                Field::Namespace => object.namespace(),
+                Field::Declared(at) => declared(*at),
+            };
+            (actual == value.as_ref()) != *negated
+        })
+    }
+
+    /// Those requirements that hold in whatever version.
+    fn of_every_version(&self) -> Self {
+        let holds = |(field, _, _): &&(Field, Box<str>, bool)| !matches!(field, Field::Declared(_));
+        Self { requirements: self.requirements.iter().filter(holds).cloned().collect(), changed: None }
+    }
+}
+
+/// Selectors of objects that a webhook has to convert first: in another version, labels and fields may be others.
+pub struct Late {
+    row: Row,
+    labels: Selector,
+    fields: FieldFilter,
+}
+
+impl Late {
+    /// `None` where the stored objects tell who is selected. Else `filter` is left with what they do tell.
+    ///
+    /// # Errors
+    /// See [`FieldFilter::parse`].
+    pub fn split(filter: &mut Filter, row: &Row, fields: &str) -> Result<Option<Self>, Status> {
+        if conversion_webhook(row).is_none() {
+            return Ok(None);
+        }
+        let fields = FieldFilter::parse(fields, row, row)?;
+        filter.fields = fields.of_every_version();
+        if filter.labels.is_everything() && filter.fields.requirements.len() == fields.requirements.len() {
+            return Ok(None);
+        }
+        let labels = std::mem::replace(&mut filter.labels, Selector::everything());
+        Ok(Some(Self { row: row.clone(), labels, fields }))
+    }
+
+    /// Whether an object in the row's own form is selected.
+    pub fn selects(&self, object: &Object) -> bool {
+        let declared = self.row.strategy.selectable_fields();
+        let values = std::cell::OnceCell::new();
+        let value = |at: usize| {
+            let values = values.get_or_init(|| field_values(declared, &object.to_value()));
+            values.get(at).map_or("", AsRef::as_ref)
+        };
+        self.labels.matches(&object.meta().labels) && self.fields.selects(object, value)
+    }
+}
+
+/// Where the stored form declares a field of `row`.
+fn declared(row: &Resource, stored: &Resource, name: &str) -> Option<usize> {
+    row.strategy.selectable_fields().iter().find(|f| f.name == name)?;
+    let name = row.strategy.stored_field(name);
+    stored.strategy.selectable_fields().iter().position(|f| f.name == name)
+}
+
+/// Parses a label selector of a query.
+///
+/// # Errors
+/// 400 with upstream's words.
+pub fn labels(text: &str) -> Result<Selector, Status> {
+    let selector = Selector::parse(text).map_err(|e| Status::bad_request(e.to_string()))?;
+    check_length("labelSelector", selector.requirements().len())?;
+    Ok(selector)
+}
+
+fn check_length(parameter: &str, requirements: usize) -> Result<(), Status> {
+    if requirements <= MAX_REQUIREMENTS {
+        return Ok(());
+    }
+    Err(Status::bad_request(format!(
+        "{parameter} has {requirements} requirements; the limit is {MAX_REQUIREMENTS}"
+    )))
+}

@@ -1,0 +1,19 @@
+//! What is special about single built-in types.
+//!
+//! The generic code reaches these modules only through `TypeHooks`, `BuiltinAdmission`, `ComputedResource` and the subresource
+//! dispatch in `dispatch`.
+
+pub mod admission;
+pub mod census;
+pub(crate) mod certificates;
+pub(crate) mod components;
+pub mod definitions;
+pub(crate) mod escalation;
+pub(crate) mod namespaces;
+pub mod pods;
+pub mod policy_status;
+pub(crate) mod resource_quotas;
+pub(crate) mod reviews;
+pub mod secrets;
+pub(crate) mod service_accounts;
+pub mod services;

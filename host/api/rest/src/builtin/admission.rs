@@ -1,0 +1,60 @@
+//! The admission steps of built-in types that run natively instead of as plugins.
+
+use super::escalation::Guards;
+use super::pods::topology::label_with_topology;
+use futures::future::BoxFuture;
+use orlop_admission::chain::BuiltinAdmission;
+use orlop_admission::context::RequestCx;
+use orlop_admission::target::Target;
+use orlop_apimachinery::Status;
+use orlop_auth::authz::{Authorizer, Rbac};
+use orlop_cacher::cache::WatchCache;
+use orlop_registry::Resource;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// The built-in steps of the admission chain.
+pub struct NativeAdmission {
+    cache: Arc<WatchCache>,
+    guards: Guards,
+}
+
+impl NativeAdmission {
+    pub fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>, rbac: Arc<Rbac>) -> Self {
+        Self { guards: Guards { cache: cache.clone(), authorizer, rbac }, cache }
+    }
+}
+
+impl BuiltinAdmission for NativeAdmission {
+    fn prepare_for_create(&self, row: &Resource, object: &mut Value) -> Result<(), Status> {
+        label_with_topology(&self.cache, row, object)
+    }
+
+    fn status_ignores_labels(&self, row: &Resource) -> bool {
+        row.gvr.resource == "deployments"
+    }
+
+    fn guard<'a>(
+        &'a self,
+        cx: &'a RequestCx,
+        target: &'a Target<'a>,
+        new: &'a Value,
+        old: Option<&'a Value>,
+    ) -> BoxFuture<'a, Result<(), Status>> {
+        Box::pin(self.guards.guard(cx, target, new, old))
+    }
+}
+
+/// Whether objects of this type decide about the admission of others.
+pub fn is_policy(row: &Resource) -> bool {
+    match &*row.gvr.group {
+        _ if row.custom.is_some() => false,
+        "admissionregistration.k8s.io" | "apiextensions.k8s.io" | "node.k8s.io" | "scheduling.k8s.io" => true,
+        "orlop.dev" => matches!(&*row.gvr.resource, "plugins" | "pluginpolicies"),
+        "policy" => row.gvr.resource == "poddisruptionbudgets",
+        "" => {
+            matches!(&*row.gvr.resource, "limitranges" | "namespaces" | "resourcequotas" | "serviceaccounts")
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,237 @@
+//! Nobody gives away what he has not: the check of writes to roles, bindings, and plugins with grants.
+//!
+//! Source: `pkg/registry/rbac/*/policybased`, `pkg/registry/rbac/escalation_check.go`. Who may
+//! `escalate` a role or `bind` it is let through; masters always.
+
+use orlop_admission::context::RequestCx;
+use orlop_admission::offload::in_place;
+use orlop_admission::target::Target;
+use orlop_apimachinery::user::GROUP_MASTERS;
+use orlop_apimachinery::{Gvr, Status, field};
+use orlop_auth::authz::{
+    Attributes, Authorizer, Decision, GROUP, Rbac, RoleRef, Rule, describe, missing_within_limits,
+};
+use orlop_cacher::cache::WatchCache;
+use orlop_cacher::status;
+use orlop_registry::{Guard, find};
+use serde::Deserialize;
+use serde_json::Value;
+use std::sync::Arc;
+
+/// Checks writes that could give their author more permissions.
+pub(crate) struct Guards {
+    pub cache: Arc<WatchCache>,
+    pub authorizer: Arc<dyn Authorizer>,
+    pub rbac: Arc<Rbac>,
+}
+
+impl Guards {
+    /// Devices that others use are only for claims of namespaces that an administrator has labelled.
+    async fn guard_admin_access(
+        &self,
+        target: &Target<'_>,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Result<(), Status> {
+        const LABEL: &str = "resource.kubernetes.io/admin-access";
+        let asked = |object: &Value| {
+            ["spec.devices.requests", "spec.spec.devices.requests", "status.allocation.devices.results"]
+                .into_iter()
+                .find_map(|path| {
+                    let list = orlop_registry::at_dotted(object, path)?.as_array()?;
+                    let at = list
+                        .iter()
+                        .position(|one| one.get("exactly").unwrap_or(one)["adminAccess"] == true)?;
+                    Some(field::Path::new(path).index(at).child("adminAccess"))
+                })
+        };
+        let Some(path) = asked(new).filter(|_| old.and_then(asked).is_none()) else { return Ok(()) };
+        let namespaces =
+            orlop_registry::find("", "v1", "namespaces").ok_or_else(orlop_cacher::status::no_such_path)?;
+        if self
+            .cache
+            .read_from_store(namespaces, "", target.namespace)
+            .await?
+            .is_some_and(|own| own.object().label(LABEL) == Some("true"))
+        {
+            return Ok(());
+        }
+        let why =
+            format!("admin access to devices requires the `{LABEL}: true` label on the containing namespace");
+        Err(Status::invalid(
+            &target.row.gvr.group,
+            &target.row.kind,
+            target.name,
+            vec![field::forbidden(&path, &why)],
+        ))
+    }
+
+    /// Refuses a write that gives away more than its author has.
+    ///
+    /// # Errors
+    /// 403 with what is missing; 404 for a binding to a role, or a plugin pinned to a revision, that does not exist.
+    pub(crate) async fn guard(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Result<(), Status> {
+        let guard = target.row.strategy.guard();
+        if guard == Guard::CertificateRequest {
+            return self.guard_certificate(cx, target, new, old).await;
+        }
+        if guard == Guard::AdminAccess {
+            return self.guard_admin_access(target, new, old).await;
+        }
+        if guard == Guard::None || cx.user.in_group(GROUP_MASTERS) {
+            return Ok(());
+        }
+        let keys: &[&str] = match guard {
+            Guard::Role => &["rules", "aggregationRule"],
+            Guard::Grants => &["spec"],
+            _ => &["roleRef", "subjects"],
+        };
+        if old.is_some_and(|old| keys.iter().all(|key| old.get(key) == new.get(key))) {
+            return Ok(());
+        }
+        let name = orlop_admission::metadata::text(new, "name");
+        let wanted = match guard {
+            Guard::Role => {
+                if self.may(cx, "escalate", &target.row.gvr.resource, target.namespace, name).await {
+                    return Ok(());
+                }
+                let aggregates = |o: &Value| o.get("aggregationRule").is_some_and(Value::is_object);
+                if aggregates(new) || old.is_some_and(aggregates) {
+                    self.must_hold(
+                        cx,
+                        target,
+                        name,
+                        &everything(),
+                        "must have cluster-admin privileges to use the aggregationRule: ",
+                    )?;
+                }
+                Vec::deserialize(new.get("rules").unwrap_or(&Value::Null)).unwrap_or_default()
+            }
+            Guard::Grants => {
+                if vouches_for_a_source(new) {
+                    let why = "only system:masters may record a module as that of spec.source.file or spec.source.image";
+                    return Err(Status::forbidden(&target.row.gvr, name, why));
+                }
+                let mut wanted = grants(new)?;
+                if let Some(number) = pinned(target, new) {
+                    // What a plugin goes back to has the grants that were recorded with it.
+                    let revision = self.revision(&format!("{name}-{number}")).await?;
+                    wanted.extend(grants(&revision)?);
+                }
+                if wanted.is_empty() {
+                    return Ok(());
+                }
+                wanted
+            }
+            _ => {
+                let role = new.get("roleRef").and_then(|r| RoleRef::deserialize(r).ok());
+                let role = role.ok_or_else(|| Status::bad_request("roleRef is missing"))?;
+                let (resource, namespace) =
+                    if role.kind == "Role" { ("roles", target.namespace) } else { ("clusterroles", "") };
+                // The right to bind is looked for where the binding is.
+                if self.may(cx, "bind", resource, target.namespace, &role.name).await {
+                    return Ok(());
+                }
+                let mut rules = self.rbac.role(&role, namespace);
+                if rules.is_none() {
+                    // It may have been made a moment ago, through another server.
+                    self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
+                    rules = self.rbac.role(&role, namespace);
+                }
+                rules.ok_or_else(|| Status::not_found(&Gvr::new(GROUP, "v1", resource), &role.name))?.to_vec()
+            }
+        };
+        self.must_hold(cx, target, name, &wanted, "")
+    }
+
+    /// The `PluginRevision` of this name, as it is now.
+    async fn revision(&self, name: &str) -> Result<Value, Status> {
+        let absent = || Status::not_found(&Gvr::new("orlop.dev", "v1", "pluginrevisions"), name);
+        let row = find("orlop.dev", "v1", "pluginrevisions").ok_or_else(absent)?;
+        let found = self.cache.read_from_store(row, "", name).await?.ok_or_else(absent)?;
+        Ok(found.object().to_value())
+    }
+
+    async fn may(&self, cx: &RequestCx, verb: &str, resource: &str, namespace: &str, name: &str) -> bool {
+        let attributes = Attributes {
+            verb,
+            group: GROUP,
+            version: "v1",
+            resource,
+            namespace,
+            name,
+            ..Attributes::default()
+        };
+        matches!(self.authorizer.authorize(&cx.user, &attributes).await, Decision::Allow(_))
+    }
+
+    fn must_hold(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        name: &str,
+        wanted: &[Rule],
+        intro: &str,
+    ) -> Result<(), Status> {
+        let (held, absent) = self.rbac.rules(&cx.user, target.namespace);
+        let missing = in_place(usize::MAX, || missing_within_limits(&held, wanted));
+        let lacking = Vec::from_iter(missing.parts);
+        if lacking.is_empty() && missing.is_incomplete {
+            let why = "the rules have too many combinations to compare with the user's own permissions; split the role, \
+                       or ask for the escalate or bind permission";
+            return Err(Status::forbidden(&target.row.gvr, name, why));
+        }
+        if lacking.is_empty() {
+            return Ok(());
+        }
+        let groups: Vec<String> = cx.user.groups.iter().map(|g| format!("{g:?}")).collect();
+        let mut why = format!(
+            "{intro}user {:?} (groups=[{}]) is attempting to grant RBAC permissions not currently held:\n{}",
+            cx.user.name,
+            groups.join(" "),
+            describe(&lacking)
+        );
+        if missing.is_incomplete {
+            why.push_str("\nand possibly more");
+        }
+        if !absent.is_empty() {
+            why.push_str(&format!("; resolution errors: [{}]", absent.join(", ")));
+        }
+        Err(Status::forbidden(&target.row.gvr, name, &why))
+    }
+}
+
+/// `spec.grants`.
+fn grants(object: &Value) -> Result<Vec<Rule>, Status> {
+    let Some(grants) = object.pointer("/spec/grants").filter(|g| !g.is_null()) else { return Ok(Vec::new()) };
+    Vec::deserialize(grants).map_err(|e| {
+        Status::bad_request(format!("spec.grants must be a list of rules as in a ClusterRole: {e}"))
+    })
+}
+
+/// The number of the revision that a `Plugin` is to run. In a `PluginRevision` the field is its own number.
+fn pinned(target: &Target<'_>, object: &Value) -> Option<u64> {
+    let is_plugin = target.row.gvr.resource == "plugins";
+    object.pointer("/spec/revision").and_then(Value::as_u64).filter(|n| is_plugin && *n > 0)
+}
+
+/// Whether a `PluginRevision` says what module a file or an image is. Whatever is trusted of these would be trusted of it.
+fn vouches_for_a_source(object: &Value) -> bool {
+    let has = |path: &str| object.pointer(path).and_then(Value::as_str).is_some_and(|text| !text.is_empty());
+    has("/spec/module") && (has("/spec/source/file") || has("/spec/source/image"))
+}
+
+/// What an aggregated role may come to hold.
+fn everything() -> [Rule; 2] {
+    let all = || vec!["*".to_owned()];
+    [
+        Rule { verbs: all(), api_groups: all(), resources: all(), ..Rule::default() },
+        Rule { verbs: all(), non_resource_urls: all(), ..Rule::default() },
+    ]
+}

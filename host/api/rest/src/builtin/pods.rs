@@ -1,0 +1,26 @@
+//! What is special about pods.
+
+pub mod binding;
+pub(crate) mod eviction;
+pub mod standalone;
+pub(crate) mod topology;
+pub(crate) mod traces;
+
+use crate::hooks::TypeHooks;
+use orlop_admission::change::Part;
+use orlop_admission::target::Target;
+use orlop_apimachinery::ObjectMeta;
+
+pub(crate) struct PodHooks;
+
+impl TypeHooks for PodHooks {
+    /// An existing pod keeps what it consumes. Only a resize asks for more.
+    fn is_limited_by_quota(&self, target: &Target<'_>, _: Part) -> bool {
+        target.subresource_name() == "resize"
+    }
+
+    fn trace_creation(&self, meta: &ObjectMeta) -> Option<Box<dyn FnOnce() + Send>> {
+        let creation = traces::POD_TRACES.begin(meta)?;
+        Some(Box::new(move || creation.done()))
+    }
+}

@@ -1,0 +1,123 @@
+//! What Services have, as keys of the store: an IPAddress for each cluster address, a key for each node port.
+//!
+//! They are written in the transaction that writes the Service and want to be new there. So two masters never hand out the
+//! same, whatever their memories say.
+
+use super::{Holding, Port, Reservation};
+use crate::hooks::Reserved;
+use crate::transaction::Claims;
+use bytes::Bytes;
+use orlop_admission::context::rfc3339;
+use orlop_apimachinery::Status;
+use orlop_cacher::status;
+use orlop_cacher::storage::{self, StorageError};
+use orlop_store::{Compare, Op, Range, Store, StoreError, Txn};
+use serde_json::{Value, json};
+use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
+
+/// Storage prefix of IPAddresses.
+const ADDRESSES: &str = "ipaddresses";
+/// Beside the objects: node ports are none.
+const PORTS: &str = "/orlop/nodeports/";
+/// Writes in one transaction of a repair.
+const BATCH: usize = 100;
+
+fn address_key(ip: IpAddr) -> Bytes {
+    storage::key(ADDRESSES, "", &ip.to_string())
+}
+
+fn port_key((protocol, number): &Port) -> Bytes {
+    Bytes::from(format!("{PORTS}{protocol}/{number}"))
+}
+
+/// The IPAddress of a Service, as upstream's allocator makes it.
+fn address(ip: IpAddr, service: &Value) -> Result<Bytes, StorageError> {
+    let text = |key| orlop_admission::metadata::text(service, key);
+    storage::encode(&json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
+        "metadata": {
+            "name": ip.to_string(), "uid": orlop_admission::context::new_uid(),
+            "creationTimestamp": rfc3339(jiff::Timestamp::now()),
+            "labels": {
+                "ipaddress.kubernetes.io/ip-family": super::addresses::family(ip),
+                "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+            },
+        },
+        "spec": {"parentRef": {
+            "group": "", "resource": "services", "namespace": text("namespace"), "name": text("name"),
+        }},
+    }))
+}
+
+fn claim(claims: &mut Claims, key: Bytes, value: Bytes) {
+    claims.compares.push(Compare::ModRevision { key: key.clone(), revision: 0 });
+    claims.ops.push(Op::Put { key, value });
+}
+
+/// What the write of `service` takes and gives back.
+fn claims(reservation: &Reservation, service: &Value) -> Result<Claims, StorageError> {
+    let mut claims = Claims::default();
+    for ip in &reservation.ips {
+        claim(&mut claims, address_key(*ip), address(*ip, service)?);
+    }
+    for port in &reservation.ports {
+        claim(&mut claims, port_key(port), Bytes::copy_from_slice(reservation.owner.as_bytes()));
+    }
+    let freed = reservation.freed_ips.iter().map(|ip| address_key(*ip));
+    let freed = freed.chain(reservation.freed_ports.iter().map(port_key));
+    claims.ops.extend(freed.map(|key| Op::Delete { key }));
+    Ok(claims)
+}
+
+/// What goes with a Service.
+pub(crate) fn release_operations(service: &Value) -> Vec<Op> {
+    let had = Holding::of(service);
+    let keys = had.ips.into_iter().map(address_key).chain(had.ports.iter().map(port_key));
+    keys.map(|key| Op::Delete { key }).collect()
+}
+
+impl Reserved for Reservation {
+    fn claims(&self, service: &Value) -> Result<Claims, Status> {
+        claims(self, service).map_err(|e| status::from_storage(&e))
+    }
+
+    fn keep(self: Box<Self>) {
+        Self::keep(*self);
+    }
+}
+
+/// Gives every Service of the state at `revision` its keys, and removes those of none: older releases wrote no such keys.
+pub async fn repair(store: &dyn Store, services: &[Value], revision: u64) -> Result<(), StoreError> {
+    let mut there = HashMap::new();
+    for start in [Bytes::from_static(PORTS.as_bytes()), storage::key(ADDRESSES, "", "")] {
+        let end = storage::prefix_end(&start);
+        let found = store.range(Range { start, end, revision, ..Range::default() }).await?;
+        there.extend(found.kvs.into_iter().map(|kv| (kv.key, kv.mod_revision)));
+    }
+    let mut wanted = HashSet::new();
+    let mut txns = Vec::new();
+    for service in services {
+        let had = Holding::of(service);
+        let owner = Bytes::copy_from_slice(orlop_admission::metadata::text(service, "uid").as_bytes());
+        let addresses = had.ips.iter().filter_map(|ip| Some((address_key(*ip), address(*ip, service).ok()?)));
+        let ports = had.ports.iter().map(|port| (port_key(port), owner.clone()));
+        for (key, value) in addresses.chain(ports) {
+            if !there.contains_key(&key) && !wanted.contains(&key) {
+                let compares = vec![Compare::ModRevision { key: key.clone(), revision: 0 }];
+                let success = vec![Op::Put { key: key.clone(), value }];
+                txns.push(Txn { compares, success, failure: Vec::new() });
+            }
+            wanted.insert(key);
+        }
+    }
+    for (key, revision) in there.into_iter().filter(|(key, _)| !wanted.contains(key)) {
+        let compares = vec![Compare::ModRevision { key: key.clone(), revision }];
+        txns.push(Txn { compares, success: vec![Op::Delete { key }], failure: Vec::new() });
+    }
+    for some in txns.chunks(BATCH) {
+        let writes = some.iter().map(|txn| store.txn(txn.clone()));
+        futures::future::try_join_all(writes).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,347 @@
+//! Request bodies: media types, YAML, kinds, unknown and duplicate fields.
+//!
+//! Whoever sends a body is not trusted with the time of others: large ones are read aside ([`aside`]), a few at a time.
+
+use bytes::Bytes;
+use orlop_admission::context::RequestCx;
+use orlop_admission::offload::aside;
+use orlop_admission::query::FieldValidation;
+use orlop_admission::schema::{self, Kind};
+use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::schema::{DecodeError, Decoded, decode, protobuf};
+use orlop_apimachinery::{Gvk, Reason, Status, apply};
+use orlop_client::PatchType;
+use serde::Deserialize;
+use serde_json::Value;
+
+/// Formats of a body that is an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    Json,
+    Yaml,
+    /// Kubernetes' own protobuf, which typed Go clients send.
+    Protobuf,
+}
+
+/// The format that a `Content-Type` names; JSON where there is none.
+///
+/// # Errors
+/// 415
+pub fn format(content_type: Option<&str>) -> Result<Format, Status> {
+    let media =
+        content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    match media.as_str() {
+        "" | "*/*" | "application/json" => Ok(Format::Json),
+        "application/yaml" => Ok(Format::Yaml),
+        "application/vnd.kubernetes.protobuf" => Ok(Format::Protobuf),
+        other => Err(unsupported(other, &["application/json", "application/yaml"])),
+    }
+}
+
+/// 415 in upstream's words.
+pub(crate) fn unsupported(got: &str, accepted: &[&str]) -> Status {
+    if got == "application/vnd.kubernetes.protobuf" {
+        return Status::failure(
+            Reason::UnsupportedMediaType,
+            format!(
+                "the body of the request was in an unsupported format: {got} is not supported yet, send one of {}",
+                accepted.join(", ")
+            ),
+        );
+    }
+    Status::failure(
+        Reason::UnsupportedMediaType,
+        format!(
+            "the body of the request was in an unknown format - accepted media types include: {}",
+            accepted.join(", ")
+        ),
+    )
+}
+
+/// `DeleteOptions` as JSON, whose fields have the types that they must have. Unknown fields become warnings.
+///
+/// # Errors
+/// 400
+pub async fn delete_options(cx: &RequestCx, format: Format, body: &Bytes) -> Result<Value, Status> {
+    let text = body.clone();
+    let Decoded { value, faults: errors } = aside(body.len(), move || {
+        read_delete_options(format, &text)
+            .map_err(|e| Status::bad_request(format!("the body is not usable as DeleteOptions: {e}")))
+    })
+    .await?;
+    errors.into_iter().for_each(|fault| cx.warn(fault));
+    Ok(value)
+}
+
+fn read_delete_options(format: Format, body: &[u8]) -> Result<Decoded, String> {
+    let mut decoded = match format {
+        Format::Json => decode::parse_json(body).map_err(|e| e.to_string())?,
+        Format::Yaml => yaml(body).map_err(|e| e.to_string())?,
+        Format::Protobuf => {
+            let envelope = protobuf::envelope(body).map_err(|e| e.to_string())?;
+            let value = schema::delete_options(envelope.raw).map_err(|e| e.to_string())?;
+            Decoded { value, faults: Vec::new() }
+        }
+    };
+    if decoded.value.is_null() {
+        return Ok(decoded);
+    }
+    match decoded.value.get("kind").and_then(Value::as_str) {
+        None | Some("" | "DeleteOptions") => {}
+        Some(other) => return Err(format!("it is a {other}")),
+    }
+    let unknown = schema::normalize_delete_options(&mut decoded.value).map_err(|e| e.to_string())?;
+    decoded.faults.extend(unknown);
+    Ok(decoded)
+}
+
+/// A YAML body as JSON, with the keys that stand twice. A body without a document is null.
+fn yaml(body: &[u8]) -> Result<Decoded, orlop_yaml::Error> {
+    let Some(document) = orlop_yaml::first(body)? else {
+        return Ok(Decoded { value: Value::Null, faults: Vec::new() });
+    };
+    let (value, duplicates) = document.to_value()?;
+    Ok(Decoded { value, faults: duplicates.iter().map(ToString::to_string).collect() })
+}
+
+/// The configuration of a server-side apply: YAML, of which JSON is a part. It is checked, but returned as it was written:
+/// its nulls and empty lists have a meaning.
+///
+/// # Errors
+/// 400 in upstream's words.
+pub async fn applied(
+    cx: &RequestCx,
+    kind: &Kind,
+    body: &Bytes,
+    validation: FieldValidation,
+) -> Result<Value, Status> {
+    let gvk = &kind.gvk;
+    let (kind, text) = (kind.clone(), body.clone());
+    let read = move || {
+        // Nearly all send JSON, which is read many times faster than YAML. Where it has a fault, YAML has the words.
+        let json = decode::parse_json(&text).ok().filter(|decoded| decoded.faults.is_empty());
+        if let Some(decoded) = json
+            && let Ok(read) = configuration(&kind, decoded, &text)
+        {
+            return Ok(read);
+        }
+        let decoded = yaml(&text).map_err(|e| {
+            Status::bad_request(format!("error decoding YAML: error converting YAML to JSON: {e}"))
+        })?;
+        configuration(&kind, decoded, &text)
+    };
+    let (value, duplicates, unknown) = aside(body.len(), read).await?;
+    let value = typed(gvk, value, body)?;
+    if !unknown.is_empty() {
+        let path = |fault: &String| fault.trim_start_matches("unknown field ").trim_matches('"').to_owned();
+        let undeclared = unknown.iter().map(|f| format!(".{}: field not declared in schema", path(f)));
+        let refusal = apply::untypable(&value, &undeclared.collect::<Vec<_>>());
+        return Err(Status::bad_request(refusal.to_string()));
+    }
+    if validation == FieldValidation::Strict && !duplicates.is_empty() {
+        return Err(Status::bad_request(format!(
+            "error strict decoding YAML: error converting YAML to JSON: {}",
+            unmarshal_errors(&duplicates)
+        )));
+    }
+    judge_fields(cx, gvk, &duplicates, validation)?;
+    Ok(value)
+}
+
+fn configuration(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Status> {
+    for key in ["apiVersion", "kind"] {
+        if decoded.value.get(key).and_then(Value::as_str).unwrap_or_default().is_empty() {
+            return Err(Status::bad_request(format!(
+                "invalid object type: {key} must be set in an apply patch"
+            )));
+        }
+    }
+    let written = decoded.value.clone();
+    from_yaml(kind, decoded, body).map(|(_, duplicates, unknown)| (written, duplicates, unknown))
+}
+
+/// The body of a patch as JSON, with the fields that stand twice.
+///
+/// # Errors
+/// 400
+pub async fn patch(body: &Bytes) -> Result<Decoded, Status> {
+    let text = body.clone();
+    let read = move || {
+        decode::parse_json(&text).map_err(|e| Status::bad_request(format!("error decoding patch: {e}")))
+    };
+    aside(body.len(), read).await
+}
+
+/// The body of a patch of a Scale, of whatever kind it is.
+///
+/// # Errors
+/// 400
+pub(crate) async fn scale_patch(kind: PatchType, body: &Bytes) -> Result<Value, Status> {
+    if kind != PatchType::Apply {
+        return patch(body).await.map(|decoded| decoded.value);
+    }
+    let text = body.clone();
+    let read = move || yaml(&text).map_err(|e| Status::bad_request(format!("error decoding YAML: {e}")));
+    aside(body.len(), read).await.map(|decoded| decoded.value)
+}
+
+/// Parses a body that is an object of `kind`: checks its kind, types and fields. Defaults are not
+/// applied. Unknown and duplicate fields become warnings or a refusal.
+///
+/// # Errors
+/// 400 in upstream's words.
+pub async fn object(
+    cx: &RequestCx,
+    kind: impl Into<Kind>,
+    format: Format,
+    body: &Bytes,
+    validation: FieldValidation,
+) -> Result<Value, Status> {
+    let kind = kind.into();
+    let (gvk, text) = (&kind.gvk.clone(), body.clone());
+    let (value, duplicates, unknown) = aside(body.len(), move || read(&kind, format, &text)).await?;
+    let mut errors = duplicates;
+    if validation == FieldValidation::Strict && !errors.is_empty() {
+        errors = vec![unmarshal_errors(&errors)];
+    }
+    errors.extend(unknown);
+    judge_fields(cx, gvk, &errors, validation)?;
+    typed(gvk, value, body)
+}
+
+/// An object with the keys that stand twice in YAML, and the other faults of its fields.
+type Read = (Value, Vec<String>, Vec<String>);
+
+fn read(kind: &Kind, format: Format, body: &[u8]) -> Result<Read, Status> {
+    let gvk = &kind.gvk;
+    let decoded = match format {
+        Format::Json => {
+            check_kind(gvk, body)?;
+            schema::decode(kind, body)
+        }
+        Format::Yaml => {
+            let decoded = yaml(body).map_err(|e| unrecognized(gvk, &e.to_string(), body))?;
+            return from_yaml(kind, decoded, body);
+        }
+        // As upstream: custom types have no protobuf form.
+        Format::Protobuf if schema::of_kind(gvk).is_none() => {
+            let accepted = ["application/json", "application/yaml"];
+            return Err(unsupported("application/vnd.kubernetes.protobuf", &accepted));
+        }
+        Format::Protobuf => {
+            let envelope = protobuf::envelope(body).map_err(|e| Status::bad_request(e.to_string()))?;
+            match_kind(gvk, &envelope.gvk.api_version(), &envelope.gvk.kind)?;
+            schema::decode_protobuf(gvk, envelope.raw)
+        }
+    };
+    let Decoded { value, faults: errors } = decoded.map_err(|e| undecodable(gvk, &e, body))?;
+    Ok((value, Vec::new(), errors))
+}
+
+fn from_yaml(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Status> {
+    let gvk = &kind.gvk;
+    let Decoded { mut value, faults: duplicates } = decoded;
+    let text = |key: &str| match value.get(key) {
+        None | Some(Value::Null) => Ok(""),
+        Some(Value::String(text)) => Ok(text.as_str()),
+        Some(other) => {
+            let why = format!("couldn't get version/kind; json parse error: {key} is {other} and no string");
+            Err(unrecognized(gvk, &why, body))
+        }
+    };
+    match_kind(gvk, text("apiVersion")?, text("kind")?)?;
+    let unknown = schema::normalize(kind, &mut value).map_err(|e| undecodable(gvk, &e, body))?;
+    Ok((value, duplicates, unknown))
+}
+
+/// Several faults of a YAML text as upstream's one.
+fn unmarshal_errors(errors: &[String]) -> String {
+    format!("yaml: unmarshal errors:\n  {}", errors.join("\n  "))
+}
+
+/// Says in an object what it is.
+fn typed(gvk: &Gvk, mut value: Value, body: &[u8]) -> Result<Value, Status> {
+    let Value::Object(map) = &mut value else {
+        return Err(unrecognized(gvk, "it is not a JSON object", body));
+    };
+    map.insert("apiVersion".to_owned(), gvk.api_version().into());
+    map.insert("kind".to_owned(), gvk.kind.to_string().into());
+    Ok(value)
+}
+
+/// Unknown and duplicate fields: warn, refuse or ignore.
+pub(crate) fn judge_fields(
+    cx: &RequestCx,
+    gvk: &Gvk,
+    errors: &[String],
+    validation: FieldValidation,
+) -> Result<(), Status> {
+    match validation {
+        FieldValidation::Ignore => {}
+        FieldValidation::Warn => errors.iter().for_each(|f| cx.warn(f.clone())),
+        FieldValidation::Strict if errors.is_empty() => {}
+        FieldValidation::Strict => {
+            return Err(Status::bad_request(format!(
+                "{} in version {:?} cannot be handled as a {}: strict decoding error: {}",
+                gvk.kind,
+                gvk.version,
+                gvk.kind,
+                errors.join(", ")
+            )));
+        }
+    }
+    Ok(())
+}
+
+#[derive(Deserialize)]
+struct TypeMeta<'a> {
+    #[serde(borrow, default, rename = "apiVersion")]
+    api_version: Option<std::borrow::Cow<'a, str>>,
+    #[serde(borrow, default)]
+    kind: Option<std::borrow::Cow<'a, str>>,
+}
+
+fn check_kind(gvk: &Gvk, json: &[u8]) -> Result<(), Status> {
+    let head: TypeMeta<'_> = serde_json::from_slice(json)
+        .map_err(|e| unrecognized(gvk, &format!("couldn't get version/kind; json parse error: {e}"), json))?;
+    match_kind(gvk, &head.api_version.unwrap_or_default(), &head.kind.unwrap_or_default())
+}
+
+/// The kind that a body names must be the one that the URL names; it may name none.
+fn match_kind(gvk: &Gvk, api_version: &str, kind: &str) -> Result<(), Status> {
+    if !api_version.is_empty() && api_version != gvk.api_version() {
+        return Err(Status::bad_request(format!(
+            "the API version in the data ({api_version}) does not match the expected API version ({})",
+            gvk.api_version()
+        )));
+    }
+    if !kind.is_empty() && kind != gvk.kind {
+        let (_, version) = split_api_version(if api_version.is_empty() { &gvk.version } else { api_version });
+        return Err(Status::bad_request(format!(
+            "{kind} in version {version:?} cannot be handled as a {}: the kind in the data does not match the resource",
+            gvk.kind
+        )));
+    }
+    Ok(())
+}
+
+fn undecodable(gvk: &Gvk, error: &DecodeError, body: &[u8]) -> Status {
+    match error {
+        DecodeError::Syntax { message } => {
+            unrecognized(gvk, &format!("couldn't get version/kind; json parse error: {message}"), body)
+        }
+        DecodeError::Type { .. } | DecodeError::Strict { .. } => Status::bad_request(format!(
+            "{} in version {:?} cannot be handled as a {}: {error}",
+            gvk.kind, gvk.version, gvk.kind
+        )),
+    }
+}
+
+fn unrecognized(gvk: &Gvk, why: &str, body: &[u8]) -> Status {
+    let hex: String = body.iter().take(30).map(|b| format!("{b:02x}")).collect();
+    let more = if body.len() > 30 { " ..." } else { "" };
+    Status::bad_request(format!(
+        "the object provided is unrecognized (must be of type {}): {why} ({hex}{more})",
+        gvk.kind
+    ))
+}

@@ -1,0 +1,305 @@
+//! Deletion: preconditions, grace, finalizers, propagation, collections.
+//!
+//! Source: `apiserver/pkg/registry/rest/delete.go`, `registry/generic/registry/store.go`.
+
+mod request;
+
+pub use request::DeleteRequest;
+
+use crate::list_options::ListQuery;
+use crate::transaction::Removal;
+use crate::write::Writer;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use orlop_admission::context::{RequestCx, rfc3339};
+use orlop_admission::metadata;
+use orlop_admission::target::Target;
+use orlop_apimachinery::status::Details;
+use orlop_apimachinery::{Object, Status};
+use orlop_cacher::cache::Entry;
+use orlop_cacher::status;
+use orlop_client::Propagation;
+use orlop_client::admission::Operation;
+use orlop_registry::{GarbageCollectionPolicy, GenerationRule, Grace};
+use serde_json::Value;
+use std::sync::Arc;
+
+const ATTEMPTS: usize = 16;
+/// Objects of a collection that are deleted at the same time.
+const WORKERS: usize = 16;
+
+const ORPHAN: &str = "orphan";
+const FOREGROUND: &str = "foregroundDeletion";
+
+/// What a delete did.
+#[derive(Debug)]
+pub enum Deleted {
+    /// Gone; its last state.
+    Gone(Arc<Object>),
+    /// Marked, or being stopped; its new state.
+    Pending(Arc<Object>),
+}
+
+impl Writer {
+    /// DELETE of one object.
+    pub async fn delete(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        request: &DeleteRequest,
+    ) -> Result<Deleted, Status> {
+        let row = target.row;
+        let mut current = self.cache.require(row)?.get(&target.key());
+        let mut fresh = false;
+        let mut admitted = false;
+        for _ in 0..ATTEMPTS {
+            if current.is_none() && !fresh {
+                current = self.cache.read_from_store(row, target.namespace, target.name).await?;
+                fresh = true;
+            }
+            let Some(entry) = current.take() else { return Err(target.not_found()) };
+            if let Err(refusal) = preconditions(target, &entry, request) {
+                if fresh {
+                    return Err(refusal);
+                }
+                current = self.cache.read_from_store(row, target.namespace, target.name).await?;
+                fresh = true;
+                continue;
+            }
+            let object = self.converter.view(row, &entry).await?;
+            if !admitted {
+                let options = || (request.to_options(), request.dry_run);
+                self.admission
+                    .admit_request(cx, target, Operation::Delete, None, Some(&object), options)
+                    .await?;
+                admitted = true;
+            }
+            if let Some(done) = self.delete_once(cx, target, request, &entry, &object, fresh).await? {
+                return Ok(done);
+            }
+            current = self.cache.read_from_store(row, target.namespace, target.name).await?;
+            fresh = true;
+        }
+        Err(crate::write::modified(target))
+    }
+
+    /// `None` where the object changed meanwhile, or may have.
+    async fn delete_once(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        request: &DeleteRequest,
+        entry: &Arc<Entry>,
+        object: &Arc<Object>,
+        fresh: bool,
+    ) -> Result<Option<Deleted>, Status> {
+        let row = target.row;
+        let revision = entry.object().meta().resource_version;
+        let old = object.to_value();
+        let pending = plan(cx, target, request, &old)?;
+        let Some(new) = pending else {
+            if !request.dry_run {
+                match self.transactions.remove(target, revision, &old).await? {
+                    Removal::Done => self.hooks.of(row).after_delete(row, &old),
+                    Removal::Lost => return Ok(None),
+                }
+            }
+            return Ok(Some(Deleted::Gone(object.clone())));
+        };
+        if new == old || request.dry_run {
+            if !fresh {
+                return Ok(None);
+            }
+            return Ok(Some(Deleted::Pending(object.clone())));
+        }
+        let mut desired = new;
+        if let Ok(meta) = metadata::of(&mut desired) {
+            meta.insert("resourceVersion".to_owned(), revision.to_string().into());
+        }
+        match self.put(target, desired, revision).await? {
+            Some(stored) => Ok(Some(Deleted::Pending(stored))),
+            None => Ok(None),
+        }
+    }
+
+    /// DELETE of a collection: deletes what matches, object by object, and returns it.
+    pub async fn delete_collection(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        request: &DeleteRequest,
+        query: &ListQuery,
+    ) -> Result<Vec<Arc<Object>>, Status> {
+        let (filter, late) = self.reader.selection(target, query)?;
+        self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
+        let cacher = self.cache.require(target.row)?;
+        let mut entries = cacher.list(&filter, "", 0).entries;
+        cacher.ensure_readable(&filter.scope)?;
+        if let Some(late) = late {
+            let views = self.converter.views(target.row, &entries).await?;
+            let mut selected = views.iter().map(|object| late.selects(object));
+            entries.retain(|_| selected.next().unwrap_or(false));
+        }
+        let deletions = entries.into_iter().map(|entry| -> BoxFuture<'_, _> {
+            Box::pin(async move {
+                let object = entry.object();
+                let one = Target { namespace: object.namespace(), name: object.name(), ..*target };
+                match self.delete(cx, &one, request).await {
+                    Ok(Deleted::Gone(o) | Deleted::Pending(o)) => Ok(Some(o)),
+                    Err(e) if e.code == 404 => Ok(None),
+                    Err(e) => Err(e),
+                }
+            })
+        });
+        let mut done = futures::stream::iter(deletions).buffered(WORKERS);
+        let mut objects = Vec::new();
+        while let Some(result) = done.next().await {
+            objects.extend(result?);
+        }
+        Ok(objects)
+    }
+}
+
+fn preconditions(target: &Target<'_>, entry: &Entry, request: &DeleteRequest) -> Result<(), Status> {
+    let object = entry.object();
+    if let Some(uid) = &request.uid
+        && uid != object.uid()
+    {
+        return Err(Status::conflict(
+            &target.row.gvr,
+            target.name,
+            &format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {}", object.uid()),
+        ));
+    }
+    if let Some(version) = request.resource_version
+        && version != object.meta().resource_version
+    {
+        return Err(Status::conflict(
+            &target.row.gvr,
+            target.name,
+            &format!(
+                "Precondition failed: ResourceVersion in precondition: {version}, ResourceVersion in object meta: {}",
+                object.meta().resource_version
+            ),
+        ));
+    }
+    Ok(())
+}
+
+/// What becomes of an object that is to be deleted: `None` means that it goes at once, else its
+/// new state (equal to the old one where nothing is left to do but wait).
+fn plan(
+    cx: &RequestCx,
+    target: &Target<'_>,
+    request: &DeleteRequest,
+    old: &Value,
+) -> Result<Option<Value>, Status> {
+    let strategy = &target.row.strategy;
+    let mut new = old.clone();
+    let deleting = !metadata::text(old, "deletionTimestamp").is_empty();
+    if deleting && strategy.holds(old) && metadata::finalizers(old).is_empty() {
+        return Err(Status::conflict(
+            &target.row.gvr,
+            target.name,
+            "The system is ensuring all content is removed from this namespace.  Upon completion, this namespace will automatically be purged by the system.",
+        ));
+    }
+    set_propagation(&mut new, request, strategy.default_garbage_collection_policy())?;
+    let seconds = match strategy.grace(old, request.grace) {
+        Grace::Immediate => 0,
+        Grace::Seconds(n) => n.max(0),
+    };
+    if deleting {
+        let left = old.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0);
+        let shorter = request.grace.is_some() && seconds < left;
+        if shorter {
+            // The new end counts from the first request, as upstream has it, but never lies before it.
+            let first = metadata::text(old, "deletionTimestamp").parse::<jiff::Timestamp>().unwrap_or(cx.now);
+            let end = first.as_second() - left + seconds;
+            mark(&mut new, end, seconds)?;
+        }
+        let ends_now = (shorter && seconds == 0) || left == 0;
+        if ends_now && metadata::finalizers(&new).is_empty() && !strategy.holds(&new) {
+            return Ok(None);
+        }
+        return Ok(Some(new));
+    }
+    let stays = seconds > 0 || !metadata::finalizers(&new).is_empty() || strategy.holds(&new);
+    if !stays {
+        return Ok(None);
+    }
+    mark(&mut new, cx.now.as_second() + seconds, seconds)?;
+    if strategy.generation_rule() == GenerationRule::Spec {
+        let generation = new.pointer("/metadata/generation").and_then(Value::as_i64).unwrap_or(0);
+        if generation > 0 {
+            metadata::of(&mut new)?.insert("generation".to_owned(), (generation + 1).into());
+        }
+    }
+    strategy.begin_deletion(&cx.context(), &mut new);
+    Ok(Some(new))
+}
+
+fn mark(object: &mut Value, end: i64, seconds: i64) -> Result<(), Status> {
+    let end = jiff::Timestamp::from_second(end).map_err(|e| Status::internal(e.to_string()))?;
+    let meta = metadata::of(object)?;
+    meta.insert("deletionTimestamp".to_owned(), rfc3339(end).into());
+    meta.insert("deletionGracePeriodSeconds".to_owned(), seconds.into());
+    Ok(())
+}
+
+/// Adds or removes the finalizers that make the garbage collector orphan or go first.
+fn set_propagation(
+    object: &mut Value,
+    request: &DeleteRequest,
+    default: GarbageCollectionPolicy,
+) -> Result<(), Status> {
+    let old = metadata::finalizers(object);
+    let has = |finalizer: &str| old.iter().any(|f| f == finalizer);
+    let finalizer = match request.propagation {
+        _ if default == GarbageCollectionPolicy::Unsupported => None,
+        Some(Propagation::Orphan) => Some(ORPHAN),
+        Some(Propagation::Foreground) => Some(FOREGROUND),
+        Some(Propagation::Background) => None,
+        // What the object says itself counts before what its type does by default.
+        None if has(ORPHAN) => Some(ORPHAN),
+        None if has(FOREGROUND) => Some(FOREGROUND),
+        None => (default == GarbageCollectionPolicy::OrphanDependents).then_some(ORPHAN),
+    };
+    if finalizer.map_or(!has(ORPHAN) && !has(FOREGROUND), has) {
+        return Ok(());
+    }
+    let mut new: Vec<String> = old.iter().filter(|f| *f != ORPHAN && *f != FOREGROUND).cloned().collect();
+    new.extend(finalizer.map(str::to_owned));
+    let meta = metadata::of(object)?;
+    if new.is_empty() {
+        meta.remove("finalizers");
+    } else {
+        meta.insert("finalizers".to_owned(), new.into());
+    }
+    Ok(())
+}
+
+/// The `Status` of a delete that is done.
+pub fn gone_status(target: &Target<'_>, object: &Object) -> Status {
+    status::success(Some(Details {
+        name: object.name().to_owned(),
+        group: target.row.gvr.group.to_string(),
+        kind: target.row.gvr.resource.to_string(),
+        uid: object.uid().to_owned(),
+        ..Details::default()
+    }))
+}
+
+impl Writer {
+    /// Writes a state that needs no pipeline; `None` where the key moved on.
+    async fn put(
+        &self,
+        target: &Target<'_>,
+        object: Value,
+        revision: u64,
+    ) -> Result<Option<Arc<Object>>, Status> {
+        let mut object = object;
+        metadata::of(&mut object)?.remove("resourceVersion");
+        self.transactions.put_raw(target, &object, revision).await
+    }
+}

@@ -1,0 +1,215 @@
+//! PATCH: from a patch and the stored object to the wished one.
+
+use crate::decode;
+use crate::write::{Writer, Written, part_of};
+use bytes::Bytes;
+use orlop_admission::chain::AdmissionChain;
+use orlop_admission::change::DesiredObject;
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::{self, WriteKind};
+use orlop_admission::metadata;
+use orlop_admission::query::{FieldValidation, WriteQuery};
+use orlop_admission::schema::{self, Kind};
+use orlop_admission::target::Target;
+use orlop_apimachinery::patch::{self, PatchError};
+use orlop_apimachinery::schema::Decoded;
+use orlop_apimachinery::{Reason, Status, apply, field, managed_fields};
+use orlop_client::PatchType;
+use serde_json::Value;
+
+const MEDIA: [&str; 5] = [
+    "application/json-patch+json",
+    "application/merge-patch+json",
+    "application/strategic-merge-patch+json",
+    "application/apply-patch+yaml",
+    "application/apply-patch+cbor",
+];
+
+/// The patch type of a `Content-Type`.
+///
+/// # Errors
+/// 415
+pub fn patch_type(content_type: Option<&str>) -> Result<PatchType, Status> {
+    match content_type.unwrap_or_default().split(';').next().unwrap_or_default().trim() {
+        "application/json-patch+json" => Ok(PatchType::Json),
+        "application/merge-patch+json" => Ok(PatchType::Merge),
+        "application/strategic-merge-patch+json" => Ok(PatchType::StrategicMerge),
+        "application/apply-patch+yaml" => Ok(PatchType::Apply),
+        _ => Err(decode::unsupported("", MEDIA.get(..4).unwrap_or_default())),
+    }
+}
+
+impl Writer {
+    /// PATCH of an object or of a subresource of its own kind.
+    pub async fn patch(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        kind: PatchType,
+        body: &Bytes,
+        query: &WriteQuery,
+    ) -> Result<Written, Status> {
+        check_options(kind, query)?;
+        let (part, query) = (part_of(target), &WriteQuery { patch_bytes: body.len(), ..query.clone() });
+        // A patch that is merged by keys is held to the limits of an object, since merging costs more than parsing.
+        let check_limits = |patch: &Value| {
+            let checked = orlop_registry::limits::check(target.row, patch, None);
+            checked.map_err(|exceeded| {
+                Status::invalid(&target.row.gvr.group, &target.row.kind, target.name, exceeded)
+            })
+        };
+        if kind == PatchType::Apply {
+            let config =
+                decode::applied(cx, &Kind::from(&**target.row), body, query.field_validation).await?;
+            check_limits(&config)?;
+            let transform = |old: Option<&Value>| applied(&self.admission, cx, target, query, &config, old);
+            let creates = target.subresource.is_none();
+            return self.update(cx, target, part, creates, query, &transform).await;
+        }
+        let Decoded { value: patch, faults: errors } = decode::patch(body).await?;
+        if kind == PatchType::StrategicMerge {
+            check_limits(&patch)?;
+        }
+        let transform = |old: Option<&Value>| {
+            let old = old.ok_or_else(|| target.not_found())?;
+            let mut object = patched(cx, target, kind, &patch, &errors, old, query.field_validation)?;
+            forget_revision(&mut object, old);
+            Ok(DesiredObject { object, kind: WriteKind::Update })
+        };
+        self.update(cx, target, part, false, query, &transform).await
+    }
+}
+
+fn check_options(kind: PatchType, query: &WriteQuery) -> Result<(), Status> {
+    let mut errors = Vec::new();
+    if kind == PatchType::Apply {
+        if query.field_manager.is_empty() {
+            errors.push(field::required(&field::Path::new("fieldManager"), "is required for apply patch"));
+        }
+    } else if query.force.is_some() {
+        errors.push(field::forbidden(&field::Path::new("force"), "may not be specified for non-apply patch"));
+    }
+    if errors.is_empty() { Ok(()) } else { Err(Status::invalid("meta.k8s.io", "PatchOptions", "", errors)) }
+}
+
+/// The object after a JSON, merge or strategic merge patch, checked against the schema. `duplicates` are the fields that
+/// the patch has twice.
+fn patched(
+    cx: &RequestCx,
+    target: &Target<'_>,
+    kind: PatchType,
+    patch: &Value,
+    duplicates: &[String],
+    old: &Value,
+    validation: FieldValidation,
+) -> Result<Value, Status> {
+    let mut new = old.clone();
+    let gvk = target.row.gvk();
+    let outcome = match kind {
+        PatchType::Json => patch::json_patch(&mut new, patch).or_else(|error| {
+            // The client saw unset fields that are not stored, and may refer to them.
+            let (PatchError::DoesNotApply(_), Some(id)) = (&error, schema::go_type(&gvk)) else {
+                return Err(error);
+            };
+            let seen = schema::encode_json(id, old.to_string().into(), false);
+            new = serde_json::from_slice(&seen).map_err(|_| error)?;
+            patch::json_patch(&mut new, patch)
+        }),
+        PatchType::Merge => {
+            if !patch.is_object() {
+                return Err(Status::bad_request("error decoding patch: a merge patch must be a JSON object"));
+            }
+            patch::merge_patch(&mut new, patch);
+            Ok(())
+        }
+        PatchType::StrategicMerge | PatchType::Apply => match schema::of_kind(&gvk) {
+            Some(id) => patch::strategic_merge_patch(orlop_registry::schemas(), id, &mut new, patch),
+            None => {
+                return Err(decode::unsupported(
+                    "",
+                    &["application/json-patch+json", "application/merge-patch+json"],
+                ));
+            }
+        },
+    };
+    outcome.map_err(|e| refused(&e))?;
+    let unknown = schema::normalize(&Kind::from(&**target.row), &mut new).map_err(|e| {
+        Status::bad_request(format!(
+            "{} in version {:?} cannot be handled as a {}: {e}",
+            gvk.kind, gvk.version, gvk.kind
+        ))
+    })?;
+    // Of a JSON patch, these are fields of its operations.
+    let prefix = if kind == PatchType::Json { "json patch " } else { "" };
+    let errors: Vec<String> = duplicates.iter().map(|d| format!("{prefix}{d}")).chain(unknown).collect();
+    decode::judge_fields(cx, &gvk, &errors, validation)?;
+    for (key, expected) in [("apiVersion", gvk.api_version()), ("kind", gvk.kind.to_string())] {
+        if new.get(key).and_then(Value::as_str) != Some(expected.as_str()) {
+            return Err(Status::bad_request(format!("the patch may not change {key}")));
+        }
+    }
+    Ok(new)
+}
+
+fn refused(error: &PatchError) -> Status {
+    match error {
+        PatchError::Malformed(message) => Status::bad_request(message.clone()),
+        PatchError::TooLarge(message) => Status::failure(Reason::RequestEntityTooLarge, message.clone()),
+        PatchError::DoesNotApply(message) => Status::failure(
+            Reason::Invalid,
+            format!("the server rejected our request due to an error in our request: {message}"),
+        ),
+    }
+}
+
+/// The object after a server-side apply of `config`.
+pub fn applied(
+    admission: &AdmissionChain,
+    cx: &RequestCx,
+    target: &Target<'_>,
+    query: &WriteQuery,
+    config: &Value,
+    old: Option<&Value>,
+) -> Result<DesiredObject, Status> {
+    let row = target.row;
+    let Some((set, id)) = schema::merged(row) else {
+        return Err(decode::unsupported(
+            "",
+            &["application/json-patch+json", "application/merge-patch+json"],
+        ));
+    };
+    let subresource = target.subresource_name();
+    let now = cx.timestamp();
+    let api_version = row.gvr.api_version();
+    let writer = managed_fields::Writer {
+        manager: managed::manager(cx, query),
+        subresource,
+        api_version: &api_version,
+        now: &now,
+    };
+    let mut object = apply::apply(
+        set,
+        id,
+        old,
+        config,
+        &writer,
+        query.force == Some(true),
+        admission.reset_fields(row, subresource),
+    )
+    .map_err(|e| e.to_status(&row.gvr, target.name))?;
+    schema::normalize(&Kind::from(&**row), &mut object).map_err(|e| Status::bad_request(e.to_string()))?;
+    if let Some(old) = old {
+        forget_revision(&mut object, old);
+    }
+    Ok(DesiredObject { object, kind: WriteKind::Applied })
+}
+
+/// A patch that leaves the revision alone does not insist on it; one that names another is then
+/// refused by comparison with the state that it meets.
+fn forget_revision(new: &mut Value, old: &Value) {
+    if metadata::text(new, "resourceVersion") == metadata::text(old, "resourceVersion")
+        && let Ok(meta) = metadata::of(new)
+    {
+        meta.remove("resourceVersion");
+    }
+}

@@ -1,0 +1,436 @@
+//! Get, list and watch: which state a reader is shown.
+//!
+//! Reads come from the watch cache. A reader that named no resourceVersion waits until the cache
+//! has everything that was acknowledged before he asked; one that asked for a state that the cache has
+//! forgotten is served by the store.
+
+use crate::list_options::{ListQuery, Match};
+use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use orlop_admission::conversion::Converter;
+use orlop_admission::offload::in_place;
+use orlop_admission::target::Target;
+use orlop_apimachinery::{Object, Status};
+use orlop_auth::authz::PeerView;
+use orlop_cacher::cache::{Delivery, Entry, Filter, Scope, Subscription, WatchCache};
+use orlop_cacher::resources::conversion_webhook;
+use orlop_cacher::selectors::{self, FieldFilter, Late};
+use orlop_cacher::status;
+use orlop_registry::{Backing, Resource, measured};
+use orlop_store::{Range, Store, StoreError};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+/// A list with so many objects beyond the next two pages is not read to its end for each page.
+const LONG: u64 = 200;
+
+/// A page of objects.
+#[derive(Debug)]
+pub struct Page {
+    /// In key order, as the row shows them.
+    pub items: Vec<Arc<Object>>,
+    pub revision: u64,
+    /// Empty on the last page.
+    pub continue_token: String,
+    pub remaining: Option<u64>,
+}
+
+/// A watch that has begun.
+pub struct Watching {
+    /// The current state, shown as ADDED.
+    pub initial: Vec<Arc<Object>>,
+    /// Changes that were missed.
+    pub missed: Vec<Delivery>,
+    /// Changes to come.
+    pub subscription: Subscription,
+    /// Which of the changes the watcher wants, where only their converted objects tell.
+    pub late: Option<Late>,
+    /// Revision of the current state; a bookmark with it ends the initial events of a watch-list.
+    pub revision: u64,
+    /// Whether that bookmark is due.
+    pub bookmark_initial: bool,
+    /// What every object is reduced to before it is sent.
+    pub peer_view: Option<PeerView>,
+}
+
+/// What a list looks at.
+struct Look<'a> {
+    target: &'a Target<'a>,
+    query: &'a ListQuery,
+    filter: &'a Filter,
+    late: Option<&'a Late>,
+}
+
+impl Look<'_> {
+    /// How many objects are enough; 0 for all.
+    const fn limit(&self) -> usize {
+        if self.late.is_some() { 0 } else { self.query.limit }
+    }
+}
+
+/// Where a page ends.
+struct Token {
+    /// `None` goes on in the state of the moment.
+    revision: Option<u64>,
+    after: String,
+}
+
+/// A token that goes on where an expired one would have, in the state of the moment: with it a client may still read the
+/// rest, if not of the same list.
+pub fn renewed(token: &str) -> Option<String> {
+    Some(Token { revision: None, ..Token::parse(token).ok()? }.to_text())
+}
+
+/// A resource whose objects are computed for each request instead of being stored.
+#[async_trait]
+pub trait ComputedResource: Send + Sync {
+    async fn get(&self, reader: &Reader, target: &Target<'_>) -> Result<Arc<Object>, Status>;
+
+    async fn list(&self, reader: &Reader, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status>;
+}
+
+/// Gets, lists and watches objects.
+pub struct Reader {
+    pub(crate) cache: Arc<WatchCache>,
+    /// Serves lists at revisions that the cache no longer has.
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) converter: Arc<Converter>,
+    pub(crate) usage: Box<dyn ComputedResource>,
+    pub(crate) components: Box<dyn ComputedResource>,
+    /// Whether a watch from an old revision may load the missing changes from the store.
+    pub(crate) recall_history: bool,
+}
+
+impl Reader {
+    /// GET of one object.
+    pub async fn get(
+        &self,
+        target: &Target<'_>,
+        resource_version: Option<u64>,
+    ) -> Result<Arc<Object>, Status> {
+        match target.row.backing {
+            Backing::Usage => return self.usage.get(self, target).await,
+            Backing::Components => return self.components.get(self, target).await,
+            _ => {}
+        }
+        self.wait_for_read(resource_version).await?;
+        let (cacher, key) = (self.cache.require(target.row)?, target.key());
+        let Some(entry) = cacher.get(&key) else {
+            cacher.ensure_readable(&Scope::Key(key.into()))?;
+            return Err(target.not_found());
+        };
+        self.converter.view(target.row, &entry).await
+    }
+
+    /// Waits until the cache may answer: unset is linearizable, 0 is anything, else at least so new.
+    async fn wait_for_read(&self, resource_version: Option<u64>) -> Result<(), Status> {
+        let _span = orlop_telemetry::traces::Span::child("Wait for the cache");
+        match resource_version {
+            Some(0) => Ok(()),
+            None => self.cache.wait_current().await.map(|_| ()).map_err(|e| status::from_store(&e)),
+            Some(revision) => {
+                if self.cache.wait_for(revision).await {
+                    Ok(())
+                } else {
+                    Err(status::too_large_revision(revision, self.cache.revision()))
+                }
+            }
+        }
+    }
+
+    /// What a list or watch of `target` looks at.
+    pub fn filter(&self, target: &Target<'_>, query: &ListQuery) -> Result<Filter, Status> {
+        let row = match target.row.backing {
+            Backing::Usage => measured(target.row).ok_or_else(status::no_such_path)?,
+            _ => target.row,
+        };
+        let labels = selectors::labels(&query.label_selector)?;
+        let cacher = self.cache.require(row)?;
+        let stored = if conversion_webhook(row).is_some() { row } else { cacher.row() };
+        let fields = FieldFilter::parse(&query.field_selector, row, stored)?;
+        let name = if target.name.is_empty() { fields.exact_name() } else { Some(target.name) };
+        let namespace = match (row.namespaced, target.namespace) {
+            (false, _) => None,
+            (true, "") => fields.exact_namespace().filter(|ns| !ns.is_empty()),
+            (true, ns) => Some(ns),
+        };
+        let scope = match (row.namespaced, namespace, name) {
+            (true, Some(ns), Some(name)) => Scope::Key(format!("{ns}/{name}").into()),
+            (true, Some(ns), None) => Scope::Namespace(ns.into()),
+            (false, _, Some(name)) => Scope::Key(name.into()),
+            _ => Scope::All,
+        };
+        Ok(Filter { scope, labels, fields })
+    }
+
+    /// The same as what the stored objects tell, and what only their form in the version of `target` does.
+    pub fn selection(
+        &self,
+        target: &Target<'_>,
+        query: &ListQuery,
+    ) -> Result<(Filter, Option<Late>), Status> {
+        let mut filter = self.filter(target, query)?;
+        let late = Late::split(&mut filter, target.row, &query.field_selector)?;
+        Ok((filter, late))
+    }
+
+    /// GET of a collection.
+    pub async fn list(&self, target: &Target<'_>, query: &ListQuery) -> Result<Page, Status> {
+        let row = target.row;
+        match row.backing {
+            Backing::Usage => return self.usage.list(self, target, query).await,
+            Backing::Components => return self.components.list(self, target, query).await,
+            _ => {}
+        }
+        let (filter, late) = self.selection(target, query)?;
+        let look = Look { target, query, filter: &filter, late: late.as_ref() };
+        let cacher = self.cache.require(row)?;
+        if !query.continue_token.is_empty() {
+            if query.resource_version.is_some_and(|v| v != 0) {
+                return Err(Status::bad_request(
+                    "specifying resource version is not allowed when using continue",
+                ));
+            }
+            let token = Token::parse(&query.continue_token)?;
+            let revision = match token.revision {
+                Some(revision) => revision,
+                None => self.cache.wait_current().await.map_err(|e| status::from_store(&e))?,
+            };
+            return self.list_at(&look, revision, &token.after).await;
+        }
+        let exact = query.matching == Some(Match::Exact)
+            || (query.matching.is_none()
+                && query.limit > 0
+                && query.resource_version.is_some_and(|v| v != 0));
+        if exact && let Some(revision) = query.resource_version {
+            return self.list_at(&look, revision, "").await;
+        }
+        self.wait_for_read(query.resource_version).await?;
+        let revision = self.cache.revision();
+        let snapshot = cacher.list(&filter, "", look.limit());
+        cacher.ensure_readable(&filter.scope)?;
+        let revision = revision.max(snapshot.changed);
+        self.page(&look, snapshot.entries, snapshot.remaining, revision).await
+    }
+
+    /// The state at one revision: from the cache where it remembers what changed since, else from the store.
+    async fn list_at(&self, look: &Look<'_>, revision: u64, after: &str) -> Result<Page, Status> {
+        let (target, filter, limit) = (look.target, look.filter, look.limit());
+        if !self.cache.wait_for(revision).await {
+            return Err(status::too_large_revision(revision, self.cache.revision()));
+        }
+        let cacher = self.cache.require(target.row)?;
+        // The cache may remember more than the store; a revision ends for all when it is compacted.
+        let probe = Range { start: orlop_cacher::storage::ROOT.into(), revision, ..Range::default() };
+        if let Some(snapshot) = cacher.list_at(filter, after, limit, revision)
+            && (snapshot.changed <= revision || self.store.range(probe).await.is_ok())
+        {
+            cacher.ensure_readable(&filter.scope)?;
+            return self.page(look, snapshot.entries, snapshot.remaining, revision).await;
+        }
+        // Of a long list, as much is read as two pages take now. That mostly fills one, and what lies beyond is estimated.
+        if limit > 0
+            && let ahead = cacher.list(filter, after, limit.saturating_mul(2))
+            && let (Some(beyond @ LONG..), Some(last)) =
+                (ahead.remaining, ahead.entries.last().map(|e| e.object()))
+            && let until = orlop_admission::target::cache_key(target.row, last.namespace(), last.name())
+            && let (entries, left @ 1..) = self.stored_page(look, revision, after, Some(&until)).await?
+        {
+            return self.page(look, entries, Some(left + beyond), revision).await;
+        }
+        let (entries, left) = self.stored_page(look, revision, after, None).await?;
+        self.page(look, entries, (left > 0).then_some(left), revision).await
+    }
+
+    /// A page from the store, and how many keys follow it up to `until`.
+    async fn stored_page(
+        &self,
+        look: &Look<'_>,
+        revision: u64,
+        after: &str,
+        until: Option<&str>,
+    ) -> Result<(Vec<Arc<Entry>>, u64), Status> {
+        let (filter, limit, cacher) = (look.filter, look.limit(), self.cache.require(look.target.row)?);
+        let stored = match self.stored_at(look.target.row, filter, revision, after, until).await {
+            Err(StoreError::Compacted { .. }) if !after.is_empty() => return Err(status::continue_expired()),
+            Err(error) => return Err(status::from_store(&error)),
+            Ok(stored) => stored,
+        };
+        let mut entries = Vec::new();
+        let mut remaining = 0;
+        for kv in stored {
+            if remaining > 0 {
+                remaining += 1;
+                continue;
+            }
+            let entry = Entry::decode(&kv.value, kv.mod_revision).map_err(|e| status::from_storage(&e))?;
+            let entry = Arc::new(entry);
+            if !filter.matches(&entry, cacher.fields()) {
+                continue;
+            }
+            if limit > 0 && entries.len() == limit {
+                remaining += 1;
+            } else {
+                entries.push(entry);
+            }
+        }
+        Ok((entries, remaining))
+    }
+
+    async fn stored_at(
+        &self,
+        row: &Resource,
+        filter: &Filter,
+        revision: u64,
+        after: &str,
+        until: Option<&str>,
+    ) -> Result<Vec<orlop_store::KeyValue>, StoreError> {
+        let root = format!("{}{}/", orlop_cacher::storage::ROOT, row.storage().unwrap_or_default());
+        let (prefix, single) = match &filter.scope {
+            Scope::All => (root.clone(), false),
+            Scope::Namespace(ns) => (format!("{root}{ns}/"), false),
+            Scope::Key(key) => (format!("{root}{key}"), true),
+        };
+        let end = match until {
+            _ if single => Default::default(),
+            Some(until) => format!("{root}{until}\0").into(),
+            None => orlop_cacher::storage::prefix_end(prefix.as_bytes()),
+        };
+        let start = if after.is_empty() || single { prefix } else { format!("{root}{after}\0") };
+        let range = Range { start: start.into(), end, revision, ..Range::default() };
+        self.store.range(range).await.map(|r| r.kvs)
+    }
+
+    async fn page(
+        &self,
+        look: &Look<'_>,
+        entries: Vec<Arc<Entry>>,
+        mut remaining: Option<u64>,
+        revision: u64,
+    ) -> Result<Page, Status> {
+        let row = look.target.row;
+        let mut items = self.converter.views(row, &entries).await?;
+        if let Some(late) = look.late {
+            items.retain(|object| late.selects(object));
+            if look.query.limit > 0 && items.len() > look.query.limit {
+                remaining = u64::try_from(items.len() - look.query.limit).ok();
+                items.truncate(look.query.limit);
+            }
+        }
+        if let Some(view) = look.query.peer_view {
+            let size = items.iter().map(|object| object.size()).sum();
+            items = in_place(size, || items.iter().map(|object| view.of(object)).collect::<Result<_, _>>())?;
+        }
+        let continue_token = match (remaining, items.last()) {
+            (Some(_), Some(object)) => {
+                let after = orlop_admission::target::cache_key(row, object.namespace(), object.name());
+                Token { revision: Some(revision), after }.to_text()
+            }
+            _ => String::new(),
+        };
+        // Upstream leaves the count out where a selector filters, since it would have to be guessed.
+        let countable =
+            look.late.is_none() && look.filter.fields.is_everything() && look.query.label_selector.is_empty();
+        Ok(Page { items, revision, continue_token, remaining: remaining.filter(|_| countable) })
+    }
+
+    /// GET with `watch`.
+    pub async fn watch(&self, target: &Target<'_>, query: &ListQuery) -> Result<Watching, Status> {
+        let (mut filter, late) = self.selection(target, query)?;
+        // Paths are compared in the objects as they are stored.
+        filter.fields.changed = query.changed.clone().filter(|_| late.is_none() && !target.row.converts);
+        let cacher = self.cache.require(target.row)?;
+        let scope = filter.scope.clone();
+        let from_state = match query.send_initial_events {
+            Some(initial) => initial,
+            None => matches!(query.resource_version, None | Some(0)),
+        };
+        if !from_state {
+            let since = match query.resource_version {
+                // Without initial events an unset or zero revision means: from now on.
+                None => self.cache.wait_current().await.map_err(|e| status::from_store(&e))?,
+                Some(0) => self.cache.revision(),
+                Some(revision) => revision,
+            };
+            if self.recall_history {
+                self.cache.recall(&cacher, since).await;
+            }
+            let (missed, subscription) =
+                cacher.watch_since(filter, since).map_err(|old| status::too_old(since, old.floor))?;
+            cacher.ensure_readable(&scope)?;
+            return Ok(Watching {
+                initial: Vec::new(),
+                missed,
+                subscription,
+                late,
+                revision: since,
+                bookmark_initial: false,
+                peer_view: query.peer_view,
+            });
+        }
+        self.wait_for_read(query.resource_version).await?;
+        let revision = self.cache.revision();
+        let (snapshot, subscription) = cacher.watch_now(filter);
+        cacher.ensure_readable(&scope)?;
+        let mut initial = self.converter.views(target.row, &snapshot.entries).await?;
+        if let Some(late) = &late {
+            initial.retain(|object| late.selects(object));
+        }
+        Ok(Watching {
+            initial,
+            missed: Vec::new(),
+            subscription,
+            late,
+            revision: revision.max(snapshot.changed),
+            bookmark_initial: query.send_initial_events == Some(true),
+            peer_view: query.peer_view,
+        })
+    }
+}
+
+impl Token {
+    fn parse(text: &str) -> Result<Self, Status> {
+        let bad = |why: &str| Status::bad_request(format!("continue key is not valid: {why}"));
+        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|e| bad(&e.to_string()))?;
+        let value: Value = serde_json::from_slice(&bytes).map_err(|e| bad(&e.to_string()))?;
+        if value.get("v").and_then(Value::as_str) != Some("meta.k8s.io/v1") {
+            return Err(bad("server does not recognize this encoded version"));
+        }
+        let revision = match value.get("rv").and_then(Value::as_i64) {
+            Some(-1) => None,
+            Some(revision @ 1..) => u64::try_from(revision).ok(),
+            _ => return Err(bad("incorrect encoded start resourceVersion (version meta.k8s.io/v1)")),
+        };
+        let after = value.get("start").and_then(Value::as_str).unwrap_or_default();
+        let after = after.trim_end_matches('\0');
+        if after.is_empty() || after.split('/').any(|s| s.is_empty() || s == "." || s == "..") {
+            return Err(bad("incorrect encoded start (version meta.k8s.io/v1)"));
+        }
+        Ok(Self { revision, after: after.to_owned() })
+    }
+
+    fn to_text(&self) -> String {
+        let revision = self.revision.map_or_else(|| json!(-1), |revision| json!(revision));
+        let value = json!({"v": "meta.k8s.io/v1", "rv": revision, "start": format!("{}\0", self.after)});
+        URL_SAFE_NO_PAD.encode(value.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn continue_tokens_round_trip_and_foreign_ones_are_refused() {
+        let text = Token { revision: Some(7), after: "ns/pod".to_owned() }.to_text();
+        let token = Token::parse(&text).unwrap();
+        assert_eq!((token.revision, token.after.as_str()), (Some(7), "ns/pod"));
+        let token = Token::parse(&renewed(&text).unwrap()).unwrap();
+        assert_eq!((token.revision, token.after.as_str()), (None, "ns/pod"));
+        for bad in ["%%%", "e30", &URL_SAFE_NO_PAD.encode(r#"{"v":"meta.k8s.io/v1","rv":1,"start":"../x"}"#)]
+        {
+            assert_eq!(Token::parse(bad).err().unwrap().code, 400, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The `scale` subresource.
+
+use crate::decode;
+use crate::read::Reader;
+use crate::write::{Writer, modified};
+use bytes::Bytes;
+use orlop_admission::change::{DesiredObject, Part};
+use orlop_admission::context::RequestCx;
+use orlop_admission::managed::WriteKind;
+use orlop_admission::metadata;
+use orlop_admission::query::WriteQuery;
+use orlop_admission::scale::{replicas, scale_value};
+use orlop_admission::target::Target;
+use orlop_apimachinery::{Object, Status, patch};
+use orlop_client::PatchType;
+use orlop_registry::{ScalePaths, SubresourceKind, at, set_dotted};
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+impl Reader {
+    /// GET of a readable subresource of another kind (scale).
+    pub async fn get_scale(
+        &self,
+        target: &Target<'_>,
+        paths: &ScalePaths,
+        resource_version: Option<u64>,
+    ) -> Result<Arc<Object>, Status> {
+        let object = self.get(target, resource_version).await?;
+        scale_object(&object.to_value(), paths)
+    }
+}
+
+impl Writer {
+    /// PUT and PATCH of `scale`.
+    pub(crate) async fn write_scale(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        paths: &ScalePaths,
+        input: ScaleInput<'_>,
+        query: &WriteQuery,
+    ) -> Result<Arc<Object>, Status> {
+        let patch = match input {
+            ScaleInput::Whole(scale) => {
+                metadata::must_be_named(scale, target.name)?;
+                None
+            }
+            ScaleInput::Patch(kind, body) => Some((kind, decode::scale_patch(kind, body).await?)),
+        };
+        let transform = |old: Option<&Value>| {
+            let old = old.ok_or_else(|| target.not_found())?;
+            let scale = match (&patch, input) {
+                (Some((kind, patch)), _) => patch_scale(old, paths, *kind, patch)?,
+                (None, ScaleInput::Whole(scale)) => scale.clone(),
+                (None, ScaleInput::Patch(..)) => return Err(Status::internal("the patch was not read")),
+            };
+            let replicas = replicas(&scale)?;
+            let mut object = old.clone();
+            let meta = metadata::of(&mut object)?;
+            match scale.pointer("/metadata/resourceVersion").and_then(Value::as_str) {
+                Some(version) if !version.is_empty() => {
+                    meta.insert("resourceVersion".to_owned(), version.into())
+                }
+                _ => meta.remove("resourceVersion"),
+            };
+            let desired_uid = metadata::text(&scale, "uid");
+            if !desired_uid.is_empty() && desired_uid != metadata::text(old, "uid") {
+                return Err(modified(target));
+            }
+            if let Some((PatchType::Apply, applied)) = &patch {
+                let mut config = json!({"apiVersion": old["apiVersion"], "kind": old["kind"]});
+                if at(applied, &["spec", "replicas"]).is_some() {
+                    set_dotted(&mut config, &paths.spec_replicas, replicas.into());
+                }
+                let mut desired =
+                    crate::patch::applied(&self.admission, cx, target, query, &config, Some(old))?;
+                // A manager that gives up the replicas does not reset them.
+                set_dotted(&mut desired.object, &paths.spec_replicas, replicas.into());
+                orlop_registry::copy_field(
+                    &mut desired.object["metadata"],
+                    &object["metadata"],
+                    "resourceVersion",
+                );
+                return Ok(desired);
+            }
+            set_dotted(&mut object, &paths.spec_replicas, replicas.into());
+            Ok(DesiredObject { object, kind: WriteKind::Update })
+        };
+        let written = self.update(cx, target, Part::Field, false, query, &transform).await?;
+        scale_object(&written.object.to_value(), paths)
+    }
+}
+
+/// What a client sends to `scale`.
+#[derive(Clone, Copy)]
+pub(crate) enum ScaleInput<'a> {
+    Whole(&'a Value),
+    Patch(PatchType, &'a Bytes),
+}
+
+fn scale_object(object: &Value, paths: &ScalePaths) -> Result<Arc<Object>, Status> {
+    Object::from_value(&scale_value(object, paths)).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
+}
+
+fn patch_scale(object: &Value, paths: &ScalePaths, kind: PatchType, patch: &Value) -> Result<Value, Status> {
+    let mut scale = scale_value(object, paths);
+    if let Ok(meta) = metadata::of(&mut scale) {
+        // A patch that names no revision does not insist on one.
+        meta.remove("resourceVersion");
+    }
+    match kind {
+        PatchType::Json => {
+            patch::json_patch(&mut scale, patch).map_err(|e| Status::bad_request(e.to_string()))?;
+        }
+        // A Scale has no lists: all three merge alike.
+        PatchType::Merge | PatchType::StrategicMerge | PatchType::Apply => {
+            patch::merge_patch(&mut scale, patch)
+        }
+    }
+    if at(&scale, &["spec", "replicas"]).is_some_and(|r| !r.is_i64() && !r.is_null()) {
+        return Err(Status::bad_request(
+            "Scale in version \"v1\" cannot be handled as a Scale: json: cannot unmarshal into Go struct field ScaleSpec.spec.replicas of type int32",
+        ));
+    }
+    Ok(scale)
+}
+
+/// Whether a subresource is one that a GET answers with an object.
+pub const fn is_readable(kind: &SubresourceKind) -> bool {
+    matches!(kind, SubresourceKind::Status | SubresourceKind::Part(_) | SubresourceKind::Scale(_))
+}

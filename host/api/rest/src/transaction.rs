@@ -1,0 +1,198 @@
+//! The store transaction of every write: put or delete one object if its revision is unchanged.
+//!
+//! The same transaction claims the object's allocations and updates the ResourceQuotas of its namespace. If another master changed
+//! a quota first, the transaction fails and the write is charged again.
+
+use crate::hooks::HookTable;
+use orlop_admission::conversion::Converter;
+use orlop_admission::quota::{self, Charge, Quotas};
+use orlop_admission::target::Target;
+use orlop_apimachinery::{Object, Status};
+use orlop_cacher::cache::{Draft, Entry, WatchCache};
+use orlop_cacher::{status, storage};
+use orlop_registry::quota::Consumption;
+use orlop_store::{Compare, Op, OpResult, Store, Txn, TxnResult};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// The outcome of a store transaction on one key.
+pub enum Commit {
+    Done(Arc<Entry>),
+    Lost(Option<Arc<Entry>>),
+    /// The object could be written, but somebody has taken what it claims.
+    Taken,
+}
+
+/// Outcome of removing a key at a revision.
+pub enum Removal {
+    Done,
+    Lost,
+}
+
+/// Conditions and writes beside those of the Service itself.
+#[derive(Debug, Default)]
+pub struct Claims {
+    pub compares: Vec<Compare>,
+    pub ops: Vec<Op>,
+    /// What the write takes of quotas.
+    pub(crate) consumption: Option<Consumption>,
+}
+
+/// How often a write is measured again.
+const QUOTA_ATTEMPTS: usize = 64;
+
+/// Writes objects to the store. It runs no admission.
+pub struct Transactions {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) cache: Arc<WatchCache>,
+    pub(crate) converter: Arc<Converter>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) hooks: Arc<HookTable>,
+}
+
+impl Transactions {
+    /// Writes the object where its key is still at `revision` (0: does not exist).
+    pub async fn commit(
+        &self,
+        target: &Target<'_>,
+        object: &Value,
+        revision: u64,
+        claims: Claims,
+    ) -> Result<Commit, Status> {
+        let row = target.row;
+        // The fields of a type that is defined at run time may be others in a moment.
+        let cacher = self.cache.require(row)?;
+        let declared = row.custom.is_none().then(|| cacher.fields());
+        let draft = if row.converts {
+            let mut value = object.clone();
+            row.strategy.to_storage(&mut value);
+            let value = self.converter.convert_custom(row, cacher.row(), value).await?;
+            Draft::new(&value, declared)
+        } else {
+            Draft::new(object, declared)
+        };
+        self.commit_draft(target, draft.map_err(|e| status::from_storage(&e))?, revision, claims).await
+    }
+
+    /// [`Self::commit`] of an object in its stored form.
+    pub(crate) async fn commit_draft(
+        &self,
+        target: &Target<'_>,
+        draft: Draft,
+        revision: u64,
+        claims: Claims,
+    ) -> Result<Commit, Status> {
+        let row = target.row;
+        let prefix = row.storage().ok_or_else(status::method_not_allowed)?;
+        let key = storage::key(prefix, if row.namespaced { target.namespace } else { "" }, target.name);
+        let on_created = (revision == 0).then(|| self.hooks.of(row).trace_creation(draft.meta())).flatten();
+        let announced = self.cache.announce(key.clone(), draft);
+        let claiming = !claims.compares.is_empty();
+        let mut txn = Txn {
+            compares: vec![Compare::ModRevision { key: key.clone(), revision }],
+            success: vec![Op::Put { key: key.clone(), value: announced.draft().value().clone() }],
+            failure: vec![Op::Get { key }],
+        };
+        txn.compares.extend(claims.compares);
+        txn.success.extend(claims.ops);
+        let is_urgent = row.strategy.is_vital() || announced.draft().is_being_deleted();
+        let result = self.transact(target, claims.consumption.as_ref(), txn, is_urgent).await?;
+        if result.succeeded {
+            if let Some(on_created) = on_created {
+                on_created();
+            }
+            return Ok(Commit::Done(
+                announced.draft().at(result.revision).map_err(|e| status::from_storage(&e))?,
+            ));
+        }
+        let found = match result.results.into_iter().next() {
+            Some(OpResult::Get(Some(kv))) => Some(Arc::new(
+                Entry::decode(&kv.value, kv.mod_revision).map_err(|e| status::from_storage(&e))?,
+            )),
+            _ => None,
+        };
+        let now = found.as_ref().map_or(0, |entry| entry.object().meta().resource_version);
+        Ok(if claiming && now == revision { Commit::Taken } else { Commit::Lost(found) })
+    }
+
+    /// [`Self::commit`] for callers outside the pipeline.
+    pub async fn put_raw(
+        &self,
+        target: &Target<'_>,
+        object: &Value,
+        revision: u64,
+    ) -> Result<Option<Arc<Object>>, Status> {
+        match self.commit(target, object, revision, Claims::default()).await? {
+            Commit::Done(entry) => self.converter.view(target.row, &entry).await.map(Some),
+            Commit::Lost(_) | Commit::Taken => Ok(None),
+        }
+    }
+
+    /// Removes the key of `object` where it is still at `revision`, and what the object has beside it.
+    pub async fn remove(
+        &self,
+        target: &Target<'_>,
+        revision: u64,
+        object: &Value,
+    ) -> Result<Removal, Status> {
+        let row = target.row;
+        let prefix = row.storage().ok_or_else(status::method_not_allowed)?;
+        let key = storage::key(prefix, if row.namespaced { target.namespace } else { "" }, target.name);
+        let mut success = vec![Op::Delete { key: key.clone() }];
+        success.extend(self.hooks.of(row).release_operations(object));
+        let txn =
+            Txn { compares: vec![Compare::ModRevision { key, revision }], success, failure: Vec::new() };
+        let consumption = self.quotas.consumption(target, false, Some(object), None);
+        let result = self.transact(target, consumption.as_ref(), txn, false).await?;
+        Ok(if result.succeeded { Removal::Done } else { Removal::Lost })
+    }
+
+    async fn run(&self, target: &Target<'_>, txn: Txn, is_urgent: bool) -> Result<TxnResult, Status> {
+        let ended = crate::metrics::stored(target, &txn);
+        let done = if is_urgent { self.store.urgent_txn(txn).await } else { self.store.txn(txn).await };
+        ended(done.is_err());
+        done.map_err(|e| status::from_store(&e))
+    }
+
+    /// Runs the transaction of a write, with what it takes of quotas or gives back.
+    ///
+    /// # Errors
+    /// 403 where it exceeds one, and what the store refuses.
+    async fn transact(
+        &self,
+        target: &Target<'_>,
+        consumption: Option<&Consumption>,
+        txn: Txn,
+        is_urgent: bool,
+    ) -> Result<TxnResult, Status> {
+        let Some(consumption) = consumption else { return self.run(target, txn, is_urgent).await };
+        let mut lock = self.quotas.lock_namespace(target.namespace).await?;
+        for _ in 0..QUOTA_ATTEMPTS {
+            let writes = self.quotas.charge(target, consumption)?;
+            let mut charged = txn.clone();
+            for Charge { key, revision, value } in &writes {
+                charged.compares.push(Compare::ModRevision { key: key.clone(), revision: *revision });
+                charged.success.push(Op::Put { key: key.clone(), value: value.clone() });
+                charged.failure.push(Op::Get { key: key.clone() });
+            }
+            let mut result = self.run(target, charged, is_urgent).await?;
+            if result.succeeded {
+                if !writes.is_empty() {
+                    *lock = result.revision;
+                }
+                result.results.truncate(txn.success.len());
+                return Ok(result);
+            }
+            let quotas = result.results.split_off(txn.failure.len().min(result.results.len()));
+            let is_current = |(found, Charge { revision, .. }): (&OpResult, &Charge)| matches!(found, OpResult::Get(Some(kv)) if kv.mod_revision == *revision);
+            if quotas.iter().zip(&writes).all(is_current) {
+                return Ok(result);
+            }
+            // Somebody else changed a quota; the cache has to know of it.
+            self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
+        }
+        let why =
+            "the object has been modified; please apply your changes to the latest version and try again";
+        Err(Status::conflict(&quota::row()?.gvr, target.namespace, why))
+    }
+}

@@ -1,0 +1,296 @@
+//! Pods of one workload are cast from a mould.
+//!
+//! Whoever makes many pods posts the same bytes again and again, and what the pipeline makes of them differs in the
+//! generated name, the uid and the time alone. So what came of a body that is there for the second time is kept, and
+//! the next ones get copies of it in which these three are exchanged.
+//!
+//! Invariant: a cast is what the pipeline would have made of the request. There are casts only of types whose strategy
+//! allows it, where no quota counts them and no webhook wants to see each, and only for as long as everything holds on which the admission
+//! plugins based their answers.
+
+use super::{Writer, Written};
+use crate::decode::{self, Format};
+use crate::transaction::{Claims, Commit};
+use bytes::Bytes;
+use orlop_admission::context::{RequestCx, new_uid};
+use orlop_admission::query::WriteQuery;
+use orlop_admission::target::Target;
+use orlop_admission::{managed, metadata};
+use orlop_apimachinery::{Object, ObjectMeta, Status, names, raw};
+use orlop_cacher::cache::{Draft, field_values};
+use orlop_cacher::storage;
+use orlop_client::admission::{Grounds, Operation};
+use orlop_registry::{Guard, SelectableField};
+use parking_lot::Mutex;
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Bodies that are remembered; when there are more, it starts anew.
+const MOST: usize = 4096;
+/// Bytes that the moulds take, about; the same.
+const BYTES: usize = 8 << 20;
+/// How often a generated name may be taken.
+const NAME_ATTEMPTS: usize = 8;
+
+/// Plugins that look at nothing but what nodes ask for are no grounds of a mould, so nodes get no copies.
+const NODES: &str = "system:nodes";
+
+/// What is made of a request depends on nothing else that a client can choose.
+type Key = [u8; 32];
+
+/// The bodies that came last, with the moulds of those that came more than once.
+#[derive(Default)]
+pub struct TemplateCache(Mutex<Known>);
+
+#[derive(Default)]
+struct Known {
+    bodies: HashMap<Key, Option<Arc<Template>>>,
+    bytes: usize,
+}
+
+struct Template {
+    grounds: Arc<dyn Grounds>,
+    /// What the admission plugins added to the audit log.
+    annotations: Vec<(String, String)>,
+    /// The object as it is stored.
+    value: Bytes,
+    meta: ObjectMeta,
+    fields: Box<[Box<str>]>,
+    /// `metadata.generateName`
+    base: String,
+    /// Where in `value` the name stands, the uid, and the time of the creation.
+    name: usize,
+    uid: usize,
+    times: Vec<usize>,
+}
+
+impl Writer {
+    /// POST: stores the object that a body describes.
+    pub async fn post(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        format: Format,
+        body: &Bytes,
+        query: &WriteQuery,
+    ) -> Result<Written, Status> {
+        let row = target.row;
+        self.admission.ensure_policies_readable(cx, target)?;
+        let configuration = self.admission.configuration_version();
+        let is_template_cacheable = row.strategy.is_template_cacheable()
+            && row.strategy.guard() == Guard::None
+            && !cx.user.in_group(NODES)
+            && !(query.dry_run || row.converts || row.custom.is_some())
+            && !self.quotas.has_quotas(target.namespace)
+            && !self.admission.has_hooks(cx, target).await;
+        let key = is_template_cacheable.then(|| key(cx, target, format, body, query));
+        let known = key.and_then(|key| self.templates.0.lock().bodies.get(&key).cloned());
+        if let Some(Some(template)) = &known
+            && let Some(written) = self.instantiate(cx, target, template).await?
+        {
+            return Ok(written);
+        }
+        // As it is before anybody decides; what changes meanwhile makes it void.
+        let grounds = known.and_then(|_| self.admission.plugins().grounds(Operation::Create, &row.gvr, ""));
+        let object = decode::object(cx, &**row, format, body, query.field_validation).await?;
+        let is_named = !metadata::text(&object, "name").is_empty();
+        let written = self.create(cx, target, object, query).await?;
+        // A webhook that came meanwhile may have changed this one alone.
+        let is_own = is_named || configuration != self.admission.configuration_version();
+        if let Some(key) = key.filter(|_| !is_own && cx.warnings.lock().is_empty()) {
+            let declared = self.cache.require(row)?;
+            let template =
+                grounds.and_then(|grounds| Template::of(&written.object, declared.fields(), grounds));
+            let annotations = std::mem::take(&mut *cx.admission_annotations.lock());
+            let template = template.map(|template| Template { annotations, ..template });
+            self.templates.put(key, template.filter(|template| template.grounds.hold()).map(Arc::new));
+        }
+        Ok(written)
+    }
+
+    /// `None` where the request has to go through the pipeline.
+    async fn instantiate(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        template: &Template,
+    ) -> Result<Option<Written>, Status> {
+        let now = cx.timestamp();
+        for _ in 0..NAME_ATTEMPTS {
+            let Some((name, draft)) = template.instantiate(&now).filter(|_| template.grounds.hold()) else {
+                break;
+            };
+            let named = Target { name: &name, ..*target };
+            if let Commit::Done(entry) =
+                self.transactions.commit_draft(&named, draft, 0, Claims::default()).await?
+            {
+                template.annotations.iter().for_each(|(key, value)| cx.annotate(key, value));
+                return Ok(Some(Written { object: entry.object().clone(), created: true }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn key(cx: &RequestCx, target: &Target<'_>, format: Format, body: &[u8], query: &WriteQuery) -> Key {
+    let mut hash = Sha256::new();
+    let gvr = &target.row.gvr;
+    let manager = managed::manager(cx, query);
+    for text in [&gvr.group, &gvr.version, &gvr.resource, target.namespace, manager] {
+        hash.update((text.len() as u64).to_le_bytes());
+        hash.update(text);
+    }
+    hash.update([format as u8, query.field_validation as u8]);
+    hash.update(body);
+    hash.finalize().into()
+}
+
+impl TemplateCache {
+    /// Notes that a body was there, with its mould where there is one by now.
+    fn put(&self, key: Key, template: Option<Arc<Template>>) {
+        let weigh =
+            |template: &Option<Arc<Template>>| template.as_ref().map_or(0, |template| template.weight());
+        let weight = weigh(&template);
+        if weight > BYTES {
+            return;
+        }
+        let mut known = self.0.lock();
+        if known.bodies.len() >= MOST || known.bytes + weight > BYTES {
+            *known = Known::default();
+        }
+        known.bytes += weight;
+        if let Some(before) = known.bodies.insert(key, template) {
+            known.bytes -= weigh(&before);
+        }
+    }
+}
+
+impl Template {
+    /// From an object that was made under a generated name just now. `None` where more of it than that name, the uid and
+    /// the time may be its own.
+    fn of(object: &Object, declared: &[SelectableField], grounds: Arc<dyn Grounds>) -> Option<Self> {
+        let json = &object.bytes();
+        let metadata = raw::with_members(raw::member(json, "metadata")?, &[("resourceVersion", None)]);
+        let value = storage::encode_json(&raw::with_members(json, &[("metadata", Some(&metadata))])).ok()?;
+        let body = object.to_value();
+        if body.pointer("/spec/nodeName").is_some() {
+            // It has labels of its node, which may get others.
+            return None;
+        }
+        let base = metadata::text(&body, "generateName").to_owned();
+        let meta = object.meta().clone();
+        let writers = body.pointer("/metadata/managedFields").and_then(Value::as_array);
+        let times = writers
+            .into_iter()
+            .flatten()
+            .filter(|writer| writer.get("time").and_then(Value::as_str) == Some(&*meta.creation_timestamp));
+        let times = 1 + times.count();
+        let places = |text: &str, count: usize| {
+            let found = value.windows(text.len().max(1)).enumerate().filter(|(_, at)| *at == text.as_bytes());
+            let found: Vec<usize> = found.map(|(at, _)| at).collect();
+            // Wherever else it stands, it may stand for something else, or have been copied there.
+            (found.len() == count).then_some(found)
+        };
+        let fields = field_values(declared, &body);
+        let (name, uid) = (*places(&meta.name, 1)?.first()?, *places(&meta.uid, 1)?.first()?);
+        let times = places(&meta.creation_timestamp, times)?;
+        Some(Self { grounds, annotations: Vec::new(), fields, base, name, uid, times, meta, value })
+    }
+
+    /// Another object: its name, and what is to be stored.
+    fn instantiate(&self, now: &str) -> Option<(String, Draft)> {
+        let (name, uid) = (names::generate_name(&self.base, rand::random()), new_uid());
+        let mut value = self.value.to_vec();
+        let times = self.times.iter().map(|at| (*at, now, &self.meta.creation_timestamp));
+        let changes = [(self.name, name.as_str(), &self.meta.name), (self.uid, &uid, &self.meta.uid)];
+        for (at, new, old) in changes.into_iter().chain(times) {
+            let place = value.get_mut(at..at + old.len()).filter(|place| place.len() == new.len())?;
+            place.copy_from_slice(new.as_bytes());
+        }
+        let meta = ObjectMeta {
+            name: name.as_str().into(),
+            uid: uid.into(),
+            creation_timestamp: now.into(),
+            ..self.meta.clone()
+        };
+        Some((name, Draft::from_parts(value.into(), meta, self.fields.clone())))
+    }
+
+    /// Bytes that it takes, about.
+    fn weight(&self) -> usize {
+        2 * self.value.len()
+            + self.annotations.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    struct Always;
+
+    impl Grounds for Always {
+        fn hold(&self) -> bool {
+            true
+        }
+    }
+
+    fn template(change: impl FnOnce(&mut Value)) -> Option<Template> {
+        let time = "2026-01-02T03:04:05Z";
+        let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {}, "status": {}, "metadata": {
+            "name": "web-bcdfg", "generateName": "web-", "namespace": "shop", "resourceVersion": "7",
+            "uid": "0f9c8a5e-2a51-4b0e-8d6e-0c5a1f0b7d11", "creationTimestamp": time,
+            "managedFields": [{"manager": "m", "time": time}]}});
+        change(&mut pod);
+        Template::of(&Object::from_value(&pod).unwrap(), &[], Arc::new(Always))
+    }
+
+    #[test]
+    fn what_is_cast_differs_in_name_uid_and_time_alone() {
+        let template = template(|_| ()).unwrap();
+        let (name, draft) = template.instantiate("2027-01-01T00:00:00Z").unwrap();
+        let entry = draft.at(9).unwrap();
+        let (object, meta) = (entry.object().to_value(), entry.object().meta());
+        assert_eq!(Object::from_value(&object).unwrap().meta(), meta);
+        assert_eq!((&*meta.name, meta.resource_version), (&*name, 9));
+        assert_ne!(meta.uid, template.meta.uid);
+        assert_eq!(
+            object["metadata"]["managedFields"],
+            json!([{"manager": "m", "time": "2027-01-01T00:00:00Z"}])
+        );
+        assert!(template.instantiate("soon").is_none());
+    }
+
+    #[test]
+    fn what_may_have_been_copied_elsewhere_has_no_mould() {
+        for copied in ["web-bcdfg", "0f9c8a5e-2a51-4b0e-8d6e-0c5a1f0b7d11", "2026-01-02T03:04:05Z"] {
+            let change = |pod: &mut Value| pod["spec"]["hostname"] = format!("of {copied}").into();
+            assert!(template(change).is_none(), "{copied}");
+        }
+        let another =
+            |pod: &mut Value| pod["metadata"]["managedFields"][0]["time"] = "2025-01-01T00:00:00Z".into();
+        assert_eq!(template(another).unwrap().times.len(), 1);
+    }
+
+    #[test]
+    fn what_is_remembered_is_bounded() {
+        let templates = TemplateCache::default();
+        let large = || template(|pod| pod["spec"]["x"] = "x".repeat(1 << 20).into()).map(Arc::new);
+        for i in 0..20 {
+            templates.put([i; 32], large());
+            let known = templates.0.lock();
+            let weight: usize = known.bodies.values().flatten().map(|template| template.weight()).sum();
+            assert!(weight == known.bytes && weight <= BYTES, "{weight}");
+        }
+        templates.put([0; 32], None);
+        for i in 0..=MOST {
+            let mut key = [0; 32];
+            key[..8].copy_from_slice(&i.to_le_bytes());
+            templates.put(key, None);
+        }
+        assert!(templates.0.lock().bodies.len() <= MOST);
+    }
+}
