@@ -115,7 +115,7 @@ fn masters_speak_etcd_keep_secrets_and_come_back_from_a_snapshot() -> Result<()>
     for keys in [["old", "new"], ["new", "old"]] {
         let taken = |at| {
             Ok(fs::read_to_string(machines.data(at).with_file_name("log"))?
-                .matches("new keys for encryption")
+                .matches("loaded new encryption keys")
                 .count())
         };
         let before: Vec<usize> = (0..3).map(taken).collect::<Result<_>>()?;
@@ -124,7 +124,7 @@ fn masters_speak_etcd_keep_secrets_and_come_back_from_a_snapshot() -> Result<()>
             Ok((0..3).all(|at| taken(at).is_ok_and(|now| now > before[usize::from(at)])).then_some(()))
         })?;
     }
-    ensure!(store(&machines, 0, "encryption status")?.contains("not stored as the configuration says"));
+    ensure!(store(&machines, 0, "encryption status")?.contains("do not match the encryption configuration"));
     ensure!(
         !store(&machines, 0, "encryption rewrite")?.contains("old") && stored()?.contains("orl:enc:1:new:")
     );
@@ -136,7 +136,7 @@ fn masters_speak_etcd_keep_secrets_and_come_back_from_a_snapshot() -> Result<()>
     refused(&machines, 0, &format!("store snapshot restore {snapshot}"), "stop it first")?;
     (0..3).try_for_each(|at| machines.power_off(at))?;
     store(&machines, 0, &format!("snapshot restore {snapshot}"))?;
-    refused(&machines, 0, "store snapshot restore /etc/passwd", "no snapshot")?;
+    refused(&machines, 0, "store snapshot restore /etc/passwd", "not a snapshot")?;
     let keyless = format!(
         "10s {} server --runtime=runc --node-name=master-1 --data-dir",
         orlop_tests::binary()?.display()
@@ -186,11 +186,11 @@ fn a_cluster_moves_to_an_etcd_and_back() -> Result<()> {
     let (flag, to) =
         (format!("--etcd-servers={url}"), |place| format!("migrate --to {place} --etcd-servers={url}"));
     machines.kill(0)?;
-    refused(&machines, 0, &format!("store {}", to("etcd")), "etcd gives no answer")?;
+    refused(&machines, 0, &format!("store {}", to("etcd")), "cannot reach etcd")?;
     refused(&machines, 0, &format!("server {flag}"), "orlop store migrate --to etcd")?;
     let _etcd = Running(etcd.spawn()?);
     eventually("the move to etcd", || Ok(store(&machines, 0, &to("etcd")).ok()))?;
-    refused(&machines, 0, "server", "give --etcd-servers")?;
+    refused(&machines, 0, "server", "pass --etcd-servers")?;
     machines.serving = vec![flag.clone()];
     machines.restart(&[0])?;
     refused(&machines, 1, &format!("server --runtime=runc {flag}"), "holds a cluster below /orlop/ already")?;

@@ -1,4 +1,4 @@
-//! The file. No message tells of a secret, or of the text around one.
+//! Parses an `EncryptionConfiguration` file. Error messages never include a secret or the text around one.
 
 use crate::keys::{Key, Keys, ROOT, Rule};
 use base64::Engine;
@@ -7,13 +7,64 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
-/// Largest file, in bytes.
-const MOST: usize = 1 << 20;
+/// Maximum file size, in bytes.
+const MAX_FILE_BYTES: usize = 1 << 20;
 
-/// What is wrong with a configuration.
+/// The configuration file is invalid. The operator must correct it.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct ConfigError(pub(crate) String);
+pub enum ConfigError {
+    /// The file exceeds the size limit.
+    #[error("the file is larger than {MAX_FILE_BYTES} bytes")]
+    TooLarge,
+    /// The file is not valid YAML of the expected shape.
+    #[error("{message}")]
+    Syntax {
+        /// The parser's message, with possible secrets removed. The parser's error is deliberately not kept.
+        message: String,
+    },
+    /// The file has another `kind` or `apiVersion`.
+    #[error("the file is not an EncryptionConfiguration of apiserver.config.k8s.io/v1")]
+    WrongKind,
+    /// An entry of `resources` is invalid.
+    #[error("resources[{index}]: {problem}")]
+    Rule {
+        /// The position of the entry.
+        index: usize,
+        /// Why it is invalid.
+        problem: RuleError,
+    },
+}
+
+/// Why an entry of `resources` is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum RuleError {
+    /// The named resource does not exist.
+    #[error("there is no resource `{0}`")]
+    UnknownResource(String),
+    /// A key has an invalid name.
+    #[error("a key name must have 1 to 63 characters and no colon")]
+    InvalidKeyName,
+    /// The named key has an invalid secret.
+    #[error(
+        "the secret of `{0}` is not 16, 24 or 32 bytes in base64; create one with `head -c 32 /dev/urandom | base64`"
+    )]
+    InvalidSecret(String),
+    /// An `aesgcm` provider lists no keys.
+    #[error("the aesgcm provider has no keys")]
+    NoKeys,
+    /// Kubernetes has the named provider, but Orlop does not.
+    #[error("the provider {0} is not supported; use aesgcm")]
+    UnsupportedProvider(String),
+    /// A provider is unknown, or combines several.
+    #[error("each provider must be either aesgcm or identity")]
+    InvalidProvider,
+    /// The entry lists no resources.
+    #[error("no resources are listed")]
+    NoResources,
+    /// The entry lists no providers.
+    #[error("no providers are listed")]
+    NoProviders,
+}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -50,8 +101,8 @@ struct Secret {
     secret: String,
 }
 
-/// What the keys of a resource begin with: `secrets`, `deployments.apps`, `*.apps`, `*.` or `*.*`.
-fn prefixes(resource: &str) -> Result<Vec<String>, String> {
+/// Returns the store key prefixes of a resource such as `secrets`, `deployments.apps`, `*.apps`, `*.` or `*.*`.
+fn prefixes(resource: &str) -> Result<Vec<String>, RuleError> {
     let (name, group) = resource.split_once('.').unwrap_or((resource, ""));
     if (name, group) == ("*", "*") {
         return Ok(vec![ROOT.to_owned()]);
@@ -62,30 +113,25 @@ fn prefixes(resource: &str) -> Result<Vec<String>, String> {
     match name {
         _ if !known.is_empty() => Ok(known),
         _ if of_group().next().is_some() || !group.contains('.') || resource == "*" => {
-            Err(format!("there is no resource `{resource}`"))
+            Err(RuleError::UnknownResource(resource.to_owned()))
         }
         "*" => Ok(vec![format!("{ROOT}custom/{group}/")]),
         _ => Ok(vec![format!("{ROOT}custom/{group}/{name}/")]),
     }
 }
 
-fn key(secret: &Secret) -> Result<Key, String> {
+fn key(secret: &Secret) -> Result<Key, RuleError> {
     let name = &secret.name;
     if name.is_empty() || name.len() > 63 || name.contains(':') {
-        return Err("the name of a key has 1 to 63 characters, and no colon".to_owned());
+        return Err(RuleError::InvalidKeyName);
     }
     let bytes = base64::engine::general_purpose::STANDARD.decode(secret.secret.trim()).ok();
     let bytes = bytes.filter(|bytes| [16, 24, 32].contains(&bytes.len()));
-    let wrong = || {
-        format!(
-            "the secret of `{name}` is not 16, 24 or 32 bytes in base64; `head -c 32 /dev/urandom | base64` makes one"
-        )
-    };
-    Ok(Key::new(name, &bytes.ok_or_else(wrong)?))
+    Ok(Key::new(name, &bytes.ok_or_else(|| RuleError::InvalidSecret(name.clone()))?))
 }
 
-/// Adds a rule, and its keys.
-fn add(keys: &mut Keys, resources: &Resources) -> Result<(), String> {
+/// Adds a rule and its keys.
+fn add(keys: &mut Keys, resources: &Resources) -> Result<(), RuleError> {
     let mut writes = None;
     for provider in &resources.providers {
         let first = match (
@@ -95,14 +141,14 @@ fn add(keys: &mut Keys, resources: &Resources) -> Result<(), String> {
             (None, ["identity"]) => None,
             (Some(secrets), []) => {
                 let own = secrets.keys.iter().map(key).collect::<Result<Vec<_>, _>>()?;
-                let first = own.first().cloned().ok_or("aesgcm has no key")?;
+                let first = own.first().cloned().ok_or(RuleError::NoKeys)?;
                 keys.all.extend(own);
                 Some(first)
             }
             (None, [other @ ("aescbc" | "secretbox" | "kms")]) => {
-                return Err(format!("the provider {other} is not supported; take aesgcm"));
+                return Err(RuleError::UnsupportedProvider((*other).to_owned()));
             }
-            _ => return Err("a provider is either aesgcm or identity".to_owned()),
+            _ => return Err(RuleError::InvalidProvider),
         };
         writes.get_or_insert(first);
     }
@@ -113,9 +159,9 @@ fn add(keys: &mut Keys, resources: &Resources) -> Result<(), String> {
         .collect::<Result<Vec<_>, _>>()?
         .concat();
     if prefixes.is_empty() {
-        return Err("there are no resources".to_owned());
+        return Err(RuleError::NoResources);
     }
-    keys.rules.push(Rule { prefixes, key: writes.ok_or("there are no providers")? });
+    keys.rules.push(Rule { prefixes, key: writes.ok_or(RuleError::NoProviders)? });
     Ok(())
 }
 
@@ -125,25 +171,23 @@ impl Keys {
     /// # Errors
     /// [`ConfigError`]
     pub fn parse(text: &[u8]) -> Result<Self, ConfigError> {
-        if text.len() > MOST {
-            return Err(ConfigError(format!("it has more than {MOST} bytes")));
+        if text.len() > MAX_FILE_BYTES {
+            return Err(ConfigError::TooLarge);
         }
-        let file: File =
-            orlop_yaml::from_slice(text).map_err(|error| ConfigError(without_values(&error.to_string())))?;
+        let file: File = orlop_yaml::from_slice(text)
+            .map_err(|error| ConfigError::Syntax { message: without_values(&error.to_string()) })?;
         if (&*file.api_version, &*file.kind) != ("apiserver.config.k8s.io/v1", "EncryptionConfiguration") {
-            return Err(ConfigError(
-                "it is no EncryptionConfiguration of apiserver.config.k8s.io/v1".to_owned(),
-            ));
+            return Err(ConfigError::WrongKind);
         }
         let mut keys = Self::default();
-        for (place, resources) in file.resources.iter().enumerate() {
-            add(&mut keys, resources).map_err(|why| ConfigError(format!("resources[{place}]: {why}")))?;
+        for (index, resources) in file.resources.iter().enumerate() {
+            add(&mut keys, resources).map_err(|problem| ConfigError::Rule { index, problem })?;
         }
         Ok(keys)
     }
 }
 
-/// A parser's message quotes what it did not expect, which may be a secret in the wrong place.
+/// Removes long words from a parser's message. The parser quotes unexpected input, which may be a misplaced secret.
 fn without_values(message: &str) -> String {
     let words = message.lines().next().unwrap_or_default().split_inclusive(['"', '`', ' ']);
     words.map(|word| if word.len() > 20 && !word.contains(['.', '[']) { "… " } else { word }).collect()

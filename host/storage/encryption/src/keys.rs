@@ -1,15 +1,15 @@
-//! Keys, and what they make of a value.
+//! Encryption keys, and the format of encrypted values.
 //!
-//! An encrypted value is `orl:enc:1:`, the name of the key, `:`, 32 random bytes, and AES-256-GCM of the value. Each
-//! value has a key of its own, by HKDF-SHA256 from the secret and the random bytes, so a secret never wears out. The
-//! value's key in the store is authenticated with it: nobody can move it to another object.
+//! An encrypted value is `orl:enc:1:`, the key's name, `:`, 32 random bytes, and the value encrypted with AES-256-GCM.
+//! Each value has its own key, derived with HKDF-SHA256 from the secret and the random bytes, so a secret has no usage
+//! limit. The value's store key is authenticated too, so a value cannot be moved to another object.
 
 use bytes::Bytes;
 use orlop_store::StoreError;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
-/// What the keys of all objects begin with.
+/// The prefix of the store keys of all objects.
 pub(crate) const ROOT: &str = "/registry/";
 const MAGIC: &[u8] = b"orl:enc:1:";
 const SALT: usize = 32;
@@ -20,18 +20,18 @@ pub(crate) struct Key {
     secret: Prk,
 }
 
-/// Which key writes the objects below some prefixes; `None` leaves them plain.
+/// Selects the key that encrypts objects under some prefixes. `None` stores them unencrypted.
 pub(crate) struct Rule {
     pub(crate) prefixes: Vec<String>,
     pub(crate) key: Option<Key>,
 }
 
-/// What a configuration says. The default encrypts nothing, and reads nothing that is encrypted.
+/// A parsed configuration. The default encrypts nothing and cannot decrypt anything.
 #[derive(Default)]
 pub struct Keys {
-    /// The first one that fits counts.
+    /// The first matching rule applies.
     pub(crate) rules: Vec<Rule>,
-    /// Each of them reads.
+    /// All keys that can decrypt.
     pub(crate) all: Vec<Key>,
 }
 
@@ -40,7 +40,7 @@ impl Key {
         Self { name: name.to_owned(), secret: Salt::new(HKDF_SHA256, MAGIC).extract(secret) }
     }
 
-    /// For one value, so that the nonce may be the same each time.
+    /// Derives the cipher for one value. Its key is unique, so the nonce can be constant.
     fn cipher(&self, salt: &[u8]) -> Option<(LessSafeKey, Nonce)> {
         let key = LessSafeKey::new(self.secret.expand(&[salt], &AES_256_GCM).ok()?.into());
         Some((key, Nonce::assume_unique_for_key([0; 12])))
@@ -65,7 +65,7 @@ impl Key {
     }
 }
 
-/// The name of the key of an encrypted value, and what follows it.
+/// Splits an encrypted value into the key's name and the remaining bytes.
 pub(crate) fn envelope(value: &[u8]) -> Option<(&str, &[u8])> {
     let mut parts = value.strip_prefix(MAGIC)?.splitn(2, |byte| *byte == b':');
     Some((std::str::from_utf8(parts.next()?).ok()?, parts.next()?))

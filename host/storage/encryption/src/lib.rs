@@ -1,7 +1,7 @@
-//! Objects encrypted at rest: a [`Store`](orlop_store::Store) in front of another one, with the keys of a file in
-//! the form of Kubernetes' `EncryptionConfiguration`.
+//! Encryption at rest: a [`Store`](orlop_store::Store) that wraps another store, configured by a Kubernetes
+//! `EncryptionConfiguration` file.
 //!
-//! What lies below, and so logs, snapshots and an etcd, holds only what is encrypted.
+//! The underlying store, including its logs, snapshots or external etcd, only sees the encrypted values.
 #![forbid(unsafe_code)]
 
 mod config;
@@ -11,7 +11,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use config::ConfigError;
+pub use config::{ConfigError, RuleError};
 pub use keys::Keys;
 pub use rotation::Usage;
 pub use store::Encrypted;

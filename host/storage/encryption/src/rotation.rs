@@ -1,4 +1,4 @@
-//! Other keys: a changed file takes effect while the server runs, and objects are written again.
+//! Key rotation: reloads the configuration file while the server runs, and rewrites stored objects.
 
 use crate::config::ConfigError;
 use crate::keys::{Keys, ROOT, envelope};
@@ -10,15 +10,26 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the file is looked at.
-const LOOK: Duration = Duration::from_secs(2);
+/// How often the file is checked for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How the objects are stored.
+/// Why a changed configuration file was not loaded.
+#[derive(Debug, thiserror::Error)]
+enum ReloadError {
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Statistics on how objects are encrypted.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// How many each key has encrypted.
+    /// The number of objects encrypted with each key.
     pub keys: BTreeMap<String, usize>,
-    /// How many would be stored otherwise if they were written now.
+    /// The number of objects that would be stored differently if they were written now.
     pub stale: usize,
 }
 
@@ -33,10 +44,10 @@ impl Encrypted {
         Pages::of(&*self.below, Span::below(ROOT.into())).await
     }
 
-    /// Counts, as the keys of this server see it.
+    /// Counts the objects, judged by this server's keys.
     ///
     /// # Errors
-    /// Those of the store.
+    /// Errors of the store.
     pub async fn usage(&self) -> Result<Usage, StoreError> {
         let (keys, mut pages, mut usage) = (self.keys(), self.objects().await?, Usage::default());
         while let Some(page) = pages.next().await? {
@@ -50,13 +61,13 @@ impl Encrypted {
         Ok(usage)
     }
 
-    /// Writes stale objects again, for about as long as `patience`. After the last one the past is compacted, which
-    /// holds them as they were.
+    /// Rewrites stale objects for about as long as `time_limit`. After the last one, it compacts the history, which still
+    /// contains the old versions.
     ///
     /// # Errors
-    /// Those of the store.
-    pub async fn rewrite(&self, patience: Duration) -> Result<(), StoreError> {
-        let (keys, mut pages, until) = (self.keys(), self.objects().await?, Instant::now() + patience);
+    /// Errors of the store.
+    pub async fn rewrite(&self, time_limit: Duration) -> Result<(), StoreError> {
+        let (keys, mut pages, until) = (self.keys(), self.objects().await?, Instant::now() + time_limit);
         let mut revision = None;
         while let Some(page) = pages.next().await? {
             for KeyValue { key, mut value, mod_revision, .. } in
@@ -64,7 +75,7 @@ impl Encrypted {
             {
                 keys.decrypt(&key, &mut value)?;
                 keys.encrypt(&key, &mut value)?;
-                // Whoever has written it meanwhile has done the same.
+                // A concurrent writer has already re-encrypted the object.
                 let compares = vec![Compare::ModRevision { key: key.clone(), revision: mod_revision }];
                 revision = Some(
                     self.below.txn(Txn { compares, ..Txn::of([Op::Put { key, value }]) }).await?.revision,
@@ -80,10 +91,10 @@ impl Encrypted {
         }
     }
 
-    /// Takes other keys, unless they cannot read an object.
+    /// Switches to new keys, unless they cannot decrypt some object.
     ///
     /// # Errors
-    /// [`StoreError::Undecryptable`], and those of the store.
+    /// [`StoreError::Undecryptable`], or errors of the store.
     pub async fn replace(&self, keys: Keys) -> Result<(), StoreError> {
         let mut pages = self.objects().await?;
         while let Some(mut page) = pages.next().await? {
@@ -93,25 +104,25 @@ impl Encrypted {
         Ok(())
     }
 
-    /// Follows the changes of a file, which held `text`, for as long as it runs.
+    /// Reloads `file` whenever its contents change from `text`. Runs until cancelled.
     pub async fn follow(&self, file: &Path, mut text: Vec<u8>) {
-        let mut told = None;
+        let mut last_error = None;
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let taken = async {
-                let now = tokio::fs::read(file).await.map_err(|error| ConfigError(error.to_string()))?;
+                let now = tokio::fs::read(file).await?;
                 if now != text {
-                    self.replace(Keys::parse(&now)?).await.map_err(|error| ConfigError(error.to_string()))?;
-                    tracing::info!("new keys for encryption are in force");
+                    self.replace(Keys::parse(&now)?).await?;
+                    tracing::info!("loaded new encryption keys");
                     text = now;
                 }
-                Ok::<_, ConfigError>(())
+                Ok::<_, ReloadError>(())
             };
-            let why = taken.await.err().map(|error| error.0);
-            if let Some(why) = why.as_ref().filter(|_| why != told) {
-                tracing::error!(file = %file.display(), why, "the keys for encryption cannot be used, the last good ones stay");
+            let why = taken.await.err().map(|error| error.to_string());
+            if let Some(why) = why.as_ref().filter(|_| why != last_error) {
+                tracing::error!(file = %file.display(), why, "cannot use the new encryption keys; keeping the last valid ones");
             }
-            told = why;
+            last_error = why;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Encrypts what goes down, and decrypts what comes up.
+//! Encrypts values on write and decrypts them on read.
 
 use crate::keys::{Keys, envelope};
 use async_trait::async_trait;
@@ -11,10 +11,10 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 
-/// A store whose values are encrypted in another one. Compares of values see what lies below.
+/// A store that keeps its values encrypted in another store. Value compares see the encrypted bytes.
 ///
-/// A read fails if a value cannot be decrypted. A watch delivers such a value as it is stored, so that one object does not
-/// end the watch of all others.
+/// A read fails if a value cannot be decrypted. A watch delivers such a value as it is stored, so that one object does
+/// not end the watch of all others.
 pub struct Encrypted {
     pub(crate) below: Arc<dyn Store>,
     pub(crate) keys: Arc<RwLock<Arc<Keys>>>,
@@ -59,7 +59,7 @@ impl Keys {
         let mut events = batch.events.to_vec();
         for event in &mut events {
             self.decrypt_if_possible(&mut event.kv);
-            // Its key may have been taken out as soon as it was superseded.
+            // The previous value's key may have been removed as soon as the value was superseded.
             event.prev.take_if(|before| self.decrypt_all([before]).is_err());
         }
         WatchBatch { events: events.into(), ..batch }
@@ -67,7 +67,7 @@ impl Keys {
 }
 
 impl Encrypted {
-    /// Watches run on `tracker`, and end with those below.
+    /// Watches run on `tracker` and end when the underlying watches do.
     #[must_use]
     pub fn new(below: Arc<dyn Store>, keys: Keys, tracker: TaskTracker) -> Self {
         Self { below, keys: Arc::new(RwLock::new(Arc::new(keys))), tracker }

@@ -25,7 +25,7 @@ async fn read(store: &dyn Store, key: &'static str) -> Result<Bytes, StoreError>
 }
 
 #[tokio::test]
-async fn keys_are_rotated_and_none_is_dropped_that_is_needed() {
+async fn keys_rotate_and_a_key_in_use_cannot_be_removed() {
     let below = MemoryStore::new(TaskTracker::new(), CancellationToken::new());
     let store = Encrypted::new(below.clone(), Keys::default(), TaskTracker::new());
     let mut watch = store.watch(SECRET.into(), Bytes::new(), 0).await.unwrap();
@@ -70,7 +70,7 @@ async fn a_watch_continues_past_a_value_that_cannot_be_decrypted() {
 }
 
 #[test]
-fn a_value_belongs_to_its_key_and_its_secret() {
+fn value_is_bound_to_its_store_key_and_secret() {
     let mut sealed = Bytes::from("plain");
     keys(&[OLD]).encrypt(SECRET.as_bytes(), &mut sealed).unwrap();
     let opens = |keys: Keys, key: &str, value: &[u8]| {
@@ -105,7 +105,7 @@ fn resources_are_named_as_in_kubernetes() {
 }
 
 #[test]
-fn mistakes_are_told_and_secrets_are_not() {
+fn errors_name_the_mistake_but_not_the_secret() {
     for (resources, providers, said) in [
         ("secret", OLD, "resources[0]: there is no resource `secret`"),
         ("secrets", "", "no providers"),
@@ -121,7 +121,7 @@ fn mistakes_are_told_and_secrets_are_not() {
 
 proptest::proptest! {
     #[test]
-    fn any_text_is_a_configuration_or_an_error(resources in "[a-z*., ']{0,12}", cut in 0..OLD.len(), noise in "[ -~]{0,3}") {
+    fn parser_never_panics(resources in "[a-z*., ']{0,12}", cut in 0..OLD.len(), noise in "[ -~]{0,3}") {
         let _ = parse(&resources, &format!("{}{noise}{}", &OLD[..cut], &OLD[cut..]));
     }
 }

@@ -1,14 +1,14 @@
-//! Between the store's words and etcd's, where both directions need it.
+//! Conversions between the store's types and etcd's, shared by the server and the client.
 
 use crate::wire;
 use orlop_store::KeyValue;
 
-/// A revision or a count as etcd has it.
+/// Converts a revision or count to etcd's signed type.
 pub(crate) const fn signed(number: u64) -> i64 {
     number.cast_signed()
 }
 
-/// A negative one means what 0 means.
+/// Converts from etcd's signed type. Negative numbers mean the same as 0.
 pub(crate) fn unsigned(number: i64) -> u64 {
     number.try_into().unwrap_or(0)
 }

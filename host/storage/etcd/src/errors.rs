@@ -1,4 +1,4 @@
-//! etcd's failures. Its clients tell them apart by their exact words.
+//! etcd's errors. Its clients match on the exact messages.
 
 use orlop_grpc::Status;
 use orlop_store::StoreError;
@@ -19,7 +19,7 @@ pub(crate) fn to_status(error: StoreError) -> Status {
         StoreError::LeaseNotFound => Status::not_found(LEASE_NOT_FOUND),
         StoreError::LeaseExists => Status::failed_precondition("etcdserver: lease already exists"),
         StoreError::Invalid { message } => Status::invalid_argument(message),
-        // Not `no leader`, which would say that a write has not happened.
+        // Not `no leader`, which would promise that a write was not applied.
         StoreError::Unavailable | StoreError::SlowWatcher => {
             Status::unavailable("etcdserver: request timed out")
         }
@@ -29,11 +29,11 @@ pub(crate) fn to_status(error: StoreError) -> Status {
     }
 }
 
-/// What etcd's refusal of a request about the revision `requested` means; `None` where it gave no answer.
+/// Converts etcd's error for a request at revision `requested`. Returns `None` if etcd did not respond.
 pub(crate) fn from_status(status: &Status, requested: u64, current: u64) -> Option<StoreError> {
     use orlop_grpc::Code::{InvalidArgument, PermissionDenied, ResourceExhausted, Unauthenticated};
     Some(match (status.message(), status.code()) {
-        // etcd does not tell how far.
+        // etcd does not report the compacted revision.
         (COMPACTED, _) => StoreError::Compacted { requested, compacted: requested.saturating_add(1) },
         (FUTURE, _) => StoreError::Future { requested, current },
         (NO_SPACE, _) => StoreError::NoSpace,

@@ -1,6 +1,6 @@
-//! A store that is somebody's etcd. All keys get a prefix there, so that others may use it, too.
+//! A store backed by an external etcd. All keys get a prefix, so that the etcd can be shared.
 //!
-//! A cluster that has moved here goes on counting where it was: the key `PREFIX.revision` says by how much.
+//! A cluster that was migrated to etcd keeps its revision numbers: the key `PREFIX.revision` stores the offset.
 
 mod cluster;
 mod translate;
@@ -20,10 +20,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use translate::Mapping;
 
-/// Keys that are asked for at once.
+/// Number of keys requested per page.
 const PAGE: usize = 2000;
 
-/// See the module.
+/// A [`Store`] backed by an external etcd.
 pub struct EtcdStore {
     cluster: Arc<Cluster>,
     mapping: Mapping,
@@ -32,10 +32,10 @@ pub struct EtcdStore {
 }
 
 impl EtcdStore {
-    /// Watches run on `tracker` until `cancel`.
+    /// Connects to etcd. Watches run on `tracker` until `cancel` fires.
     ///
     /// # Errors
-    /// Where no member answers; [`Cluster::trouble`] says why.
+    /// Fails if no member responds; [`Cluster::trouble`] gives the reason.
     pub async fn open(
         cluster: Arc<Cluster>,
         prefix: &str,
@@ -54,7 +54,7 @@ impl EtcdStore {
         {
             let offset = std::str::from_utf8(&noted.value).ok().and_then(|text| text.parse().ok());
             let wrong = || StoreError::Poisoned {
-                message: format!("{} in etcd is no number", noted.key.escape_ascii()),
+                message: format!("the value of {} in etcd is not a number", noted.key.escape_ascii()),
             };
             store.mapping.offset = offset.ok_or_else(wrong)?;
         }
@@ -65,10 +65,10 @@ impl EtcdStore {
         [self.mapping.prefix.strip_suffix(b"/").unwrap_or(&self.mapping.prefix), b".revision"].concat().into()
     }
 
-    /// From now on the revisions of all who open this store are higher than etcd's by `offset`. Nobody may use it yet.
+    /// Stores `offset`, which every user of this store then adds to etcd's revisions. The store must not be in use yet.
     ///
     /// # Errors
-    /// As [`Store::txn`].
+    /// See [`Store::txn`].
     pub async fn shift(&mut self, offset: i64) -> Result<(), StoreError> {
         let request = wire::PutRequest {
             key: self.offset_key(),
@@ -90,7 +90,7 @@ impl EtcdStore {
         Ok(found)
     }
 
-    /// Reads nothing, at a revision or now. Returns the newest one.
+    /// Makes an empty read at `revision` (0 for the current one). Returns the newest revision.
     async fn probe(&self, revision: u64) -> Result<u64, StoreError> {
         Ok(self
             .page(&Range { start: "\0".into(), revision, detail: Detail::Count, ..Range::default() })

@@ -1,18 +1,18 @@
-//! etcd's API, version 3, in both directions: [`Server`] offers it in front of a member of Orlop's store, and
-//! [`EtcdStore`] makes a store of an etcd that somebody else runs.
+//! The etcd v3 API in both directions: [`Server`] serves it for a member of Orlop's store, and [`EtcdStore`] uses an
+//! external etcd as the store.
 //!
-//! Source: etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`, and what etcd 3.4 answers.
+//! Sources: etcd's `rpc.proto`, `v3lock.proto` and `v3election.proto`, and the responses of etcd 3.4.
 #![forbid(unsafe_code)]
 
 mod convert;
 mod errors;
 mod external;
-mod rights;
+mod permissions;
 mod server;
 pub mod wire;
 
 pub use external::{Cluster, EtcdStore};
-pub use rights::{GROUP, Role};
+pub use permissions::{GROUP, Role};
 pub use server::Server;
 #[doc(hidden)]
-pub use server::{probe, samples};
+pub use server::{ProbeError, probe, samples};

@@ -1,4 +1,4 @@
-//! The port: who calls, and which method.
+//! The listener: authenticates clients and dispatches calls.
 
 mod auth;
 mod kv;
@@ -10,17 +10,17 @@ mod queues;
 mod requests;
 mod watch;
 
-pub use requests::{probe, samples};
+pub use requests::{ProbeError, probe, samples};
 
 use crate::convert::signed;
 use crate::errors::{NO_LEADER, denied};
-use crate::rights::Rights;
+use crate::permissions::Permissions;
 use crate::wire::{self, method};
 use futures::FutureExt;
 use http::{Request, Response};
 use hyper::body::Incoming;
 use orlop_grpc::{Body, Reply, Requests, Status};
-use orlop_pki::{Clients, Shown};
+use orlop_pki::{ClientIdentity, Clients};
 use orlop_raft::RaftStore;
 use orlop_serving::{Limits, Peer};
 use orlop_store::{MAX_TXN, Store};
@@ -33,29 +33,29 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The release of etcd whose API this is. Clients choose features by it.
+/// The etcd release whose API is implemented. Clients use it to detect features.
 const VERSION: &str = "3.5.21";
-/// Largest message: a transaction, and room for its tags.
-const MOST: usize = MAX_TXN + (512 << 10);
-/// How long there may be no leader before the streams end whose clients want one.
-const LEADERLESS: Duration = Duration::from_secs(3);
+/// Maximum message size: a transaction plus protobuf overhead.
+const MAX_MESSAGE_BYTES: usize = MAX_TXN + (512 << 10);
+/// How long the cluster may be without a leader before streams that require one are closed.
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 const LIMITS: Limits = Limits {
     connections: 8192,
-    patience: Some(Duration::from_secs(30)),
+    authentication_timeout: Some(Duration::from_secs(30)),
     drain: Duration::from_secs(1),
     idle: Duration::from_mins(1),
     streams: 16_384,
 };
 
-/// etcd's API in front of one member.
+/// Serves the etcd API for one member.
 pub struct Server {
     /// The member.
     pub store: Arc<RaftStore>,
-    /// Knows clients by their certificates.
+    /// Authenticates clients by their certificates.
     pub clients: Arc<Clients>,
-    /// Where its tasks run.
+    /// Tracks the server's tasks.
     pub tracker: TaskTracker,
-    /// Ends it.
+    /// Stops the server.
     pub cancel: CancellationToken,
 }
 
@@ -63,12 +63,12 @@ pub struct Server {
 struct Session {
     server: Arc<Server>,
     store: Arc<RaftStore>,
-    rights: Rights,
-    certificate: Shown,
+    permissions: Permissions,
+    certificate: ClientIdentity,
 }
 
 impl Server {
-    /// Serves until it is cancelled. `tls` must ask clients for their certificates.
+    /// Serves until cancelled. `tls` must request client certificates.
     pub async fn serve(self, listener: TcpListener, tls: Arc<ServerConfig>) {
         let (tracker, cancel, server) = (self.tracker.clone(), self.cancel.clone(), Arc::new(self));
         orlop_serving::serve(listener, tls, LIMITS, tracker, cancel, move |peer| {
@@ -83,16 +83,16 @@ impl Server {
     fn session(self: &Arc<Self>, peer: &Peer) -> Result<Arc<Session>, Status> {
         let certificate = self.clients.identify(&peer.certificates, UnixTime::now());
         let user = certificate.user(UnixTime::now()).ok_or_else(uncertified)?;
-        let rights = Rights::of(&user.name, &user.groups).ok_or_else(denied)?;
-        peer.welcome();
-        peer.stays_while(certificate.guard());
-        Ok(Arc::new(Session { server: self.clone(), store: self.store.clone(), rights, certificate }))
+        let permissions = Permissions::of(&user.name, &user.groups).ok_or_else(denied)?;
+        peer.mark_authenticated();
+        peer.allow_while(certificate.guard());
+        Ok(Arc::new(Session { server: self.clone(), store: self.store.clone(), permissions, certificate }))
     }
 }
 
 fn uncertified() -> Status {
     Status::permission_denied(
-        "show a valid certificate of the cluster's CA: `orlop store env` or `orlop store credentials` gives one",
+        "a valid client certificate from the cluster's CA is required; get one with `orlop store env` or `orlop store credentials`",
     )
 }
 
@@ -106,7 +106,7 @@ async fn answer(
     }
     let (uri, needs_leader) =
         (request.uri().clone(), request.headers().get("hasleader").is_some_and(|value| value == "true"));
-    orlop_grpc::answer(request, MOST, |requests| {
+    orlop_grpc::answer(request, MAX_MESSAGE_BYTES, |requests| {
         Box::pin(async move { session?.call(uri.path(), needs_leader, requests).await })
     })
     .await
@@ -127,7 +127,7 @@ impl Session {
             method::RANGE => Reply::one(&self.range(requests.one().await?).await?),
             method::PUT => Reply::one(&self.put(requests.one().await?).await?),
             method::TXN => Reply::one(&self.txn(requests.one().await?).await?),
-            // The rest is seldom called, and would make the future of every call large.
+            // Box the rarely used methods, which would otherwise enlarge the future of every call.
             _ => Box::pin(self.other(path, needs_leader, requests)).await?,
         })
     }
@@ -162,7 +162,8 @@ impl Session {
         }
     }
 
-    /// Answers that end with the server, so that the client goes to another one; and without a leader, if it wants.
+    /// Wraps a response stream so that it ends at shutdown, which makes the client fail over. If the client requires a
+    /// leader, the stream also ends when there is none.
     fn stream<M: prost::Message + 'static>(
         &self,
         needs_leader: bool,
@@ -172,7 +173,7 @@ impl Session {
         let (mut status, cancel) = (self.store.status(), self.server.cancel.clone());
         let leaderless = async move {
             while status.wait_for(|status| needs_leader && status.leader.is_none()).await.is_ok() {
-                if tokio::time::timeout(LEADERLESS, status.wait_for(|status| status.leader.is_some()))
+                if tokio::time::timeout(LEADERLESS_TIMEOUT, status.wait_for(|status| status.leader.is_some()))
                     .await
                     .is_err()
                 {
@@ -201,7 +202,7 @@ impl Session {
         })
     }
 
-    /// With the newest revision here.
+    /// Returns a header with this member's newest revision.
     fn header_now(&self) -> Option<wire::Header> {
         self.header(self.store.revision())
     }

@@ -1,6 +1,6 @@
 //! etcd's messages, and the paths of the methods that Orlop calls.
 
-/// Paths.
+/// gRPC method paths.
 pub mod method {
     pub const RANGE: &str = "/etcdserverpb.KV/Range";
     pub const PUT: &str = "/etcdserverpb.KV/Put";
@@ -10,17 +10,17 @@ pub mod method {
     pub const SNAPSHOT: &str = "/etcdserverpb.Maintenance/Snapshot";
 }
 
-/// [`Event::kind`] of a deletion, and the filter that leaves them out; 0 is a put.
+/// [`Event::kind`] of a deletion, and the filter that omits deletions. 0 is a put.
 pub const DELETE: i32 = 1;
-/// [`AlarmMember::alarm`] of a member without room.
+/// [`AlarmMember::alarm`] of a member that is out of disk space.
 pub const NOSPACE: i32 = 1;
 /// [`AlarmMember::alarm`] of a member whose data is damaged.
 pub const CORRUPT: i32 = 2;
 
 orlop_grpc::messages! { pub:
-    /// Every request without fields.
+    /// Any request without fields.
     Empty {}
-    /// Every answer without more.
+    /// Any response that has only a header.
     Done { header: Option<Header> = 1 }
     Header { cluster_id: u64 = 1, member_id: u64 = 2, revision: i64 = 3, raft_term: u64 = 4 }
     KeyValue { key: Bytes = 1, create_revision: i64 = 2, mod_revision: i64 = 3, version: i64 = 4, value: Bytes = 5, lease: i64 = 6 }
@@ -52,7 +52,7 @@ orlop_grpc::messages! { pub:
     }
     TxnRequest { compare: Vec<Compare> = 1, success: Vec<RequestOp> = 2, failure: Vec<RequestOp> = 3 }
     TxnResponse { header: Option<Header> = 1, succeeded: bool = 2, responses: Vec<ResponseOp> = 3 }
-    /// Of `Compact` and `HashKV`.
+    /// The request of `Compact` and `HashKV`.
     AtRevision { revision: i64 = 1 }
 
     WatchRequest { create: Option<WatchCreateRequest> = 1, cancel: Option<Id> = 2, progress: Option<Empty> = 3 }
@@ -65,11 +65,11 @@ orlop_grpc::messages! { pub:
         cancel_reason: String = 6, fragment: bool = 7, events: Vec<Event> = 11,
     }
 
-    /// Of a watch, a lease or a member.
+    /// The ID of a watch, a lease or a member.
     Id { id: i64 = 1 }
     LeaseGrantRequest { ttl: i64 = 1, id: i64 = 2 }
     LeaseTimeToLiveRequest { id: i64 = 1, keys: bool = 2 }
-    /// Of a grant and a renewal, which have only the first three, and of a question.
+    /// The response to a time-to-live request. Grants and renewals use only the first three fields.
     LeaseResponse { header: Option<Header> = 1, id: i64 = 2, ttl: i64 = 3, granted_ttl: i64 = 4, keys: Vec<Bytes> = 5 }
     LeaseLeasesResponse { header: Option<Header> = 1, leases: Vec<Id> = 2 }
 
@@ -87,21 +87,21 @@ orlop_grpc::messages! { pub:
     HashResponse { header: Option<Header> = 1, hash: u32 = 2, compact_revision: i64 = 3, hash_revision: i64 = 4 }
     SnapshotResponse { header: Option<Header> = 1, blob: Bytes = 3 }
 
-    /// Of a user or a role.
+    /// The name of a user or a role.
     Named { name: String = 1 }
-    /// Of users or roles.
+    /// A list of users or roles.
     Names { header: Option<Header> = 1, names: Vec<String> = 2 }
     AuthStatusResponse { header: Option<Header> = 1, enabled: bool = 2 }
     /// `kind` is read, write or both.
     Permission { kind: i32 = 1, key: Bytes = 2, range_end: Bytes = 3 }
     AuthRoleGetResponse { header: Option<Header> = 1, permissions: Vec<Permission> = 2 }
 
-    /// Of `Campaign`, and with fewer fields of `Lock`, `Leader` and `Observe`; that of `Unlock` has the key as its name.
+    /// The request of `Campaign`. `Lock`, `Leader` and `Observe` use fewer fields; `Unlock` passes the key as `name`.
     CampaignRequest { name: Bytes = 1, lease: i64 = 2, value: Bytes = 3 }
     LockResponse { header: Option<Header> = 1, key: Bytes = 2 }
     LeaderKey { name: Bytes = 1, key: Bytes = 2, revision: i64 = 3, lease: i64 = 4 }
     CampaignResponse { header: Option<Header> = 1, leader: Option<LeaderKey> = 2 }
-    /// Of `Resign`, too.
+    /// The request of `Proclaim` and `Resign`.
     ProclaimRequest { leader: Option<LeaderKey> = 1, value: Bytes = 2 }
     LeaderResponse { header: Option<Header> = 1, kv: Option<KeyValue> = 2 }
 }

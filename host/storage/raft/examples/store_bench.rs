@@ -1,6 +1,6 @@
 //! Measures the replicated store: writes and reads per second with many concurrent clients.
 //!
-//! `cargo run --release -p orlop-raft --example store_bench -- [folder] [clients] [seconds]`
+//! `cargo run --release -p orlop-raft --example store_bench -- [directory] [clients] [seconds]`
 
 use bytes::Bytes;
 use orlop_raft::{Options, RaftStore};
@@ -25,7 +25,8 @@ fn key(n: u64) -> Bytes {
     Bytes::from(format!("/registry/bench/{:08}", n % KEYS))
 }
 
-/// Counts by eighths of powers of two of microseconds: small, so that the memory is the store's.
+/// A histogram of microseconds with eight buckets per power of two. It is small, so that it does not distort the
+/// store's memory use.
 struct Latencies {
     counts: [u64; 256],
 }

@@ -1,7 +1,7 @@
-//! Snapshots in files: made of a store that runs or of its folder, looked at, and restored.
+//! Snapshot files: creating them from a running store or its data directory, inspecting them and restoring them.
 //!
-//! A file is the stream of `snapshot`, zeros up to a multiple of 512 bytes, and the SHA-256 of all that, which is
-//! what `etcdctl snapshot save` insists on.
+//! A file consists of the `snapshot` stream, zero padding to a multiple of 512 bytes, and the SHA-256 of both, as
+//! `etcdctl snapshot save` requires.
 
 use crate::blocking::Blocking;
 use crate::directory::{Directory, corrupt};
@@ -10,7 +10,7 @@ use crate::record::Progress;
 use crate::snapshot::{SnapshotError, Writer, read};
 use crate::space::Space;
 use crate::state::{Engine as _, View};
-use crate::types::{FOUNDER, LogId, Membership, Node, StoredMembership};
+use crate::types::{FIRST_MEMBER, LogId, Membership, Node, StoredMembership};
 use crate::{identity, log, state};
 use bytes::Bytes;
 use openraft::{CommittedLeaderId, EntryPayload};
@@ -25,10 +25,10 @@ use std::sync::Arc;
 
 const CACHE_BYTES: u64 = 8 << 20;
 
-/// Makes the parts of a file.
+/// Produces a snapshot file in chunks.
 struct File {
     stream: Writer,
-    /// `None` after the last part.
+    /// `None` after the last chunk.
     hash: Option<Sha256>,
     length: usize,
 }
@@ -53,7 +53,7 @@ impl File {
     }
 }
 
-/// A store at one moment, as the parts of a file.
+/// A point-in-time snapshot of a store, read as the chunks of a file.
 pub struct Backup {
     view: Arc<View>,
     file: Option<File>,
@@ -65,7 +65,7 @@ impl Backup {
         Self { view, file: Some(File::new()), blocking }
     }
 
-    /// `None` after the last one. Not cancel-safe.
+    /// Returns the next chunk, or `None` after the last. Not cancel-safe.
     ///
     /// # Errors
     /// [`SnapshotError`]
@@ -77,10 +77,10 @@ impl Backup {
     }
 }
 
-/// Writes a snapshot of the store in `directory`, which must not run. It has all that the log has, also writes that
-/// no majority is known to have. Blocks.
+/// Writes a snapshot of the store in `directory`, which must not be running. The snapshot includes the whole log, even
+/// writes that are not known to be committed. Blocks.
 ///
-/// Returns what the log is known to have lost, in words.
+/// Returns a description of any data that the log is known to have lost.
 ///
 /// # Errors
 /// [`SnapshotError`]
@@ -118,7 +118,8 @@ fn with_tables<T>(
     let mut requests = Vec::new();
     if bounds.purged > progress.applied {
         loss = Some(
-            "the state has lost writes that the log no longer has, and with them all later ones".to_owned(),
+            "the state is missing writes that are no longer in the log, so all later writes are lost too"
+                .to_owned(),
         );
     } else {
         for entry in log.read(progress.applied.map_or(0, |id| id.index + 1), u64::MAX, usize::MAX)? {
@@ -136,18 +137,18 @@ fn with_tables<T>(
     read(&tables, loss)
 }
 
-/// What a snapshot holds.
+/// A summary of a snapshot's contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The store's revision.
     pub revision: u64,
-    /// Living keys.
+    /// The number of keys.
     pub keys: u64,
-    /// Leases.
+    /// The number of leases.
     pub leases: usize,
 }
 
-/// Reads a whole snapshot, and checks it. Blocks.
+/// Reads and verifies a whole snapshot. Blocks.
 ///
 /// # Errors
 /// [`SnapshotError`]
@@ -164,13 +165,14 @@ pub fn inspect(file: &Path) -> Result<Summary, SnapshotError> {
     Ok(Summary { revision: Counters::load(&meta)?.revision, keys, leases: Lease::all(&meta)?.len() })
 }
 
-/// Makes `directory`, which must not exist, the store of the only member of a new cluster. Blocks.
+/// Creates `directory`, which must not exist, as the store of a new single-member cluster. Blocks.
 ///
-/// It has the keys of `file`, if there is one, without their past. All revisions are raised by `bump`: where that covers
-/// the writes since the snapshot, each key is newer than what any client remembers, and each watch must read anew.
+/// The store gets the keys of `file`, if given, without their history. All revisions are increased by `bump`. If that
+/// exceeds the number of writes since the snapshot, every key is newer than any client's cached copy, and every watcher
+/// must list again.
 ///
 /// # Errors
-/// [`SnapshotError`]; the caller removes what there is of the folder.
+/// [`SnapshotError`]. The caller must remove the incomplete directory.
 pub fn restore(file: Option<&Path>, directory: &Path, bump: u64) -> Result<(), SnapshotError> {
     std::fs::create_dir(directory)?;
     let (space, directory) = (Arc::new(Space::new(directory, 0, 0)), Directory::claim(directory)?);
@@ -183,10 +185,13 @@ pub fn restore(file: Option<&Path>, directory: &Path, bump: u64) -> Result<(), S
     };
     file.map(|file| state.fill(file, keep)).transpose()?;
     let revision = Counters::load(&*state.tables())?.revision.saturating_add(bump);
-    // As if a log had been purged, so that members who join get a snapshot, and not a log that lacks all this.
+    // Pretend that the log was purged, so that joining members receive a snapshot instead of a log that lacks the
+    // restored data.
     let applied = Some(LogId::new(CommittedLeaderId::new(0, 0), 1));
-    let members =
-        Membership::new(vec![BTreeSet::from([FOUNDER])], BTreeMap::from([(FOUNDER, Node::default())]));
+    let members = Membership::new(
+        vec![BTreeSet::from([FIRST_MEMBER])],
+        BTreeMap::from([(FIRST_MEMBER, Node::default())]),
+    );
     let progress = Progress { applied, membership: StoredMembership::new(applied, members) };
     state.commit(vec![Counters { revision, compacted: revision }.write()], &progress)?;
     Ok(state.sync()?)

@@ -1,20 +1,20 @@
-//! Work that blocks, taken off the async threads.
+//! Runs blocking work outside the async threads.
 
 use std::io;
 use tokio_util::task::TaskTracker;
 
-/// Where it is done.
+/// Where blocking work runs.
 #[derive(Clone)]
 pub(crate) enum Blocking {
-    /// On the runtime's threads for that.
+    /// On the runtime's blocking thread pool.
     Threads(TaskTracker),
-    /// At once: a simulation has no threads, and nothing in it blocks.
+    /// Inline: the simulation has no threads, and nothing in it blocks.
     #[cfg(test)]
     Simulated,
 }
 
 impl Blocking {
-    /// Fails where `work` panics.
+    /// Runs `work`. Fails if it panics.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -26,7 +26,7 @@ impl Blocking {
         }
     }
 
-    /// Lends `state` to `work`, and gives it back.
+    /// Runs `work` with `state`, and returns the state with the result.
     pub(crate) async fn with<S: Send + 'static, T: Send + 'static>(
         &self,
         mut state: S,

@@ -1,12 +1,12 @@
-//! The data folder: whose it is, of which version, and that nobody else uses it.
+//! The data directory: checks its format version and locks it against other processes.
 //!
 //! ```text
 //! format   "orlop store format 1", written before anything else
-//! member   which member of which cluster this is; see `identity`
-//! lock     held (flock) by the process that uses the folder
+//! member   the member and cluster IDs; see `identity`
+//! lock     held (flock) by the process that uses the directory
 //! log/     fjall: Raft log and vote, synced before an entry is acknowledged
 //! log.mark how much of the log was synced
-//! damaged/ ends of journals that could not be read, for whoever wants to look at them
+//! damaged/ unreadable journal tails, kept for inspection
 //! state/   fjall: the state machine; may lag behind the log, from which it is brought up to date
 //! ```
 
@@ -19,108 +19,117 @@ use std::path::{Path, PathBuf};
 const FORMAT: &str = "orlop store format ";
 const VERSION: &str = "1";
 
-/// What to do about damaged data.
-pub(crate) const REMEDY: &str = "with other masters, remove this one (orlop master remove) and run `orlop rejoin` here; \
-    with only this master, restore a backup (orlop backup restore), or keep what is still readable (orlop store recover)";
+/// Advice for the operator when data is corrupt.
+pub(crate) const REMEDY: &str = "if the cluster has other masters, remove this one (orlop master remove) and run `orlop rejoin` here; if \
+ this is the only master, restore a backup (orlop backup restore), or keep what is still readable (orlop \
+ store recover)";
 
-/// Why a store could not be opened. None is retryable before somebody has acted.
+/// Wraps an error that openraft reported while the store in `path` was starting.
+pub(crate) fn start_failed<E: std::error::Error + Send + Sync + 'static>(
+    path: &Path,
+) -> impl Fn(E) -> OpenError {
+    move |error| OpenError::Raft { path: path.to_owned(), source: Box::new(error) }
+}
+
+/// A store could not be opened. The operator must act before a retry can succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// Another process has it.
-    #[error("the data folder {} is in use by {holder}; stop that process, or choose another folder", path.display())]
+    /// Another process holds the lock.
+    #[error("the data directory {} is in use by {holder}; stop that process, or choose another directory", path.display())]
     Locked {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
         /// `process 123`, or `another process`.
         holder: String,
     },
-    /// Written by another version.
+    /// The directory has an unsupported format version.
     #[error(
-        "the data folder {} has format version {found}, this program reads and writes version {VERSION}; \
-         start it with the version that wrote it, or choose another folder", path.display()
+        "the data directory {} has format version {found}, but this binary supports only version {VERSION}; \
+         use the release that wrote it, or choose another directory", path.display()
     )]
     Version {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// What its format file says.
+        /// The version in its `format` file.
         found: String,
     },
-    /// Not a data folder, and not empty.
+    /// The directory is not empty and is not a data directory.
     #[error(
-        "the folder {} is not empty and was not made by this program (it has no valid file `format`); \
-         choose an empty folder", path.display()
+        "the directory {} is not empty and was not created by Orlop (it has no valid `format` file); choose an empty directory", path.display()
     )]
     Foreign {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// Its content cannot be read.
+    /// The data is corrupt.
     #[error(
         "the data in {} is corrupt; {REMEDY}", path.display()
     )]
     Corrupt {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// What is wrong.
+        /// The cause.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot use {}", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
-        /// What the file system said.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
     /// There is too little space to start.
-    #[error("there is not enough space to open the data folder {}; free some space", path.display())]
+    #[error("there is not enough space to open the data directory {}; free some space", path.display())]
     NoSpace {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
     },
-    /// The folder holds another member, or a cluster of its own, and cannot join.
+    /// The directory already belongs to a member, so it cannot be used to join a cluster.
     #[error(
-        "the data folder {} belongs to member {member} of the cluster {cluster} and cannot join another one as a \
-         new member; choose an empty folder", path.display()
+        "the data directory {} belongs to member {member} of the cluster {cluster} and cannot be used to \
+         join as a new member; choose an empty directory", path.display()
     )]
     Taken {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// The member that it holds.
+        /// The member that it belongs to.
         member: MemberId,
         /// Its cluster.
         cluster: ClusterId,
     },
     /// The member was removed from its cluster.
     #[error(
-        "the data folder {} belongs to member {member}, which was removed from the cluster {cluster}; \
+        "the data directory {} belongs to member {member}, which was removed from the cluster {cluster}; \
          run `orlop rejoin` to join it again", path.display()
     )]
     Removed {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// The member that it held.
+        /// The removed member.
         member: MemberId,
         /// Its cluster.
         cluster: ClusterId,
     },
-    /// The member is one of several, and was opened without a transport to the others.
+    /// The cluster has other members, but the store was opened without a peer transport.
     #[error(
-        "the data folder {} belongs to one of several members, and has no port for the others; free that port, or choose another with --peer-port", path.display()
+        "the data directory {} belongs to a cluster with several members, but the peer port is not \
+         available; free that port, or choose another with --peer-port", path.display()
     )]
     NoPeers {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
     },
-    /// Raft did not come up.
-    #[error("the store in {} did not start: {message}", path.display())]
+    /// Raft failed to start.
+    #[error("the store in {} did not start", path.display())]
     Raft {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// What openraft said.
-        message: String,
+        /// The error reported by openraft.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 
@@ -135,7 +144,7 @@ pub(crate) fn corrupt(path: &Path, what: impl Into<Box<dyn std::error::Error + S
     OpenError::Corrupt { path: path.to_owned(), source: what.into() }
 }
 
-/// Whether an engine's error means that the disk is full.
+/// Returns whether a storage engine error means that the disk is full.
 pub(crate) fn is_full(error: &fjall::Error) -> bool {
     let kind = match error {
         fjall::Error::Io(e) => e.kind(),
@@ -145,13 +154,13 @@ pub(crate) fn is_full(error: &fjall::Error) -> bool {
     matches!(kind, ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }
 
-/// An engine's error while opening `path`.
+/// Converts a storage engine error that occurred while opening `path`.
 pub(crate) fn engine(path: &Path, error: fjall::Error) -> OpenError {
     if is_full(&error) {
         return OpenError::NoSpace { path: path.to_owned() };
     }
     match error {
-        // The other kinds are what a file causes that is cut, damaged or gone.
+        // Other error kinds are caused by a truncated, damaged or missing file.
         fjall::Error::Io(source)
             if !matches!(
                 source.kind(),
@@ -170,7 +179,7 @@ pub(crate) fn engine(path: &Path, error: fjall::Error) -> OpenError {
     }
 }
 
-/// A claimed data folder. The claim ends with the last handle to the lock.
+/// A locked data directory. The lock is released when its last handle is dropped.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) path: PathBuf,
@@ -178,11 +187,11 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Creates or claims the folder.
+    /// Creates the directory if needed, and locks it.
     pub(crate) fn claim(path: &Path) -> Result<Self, OpenError> {
         orlop_durable::create_dir_all(path, 0o777).map_err(io(path))?;
         let format = path.join("format");
-        // Before the lock file is made, so that nothing is left in a folder that is not ours.
+        // Check before creating the lock file, so that nothing is left behind in a foreign directory.
         let known = check_format(path, &format)?;
         let lock_path = path.join("lock");
         let mut lock = OpenOptions::new()
@@ -212,12 +221,12 @@ impl Directory {
         };
         note(&mut lock).map_err(io(&lock_path))?;
         if !known {
-            write_whole(path, "format", &format!("{FORMAT}{VERSION}\n")).map_err(io(&format))?;
+            write_atomically(path, "format", &format!("{FORMAT}{VERSION}\n")).map_err(io(&format))?;
         }
         Ok(Self { path: path.to_owned(), lock })
     }
 
-    /// Where snapshots lie while they are received.
+    /// Returns the directory for snapshots that are being received.
     pub(crate) fn spool(&self) -> PathBuf {
         self.path.join("snapshots")
     }
@@ -234,7 +243,7 @@ pub fn has_data(path: &Path) -> bool {
     ["log", "log.new", "state"].iter().any(|name| path.join(name).exists())
 }
 
-/// Whether the folder is already one of ours; an error where it is somebody else's.
+/// Returns whether the directory is already initialized. Fails if it contains foreign files.
 fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
     let foreign = || OpenError::Foreign { path: path.to_owned() };
     match std::fs::read_to_string(format) {
@@ -246,7 +255,7 @@ fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
         Err(e) if e.kind() == ErrorKind::InvalidData => Err(foreign()),
         Err(e) if e.kind() == ErrorKind::NotFound => {
             for file in std::fs::read_dir(path).map_err(io(path))? {
-                // What a process leaves that was killed before it had written the format.
+                // Ignore files left by a process that was killed before it wrote the `format` file.
                 let name = file.map_err(io(path))?.file_name();
                 let name = name.to_string_lossy();
                 let is_staged = name.trim_start_matches('.').starts_with("format.") && name.ends_with(".new");
@@ -260,7 +269,7 @@ fn check_format(path: &Path, format: &Path) -> Result<bool, OpenError> {
     }
 }
 
-/// Writes a file such that a crash leaves the old one or the new one.
-pub(crate) fn write_whole(directory: &Path, name: &str, text: &str) -> std::io::Result<()> {
+/// Replaces a file atomically: a crash leaves either the old or the new contents.
+pub(crate) fn write_atomically(directory: &Path, name: &str, text: &str) -> std::io::Result<()> {
     orlop_durable::write(directory.join(name), text, orlop_durable::PUBLIC)
 }

@@ -1,8 +1,8 @@
-//! The death of the leader's process, seen at once.
+//! Fast failover when the leader's process dies.
 //!
-//! Raft waits for a silent leader until its lease has ended and a timeout has passed. But a process that
-//! dies takes its connections along, and nobody listens at its address any more. Members that see both
-//! elect another leader without waiting. That is only quicker: who may lead is decided by votes as ever.
+//! Normally Raft waits for the leader's lease to expire and for an election timeout. But when a process dies, its
+//! connections close and its port refuses new ones. Members that observe both start an election immediately. This only
+//! affects timing: votes still decide who leads.
 
 use crate::replica::Replica;
 use crate::types::MemberId;
@@ -12,12 +12,12 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the answer of a living member may take.
-const ANSWER: Duration = Duration::from_millis(200);
-/// A dying process may close its connections before its port.
-const LOOKS: u32 = 5;
-const LOOK: Duration = Duration::from_millis(10);
-/// How much later each further member wants to lead, so that they do not get in each other's way.
+/// How long a live member may take to respond.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
+/// Number of probes. A dying process may close its connections before its listening port.
+const MAX_PROBES: u32 = 5;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Delay between the campaigns of successive members, so that they do not split the vote.
 const STEP: Duration = Duration::from_millis(40);
 
 /// A connection from another member.
@@ -50,26 +50,26 @@ impl Drop for Caller {
 }
 
 impl Replica {
-    /// Whether the process of a member has ended: it calls nobody, and its port is closed.
+    /// Returns whether a member's process has exited: it has no connection to this member, and its port is closed.
     pub(crate) async fn is_dead(&self, member: MemberId) -> bool {
         let membership = self.metrics.borrow().membership_config.clone();
         let Some(node) = membership.membership().get_node(&member) else { return false };
-        let Some(wires) = self.peers.wires() else { return false };
+        let Some(transport) = self.peers.transport() else { return false };
         let address = self.peers.get(member, node).place.address();
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_PROBES {
             if self.callers.lock().get(&member).is_some_and(|count| *count > 0) {
                 return false;
             }
-            match tokio::time::timeout(ANSWER, wires.knock(&address)).await {
+            match tokio::time::timeout(RESPONSE_TIMEOUT, transport.probe_port(&address)).await {
                 Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => return true,
-                Ok(Ok(_)) => tokio::time::sleep(LOOK).await,
+                Ok(Ok(_)) => tokio::time::sleep(POLL_INTERVAL).await,
                 _ => return false,
             }
         }
         false
     }
 
-    /// Wants to lead in place of a leader that is dead.
+    /// Campaigns to replace a dead leader.
     async fn replace(&self, leader: MemberId) {
         if !self.is_dead(leader).await {
             return;
@@ -77,7 +77,7 @@ impl Replica {
         let metrics = self.metrics.borrow().clone();
         let before = metrics.membership_config.voter_ids().filter(|id| *id != leader && *id > self.me.member);
         tokio::time::sleep(STEP * before.count() as u32).await;
-        // Another member may have been quicker: whoever votes for it has no leader any more.
+        // Another member may have campaigned first. A member that voted for it no longer has a leader.
         let metrics = self.metrics.borrow().clone();
         if metrics.current_leader == Some(leader) && metrics.state == ServerState::Follower {
             tracing::info!(member = leader, "the leader has died");

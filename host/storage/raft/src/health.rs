@@ -1,33 +1,33 @@
-//! What members say of themselves, and the alarm that one without room raises for all.
+//! Member health reports, and the cluster-wide alarm raised when any member runs out of disk space.
 
 use crate::members::Health;
 use crate::replica::{Leader, Replica};
-use crate::space::Room;
+use crate::space::Headroom;
 use crate::types::MemberId;
-use crate::wire::{Answer, Ask};
+use crate::wire::{PeerRequest, PeerResponse};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How often the leader asks, and how long anybody waits for an answer.
+/// The leader's polling interval, and the timeout for each response.
 const ROUND: Duration = Duration::from_secs(1);
 
 impl Replica {
     pub(crate) fn health(&self) -> Health {
         Health {
-            lacks_room: self.published.space.room() != Room::Enough,
+            lacks_room: self.published.space.headroom() != Headroom::Enough,
             client_url: self.client_url.clone(),
         }
     }
 
-    /// Of this member, and of all others that answer.
+    /// Returns the health of this member and of all others that respond.
     pub(crate) async fn health_of_all(&self) -> BTreeMap<MemberId, Health> {
         let membership = self.metrics.borrow().membership_config.clone();
         let asked = membership.nodes().filter(|(id, _)| **id != self.me.member).map(async |(id, node)| {
-            match tokio::time::timeout(ROUND, self.peers.get(*id, node).control(&Ask::Health)).await {
-                Ok(Ok(Answer::Health(health))) => Some((*id, health)),
+            match tokio::time::timeout(ROUND, self.peers.get(*id, node).control(&PeerRequest::Health)).await {
+                Ok(Ok(PeerResponse::Health(health))) => Some((*id, health)),
                 _ => None,
             }
         });
@@ -36,7 +36,7 @@ impl Replica {
     }
 }
 
-/// Raises and ends the alarm for as long as it runs.
+/// Raises and clears the alarm. Runs until cancelled.
 pub(crate) async fn watch(replica: Arc<Replica>) {
     let mut before = Vec::new();
     loop {
@@ -47,11 +47,11 @@ pub(crate) async fn watch(replica: Arc<Replica>) {
         };
         let lacking: Vec<MemberId> =
             all.into_iter().filter(|(_, health)| health.lacks_room).map(|(id, _)| id).collect();
-        let others_lack = lacking.iter().any(|id| *id != replica.me.member);
-        replica.published.space.others_lack.store(others_lack, Ordering::Relaxed);
+        let peer_out_of_space = lacking.iter().any(|id| *id != replica.me.member);
+        replica.published.space.peer_out_of_space.store(peer_out_of_space, Ordering::Relaxed);
         if lacking != before {
             if lacking.is_empty() {
-                tracing::info!("the store has room again");
+                tracing::info!("the store has enough free space again");
             } else {
                 tracing::error!(
                     members = ?lacking,

@@ -1,50 +1,52 @@
-//! What a member does beside requests: it says where it is, ends half-done changes of the members,
-//! learns that it was removed, and keeps the log short.
+//! A member's background tasks: announcing its address, finishing interrupted membership changes, detecting its own
+//! removal and truncating the log.
 
 use crate::identity::retire;
 use crate::log::LogStore;
 use crate::members::{Member, MembershipError};
 use crate::replica::{Leader, Replica};
-use crate::space::Room;
+use crate::space::Headroom;
 use crate::types::{Node, TypeConfig};
-use crate::wire::Ask;
+use crate::wire::PeerRequest;
 use openraft::{ChangeMembers, Raft};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Bytes of log entries after which a snapshot is made, so that they can leave the log; fewer where
-/// room is short.
+/// Bytes of log entries after which a snapshot is taken, so that they can be purged. The limit is lower when disk space
+/// is low.
 const SNAPSHOT_BYTES: u64 = 16 << 20;
 const SNAPSHOT_BYTES_WHEN_SHORT: u64 = 1 << 20;
-/// Bytes of log entries that stay although a snapshot has them, for members that lag a little.
+/// Bytes of log entries kept after a snapshot, for members that lag slightly.
 const KEPT_BYTES: u64 = 16 << 20;
 const KEPT_BYTES_WHEN_SHORT: u64 = 2 << 20;
-/// The same while a member that is there needs them, as after a snapshot that took long.
+/// The same limit while a reachable member still needs the entries, for example after a slow snapshot transfer.
 const KEPT_BYTES_WHEN_NEEDED: u64 = 1 << 30;
-/// How often a member looks after its log that does not propose, and after the others.
+/// How often a member checks its membership, and its log if it is not proposing entries.
 const ROUND: Duration = Duration::from_secs(1);
-/// How long openraft may take to know of a snapshot that was made.
-const KNOWN: Duration = Duration::from_secs(10);
+/// How long openraft may take to register a new snapshot.
+const SNAPSHOT_REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Makes a snapshot where the log has grown enough.
-pub(crate) async fn snapshot_where_due(log: &LogStore, raft: &Raft<TypeConfig>, room: Room) {
-    let limit = if room == Room::Enough { SNAPSHOT_BYTES } else { SNAPSHOT_BYTES_WHEN_SHORT };
+/// Takes a snapshot if the log has grown enough.
+pub(crate) async fn snapshot_if_due(log: &LogStore, raft: &Raft<TypeConfig>, headroom: Headroom) {
+    let limit = if headroom == Headroom::Enough { SNAPSHOT_BYTES } else { SNAPSHOT_BYTES_WHEN_SHORT };
     if log.wants_snapshot(limit) {
-        // It fails only where everything ends.
+        // This fails only during shutdown.
         let _ = raft.trigger().snapshot().await;
     }
 }
 
-/// Takes out of the log what snapshots have. A lone member has nobody who lags behind.
+/// Purges log entries that a snapshot covers. A single member keeps none for lagging followers.
 pub(crate) async fn purge(replica: Arc<Replica>, log: LogStore, built: Arc<Notify>) {
     let mut data = replica.raft.data_metrics();
     let mut purged = None;
     loop {
         built.notified().await;
         let newer = data.wait_for(|data| data.snapshot > purged);
-        let Ok(Ok(snapshot)) = tokio::time::timeout(KNOWN, newer).await.map(|d| d.map(|d| d.snapshot)) else {
+        let Ok(Ok(snapshot)) =
+            tokio::time::timeout(SNAPSHOT_REGISTER_TIMEOUT, newer).await.map(|d| d.map(|d| d.snapshot))
+        else {
             continue;
         };
         let Some(snapshot) = snapshot else { continue };
@@ -63,8 +65,13 @@ pub(crate) async fn purge(replica: Arc<Replica>, log: LogStore, built: Arc<Notif
     }
 }
 
-/// Looks after the place of this member among the others until it is removed.
-pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, directory: PathBuf) {
+/// Maintains this member's membership until it is removed.
+pub(crate) async fn maintain_membership(
+    replica: Arc<Replica>,
+    log: LogStore,
+    node: Node,
+    directory: PathBuf,
+) {
     let mut told = replica.peers.watch_removed();
     let mut members = replica.published.watch_membership();
     let mut member = false;
@@ -72,7 +79,7 @@ pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, direc
         announce(&replica, &node).await;
         match replica.leader() {
             Leader::Me => finish_change(&replica).await,
-            _ => snapshot_where_due(&log, &replica.raft, replica.published.space.room()).await,
+            _ => snapshot_if_due(&log, &replica.raft, replica.published.space.headroom()).await,
         }
         tokio::select! {
             _ = told.changed() => {}
@@ -81,26 +88,26 @@ pub(crate) async fn tend(replica: Arc<Replica>, log: LogStore, node: Node, direc
         }
     }
     if let Err(error) = retire(&directory, replica.me) {
-        tracing::warn!(%error, "the folder could not be marked as that of a removed member");
+        tracing::warn!(%error, "could not mark the data directory as belonging to a removed member");
     }
     replica.removed.cancel();
     replica.published.set_poison("this member was removed from the cluster");
     let _ = replica.raft.shutdown().await;
 }
 
-/// `member` is whether this one was seen in a membership. A new member catches up through those of the
-/// time before it came.
+/// `member` records whether this member has appeared in any membership. A new member first replays memberships from
+/// before it joined.
 fn is_removed(replica: &Replica, member: &mut bool) -> bool {
     let membership = replica.published.membership();
     if membership.membership().get_node(&replica.me.member).is_none() {
         return *member;
     }
     *member = true;
-    // Who was removed does not get the entry that says so, but others tell.
+    // A removed member never receives the log entry that removes it, but other members report it.
     *replica.peers.watch_removed().borrow() > *membership.log_id()
 }
 
-/// Tells the others where this member is, where they know something else.
+/// Announces this member's name and address if the membership records different ones.
 async fn announce(replica: &Arc<Replica>, node: &Node) {
     let membership = replica.published.membership();
     let Some(known) = membership.membership().get_node(&replica.me.member) else { return };
@@ -109,9 +116,9 @@ async fn announce(replica: &Arc<Replica>, node: &Node) {
     }
     let (name, address) = (node.name.clone(), node.address.clone());
     let me = Member { id: replica.me.member, name, address, voter: false, leader: false, lag: None };
-    let ask = Ask::Announce(me);
+    let ask = PeerRequest::Announce(me);
     match replica.ask_leader(ask.clone()).await {
-        Ok(_) => tracing::info!(address = node.address, "the members know the address of this one"),
+        Ok(_) => tracing::info!(address = node.address, "announced this member's address"),
         Err(MembershipError::Busy | MembershipError::Unavailable) => {
             // The others may reach a leader that this member does not.
             let others = membership.nodes().filter(|(id, _)| **id != replica.me.member);
@@ -121,12 +128,12 @@ async fn announce(replica: &Arc<Replica>, node: &Node) {
             }
         }
         Err(error) => {
-            tracing::warn!(%error, address = node.address, "the address of this member was refused");
+            tracing::warn!(%error, address = node.address, "this member's address was rejected");
         }
     }
 }
 
-/// A leader that died between the two steps of a change left the first one.
+/// Finishes a membership change whose leader died between its two steps.
 async fn finish_change(replica: &Replica) {
     let Ok(_change) = replica.change.try_lock() else { return };
     let membership = replica.metrics.borrow().membership_config.clone();
@@ -136,7 +143,7 @@ async fn finish_change(replica: &Replica) {
     {
         let voters = ChangeMembers::ReplaceAllVoters(last.clone());
         if let Err(error) = replica.raft.change_membership(voters, false).await {
-            tracing::warn!(%error, "a change of the members could not be finished yet");
+            tracing::warn!(%error, "could not finish a membership change yet");
         }
     }
 }

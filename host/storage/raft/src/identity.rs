@@ -1,11 +1,11 @@
-//! Which member of which cluster a data folder holds.
+//! Records which member of which cluster a data directory belongs to.
 //!
-//! The file `member` says it in one line: `member 3 of cluster 0f3c…`, with `, removed` where it no
-//! longer is one. A folder without the file is new, or was written when a store had one member: it
-//! then holds the founder of a cluster that has no id yet.
+//! The file `member` has one line, `member 3 of cluster 0f3c…`, followed by `, removed` once the member is removed. A
+//! directory without the file is either new or was written by a release that supported only one member. It then belongs
+//! to the first member of a cluster that has no ID yet.
 
-use crate::directory::{Directory, OpenError, io, write_whole};
-use crate::types::{FOUNDER, MemberId};
+use crate::directory::{Directory, OpenError, io, write_atomically};
+use crate::types::{FIRST_MEMBER, MemberId};
 use std::fmt;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -14,12 +14,12 @@ use std::str::FromStr;
 const FILE: &str = "member";
 const REMOVED: &str = ", removed";
 
-/// Tells a cluster from all others. Made at random when the cluster begins.
+/// A cluster's unique ID, generated at random when the cluster is created.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ClusterId(pub(crate) [u8; 16]);
 
 impl ClusterId {
-    /// Half of it, for those who know clusters by a number.
+    /// Returns half of the ID, for clients that identify clusters by a 64-bit number.
     #[must_use]
     pub const fn short(self) -> u64 {
         (u128::from_be_bytes(self.0) >> 64) as u64
@@ -38,7 +38,7 @@ impl fmt::Debug for ClusterId {
     }
 }
 
-/// The text is not a cluster id.
+/// The text is not a valid cluster ID.
 #[derive(Debug, thiserror::Error)]
 #[error("a cluster id has 32 hexadecimal digits")]
 pub struct InvalidClusterId;
@@ -55,7 +55,7 @@ impl FromStr for ClusterId {
     }
 }
 
-/// What a new member must know before it opens its store: what [`crate::RaftStore::invite`] gave.
+/// The IDs that a new member needs to open its store. Returned by [`crate::RaftStore::invite`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Invitation {
     /// The cluster to join.
@@ -64,10 +64,10 @@ pub struct Invitation {
     pub member: MemberId,
 }
 
-/// The member that a folder holds.
+/// The member that a data directory belongs to.
 pub(crate) type Identity = Invitation;
 
-/// Reads whom the folder holds; writes it where the folder is new.
+/// Reads the directory's identity, or writes it if the directory is new.
 pub(crate) fn claim(directory: &Directory, join: Option<Invitation>) -> Result<Identity, OpenError> {
     let (path, file) = (&directory.path, directory.path.join(FILE));
     let text = match std::fs::read_to_string(&file) {
@@ -89,10 +89,10 @@ pub(crate) fn claim(directory: &Directory, join: Option<Invitation>) -> Result<I
             _ => Ok(known),
         };
     }
-    let founder = Identity { cluster: ClusterId(rand::random()), member: FOUNDER };
+    let founder = Identity { cluster: ClusterId(rand::random()), member: FIRST_MEMBER };
     let begun = path.join("log").exists();
     let identity = if begun { founder } else { join.unwrap_or(founder) };
-    write_whole(path, FILE, &format!("member {} of cluster {}\n", identity.member, identity.cluster))
+    write_atomically(path, FILE, &format!("member {} of cluster {}\n", identity.member, identity.cluster))
         .map_err(io(&file))?;
     if join.is_some_and(|wanted| wanted != identity) {
         let (member, cluster) = (identity.member, identity.cluster);
@@ -101,10 +101,10 @@ pub(crate) fn claim(directory: &Directory, join: Option<Invitation>) -> Result<I
     Ok(identity)
 }
 
-/// Notes that the folder's member was removed, so that it is not opened again.
+/// Marks the directory's member as removed, so that it is not opened again.
 pub(crate) fn retire(directory: &Path, identity: Identity) -> std::io::Result<()> {
     let text = format!("member {} of cluster {}{REMOVED}\n", identity.member, identity.cluster);
-    write_whole(directory, FILE, &text)
+    write_atomically(directory, FILE, &text)
 }
 
 fn parse(text: &str) -> Option<(Identity, bool)> {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_names_member_and_cluster() {
+    fn identity_line_names_member_and_cluster() {
         let line = "member 7 of cluster 000102030405060708090a0b0c0d0eff\n";
         let (identity, removed) = parse(line).unwrap();
         assert_eq!((identity.member, removed), (7, false));

@@ -1,12 +1,12 @@
-//! Reads the engine's journals before the engine does.
+//! Validates the storage engine's journals before the engine opens them.
 //!
-//! The engine cuts a journal off at the first thing that it cannot read, also in the middle of an old one, and no
-//! checksum covers the number that orders a batch. Here only the end of the newest journal may be torn; what is
-//! cut off there is kept in the folder `damaged`.
+//! The engine truncates a journal at the first record that it cannot read, even in the middle of an old journal, and no
+//! checksum covers a batch's sequence number. This module only tolerates a torn write at the end of the newest journal,
+//! and saves the truncated bytes in the directory `damaged`.
 //!
-//! A batch, in version 3 of fjall's format: `1`, number of items (4 bytes), sequence number (8); the items; `3`,
-//! XXH3 of the items (8), `FJL\x03`. An item is `4` and 8 bytes; or `2`, 10 bytes, the length of the key (2),
-//! 4 bytes, the length of the value (4), key and value.
+//! In version 3 of fjall's format, a batch is: `1`, number of items (4 bytes), sequence number (8); the items; `3`,
+//! XXH3 of the items (8), `FJL\x03`. An item is `4` and 8 bytes; or `2`, 10 bytes, the length of the key (2), 4 bytes,
+//! the length of the value (4), key and value.
 
 use crate::directory::{OpenError, corrupt, io};
 use std::fs::{self, File};
@@ -46,7 +46,7 @@ pub(crate) fn check(directory: &Path, name: &str) -> Result<Option<u64>, OpenErr
     Ok(last)
 }
 
-/// Sequence number and length of the next batch, where that is whole.
+/// Returns the sequence number and length of the next batch, if it is intact.
 fn batch(journal: &mut impl BufRead) -> io::Result<Option<(u64, u64)>> {
     let mut read = || {
         let [1, a, b, c, d, sequence @ ..] = take::<13>(journal)? else { return Ok(None) };
@@ -88,7 +88,7 @@ fn take<const N: usize>(journal: &mut impl Read) -> io::Result<[u8; N]> {
     journal.read_exact(&mut bytes).map(|()| bytes)
 }
 
-/// Whether nothing was written at `end`. Journals are made longer than they are, and are written from the front.
+/// Returns whether nothing was written at `end`. Journals are preallocated and filled from the start.
 fn is_blank(journal: &mut BufReader<File>, end: u64) -> io::Result<bool> {
     journal.seek(SeekFrom::Start(end))?;
     Ok(journal.fill_buf()?.iter().all(|byte| *byte == 0))

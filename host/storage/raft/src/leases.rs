@@ -1,31 +1,36 @@
-//! Leases: the leader renews them, and ends those that are over.
+//! The leader renews leases and revokes expired ones.
 
 use crate::replica::{Leader, Replica, leading};
-use crate::wire::{Answer, Ask};
+use crate::wire::{PeerRequest, PeerResponse};
 use futures::future::join_all;
 use orlop_store::{LeaseId, Remaining, Request, StoreError};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the leader looks for leases that are over.
-const LOOK: Duration = Duration::from_millis(250);
-/// How many it ends at once.
-const AT_ONCE: usize = 1000;
-/// How long the leader may take to answer before another one is looked for.
-const ANSWER: Duration = Duration::from_secs(1);
+/// How often the leader checks for expired leases.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Maximum number of leases revoked at once.
+const MAX_REVOCATIONS: usize = 1000;
+/// How long to wait for the leader's response before looking for another leader.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// Asks the leader how long a lease lasts. `None` where it has ended.
+    /// Asks the leader for a lease's remaining lifetime. Returns `None` if it has expired.
     pub(crate) async fn lease(&self, id: LeaseId, renew: bool) -> Result<Option<Remaining>, StoreError> {
-        self.patiently(async {
+        self.with_timeout(async {
             loop {
                 self.check()?;
                 let answer = match self.leader() {
                     Leader::Me => self.lease_as_leader(id, renew).await,
                     Leader::Other(peer) => {
-                        match tokio::time::timeout(ANSWER, peer.request(&Ask::Lease { id, renew })).await {
-                            Ok(Ok(Answer::Lease(remaining))) => Some(remaining),
+                        match tokio::time::timeout(
+                            RESPONSE_TIMEOUT,
+                            peer.request(&PeerRequest::Lease { id, renew }),
+                        )
+                        .await
+                        {
+                            Ok(Ok(PeerResponse::Lease(remaining))) => Some(remaining),
                             _ => None,
                         }
                     }
@@ -40,8 +45,8 @@ impl Replica {
         .await
     }
 
-    /// `None` where this member does not lead. A majority confirms that it does, so that whoever leads next begins
-    /// to count after the question was asked.
+    /// Returns `None` if this member is not the leader. A quorum confirms its leadership, so any later leader starts
+    /// the lease's TTL after this request was made.
     pub(crate) async fn lease_as_leader(&self, id: LeaseId, renew: bool) -> Option<Option<Remaining>> {
         let term = leading(&self.metrics.borrow())?;
         self.linearizable().await.ok()?;
@@ -52,20 +57,20 @@ impl Replica {
     }
 }
 
-/// Ends leases for as long as it runs.
+/// Revokes expired leases. Runs until cancelled.
 pub(crate) async fn expire(replica: Arc<Replica>) {
     loop {
         let leads = leading(&replica.metrics.borrow());
         let over: Vec<_> = leads.map_or_else(Vec::new, |term| {
             let (mut lessor, now) = (replica.published.lessor.lock(), Instant::now());
             lessor.lead(term, now);
-            lessor.expired(now).take(AT_ONCE).collect()
+            lessor.expired(now).take(MAX_REVOCATIONS).collect()
         });
-        // Never through another leader, nor in a later term: the lease may have been renewed there.
+        // Never forward this to another leader or propose it in a later term: the lease may have been renewed there.
         let ends = over.iter().map(|lease| Request::Revoke { id: lease.id, nonce: Some(lease.nonce) });
         let ended = join_all(ends.map(|request| replica.propose(request, true, leads))).await;
-        if ended.iter().flatten().count() < AT_ONCE {
-            tokio::time::sleep(LOOK).await;
+        if ended.iter().flatten().count() < MAX_REVOCATIONS {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -1,12 +1,11 @@
 //! The replicated store: openraft over fjall.
 //!
-//! [`RaftStore`] implements [`orlop_store::Store`]. Many concurrent transactions share one log entry
-//! and one `fdatasync`; a lone one waits for nobody. The disk is touched by a few dedicated threads
-//! and never by async ones.
+//! [`RaftStore`] implements [`orlop_store::Store`]. Concurrent transactions share one log entry and one
+//! `fdatasync`; a single transaction is never delayed to fill a batch. Dedicated threads do all disk I/O.
 //!
-//! A store begins with one member, which may let others in. Every member serves everything: writes go
-//! to the leader by themselves, reads are linearizable unless they say otherwise. What is written is
-//! acknowledged when a majority has it on disk.
+//! A store starts with one member, which can add others. Every member serves every request: writes are
+//! forwarded to the leader, and reads are linearizable unless they opt out. A write is acknowledged when a
+//! majority has it on disk.
 //!
 //! ```no_run
 //! # async fn example(first: orlop_raft::PeerTransport, second: orlop_raft::PeerTransport)
@@ -24,7 +23,7 @@
 //! };
 //! let store = RaftStore::open(Path::new("/data/store"), options, tasks.clone(), cancel.clone()).await?;
 //!
-//! // Any member gives a new one its id. What comes back goes to the other machine,
+//! // Any member can allocate an ID for a new one. Send the invitation to the new host.
 //! let invitation = store.invite().await?;
 //! let options = Options {
 //!     name: "master-2".into(),
@@ -34,7 +33,7 @@
 //!     ..Options::default()
 //! };
 //! let new = RaftStore::open(Path::new("/data/store"), options, tasks, cancel).await?;
-//! // whose store then waits to be let in: it is brought up to date, and votes.
+//! // The new store waits until it is added. It then catches up and becomes a voter.
 //! store.add_member(invitation.member, "master-2", "192.0.2.2:2380").await?;
 //! new.ready().await?;
 //! # Ok(())
@@ -86,4 +85,4 @@ pub use store::RaftStore;
 pub use transport::PeerTransport;
 pub use types::MemberId;
 #[doc(hidden)]
-pub use wire::{probe, samples};
+pub use wire::{RoundTripError, probe, samples};

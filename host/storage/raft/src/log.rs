@@ -1,8 +1,7 @@
 //! The Raft log and vote.
 //!
-//! All disk work is done by one worker, in the order in which openraft asked for it; an append is
-//! reported only after `fdatasync`. The newest entries are kept in memory, because openraft reads
-//! every entry back once, to apply it.
+//! One worker thread does all disk I/O, in the order that openraft requested it. An append completes only after
+//! `fdatasync`. The newest entries are cached, because openraft reads every entry back once to apply it.
 
 pub(crate) mod disk;
 mod mark;
@@ -20,26 +19,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{mpsc, oneshot};
 
-/// Entries kept in memory, and how many bytes of them.
+/// Limits of the entry cache: number of entries and total bytes.
 const CACHE_ENTRIES: usize = 64;
 const CACHE_BYTES: usize = 1 << 20;
 
-/// Bytes of entries that go to another member at once; a larger one goes alone.
+/// Maximum bytes of entries per replication request. A larger entry is sent alone.
 const SENT_BYTES: usize = 1 << 20;
 
-/// Where the log lies. Every call may block.
+/// Storage for the log. Every call may block.
 pub(crate) trait Engine {
-    /// Synced.
+    /// Appends entries and syncs them.
     fn append(&mut self, entries: &[Entry<TypeConfig>]) -> io::Result<()>;
-    /// Synced.
+    /// Saves the vote and syncs it.
     fn save_vote(&mut self, vote: &Vote<MemberId>) -> io::Result<()>;
-    /// Removes the entries from `from` to `to` (exclusive): the oldest ones where `purged` is the last of them,
-    /// else the newest. Not synced: what follows is, and a crash before that brings back entries that may as well
-    /// be there.
+    /// Removes the entries from `from` to `to` (exclusive): the oldest entries if `purged` names the last of them,
+    /// otherwise the newest. Not synced: the next write is, and a crash before then only restores entries that are
+    /// harmless.
     fn remove(&mut self, from: u64, to: u64, purged: Option<&LogId>) -> io::Result<()>;
-    /// The entries from `from` to `to` (exclusive), up to about `most` bytes.
-    fn read(&self, from: u64, to: u64, most: usize) -> io::Result<Vec<Entry<TypeConfig>>>;
-    /// A purge has left so many bytes of entries.
+    /// The entries from `from` to `to` (exclusive), up to about `max_bytes` bytes.
+    fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry<TypeConfig>>>;
+    /// Called after a purge with the size of the remaining entries, in bytes.
     fn tidy(&mut self, _left: u64) {}
 }
 
@@ -59,7 +58,7 @@ pub(crate) enum Job {
         to: u64,
         reply: Reply<()>,
     },
-    /// `left` is how many bytes of entries stay.
+    /// `left` is the size of the remaining entries, in bytes.
     Purge {
         upto: LogId,
         from: u64,
@@ -69,14 +68,14 @@ pub(crate) enum Job {
     Read {
         from: u64,
         to: u64,
-        most: usize,
+        max_bytes: usize,
         reply: Reply<Vec<Entry<TypeConfig>>>,
     },
     Stop,
 }
 
 impl Job {
-    /// Does it, and says whether more are to come.
+    /// Runs the job and returns whether the worker should continue.
     pub(crate) fn run(self, engine: &mut dyn Engine) -> ControlFlow<()> {
         let unwritten = |error: io::Error| StorageIOError::write_logs(&error);
         match self {
@@ -95,8 +94,9 @@ impl Job {
                     engine.tidy(left);
                 }
             }
-            Self::Read { from, to, most, reply } => {
-                let _ = reply.send(engine.read(from, to, most).map_err(|e| StorageIOError::read_logs(&e)));
+            Self::Read { from, to, max_bytes, reply } => {
+                let _ =
+                    reply.send(engine.read(from, to, max_bytes).map_err(|e| StorageIOError::read_logs(&e)));
             }
             Self::Stop => return ControlFlow::Break(()),
         }
@@ -149,23 +149,23 @@ impl Cache {
 struct Shared {
     jobs: mpsc::UnboundedSender<Job>,
     cache: Mutex<Cache>,
-    /// What the last append, truncate or purge left.
+    /// The bounds after the last append, truncate or purge.
     bounds: Mutex<Bounds>,
-    /// Bytes of entries since the last snapshot was asked for.
+    /// Bytes of entries written since the last snapshot was requested.
     unsaved: AtomicU64,
     sizes: Mutex<Sizes>,
     published: Arc<Published>,
-    /// A purge that waits for the state: its first entry, and its last.
+    /// The first and last entry of a purge that is waiting for the state machine.
     postponed: Mutex<Option<(u64, LogId)>>,
 }
 
-/// How much was written after which entry, since the log was opened.
+/// Cumulative bytes written by log index, since the log was opened.
 #[derive(Default)]
 struct Sizes {
     total: u64,
-    /// The total up to the last entry that is gone.
+    /// The total up to the last purged entry.
     purged: u64,
-    /// Entries, and the total up to them; one for each [`MARK`] bytes.
+    /// Pairs of log index and cumulative bytes, one per [`MARK`] bytes.
     marks: VecDeque<(u64, u64)>,
 }
 
@@ -180,14 +180,14 @@ impl Sizes {
         }
     }
 
-    /// The last entry after which at least `kept` bytes were written, and that is not after `last`.
+    /// Returns the last entry, up to `last`, that is followed by at least `kept` bytes.
     fn before(&self, kept: u64, last: u64) -> Option<u64> {
         let marks = self.marks.iter();
         let old = marks.take_while(|(index, total)| *index <= last && self.total - total >= kept);
         old.last().map(|(index, _)| *index)
     }
 
-    /// The entries up to `upto` are gone. Returns how much is left.
+    /// Records a purge up to `upto`. Returns the remaining bytes.
     fn purge(&mut self, upto: u64) -> u64 {
         while let Some((_, total)) = self.marks.pop_front_if(|(index, _)| *index <= upto) {
             self.purged = total;
@@ -200,7 +200,7 @@ impl Sizes {
     }
 }
 
-/// What a log holds.
+/// The extent of a log.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Bounds {
     pub(crate) purged: Option<LogId>,
@@ -219,9 +219,9 @@ fn gone() -> StorageIOError {
 }
 
 impl LogStore {
-    /// A log that holds `bounds`, and the jobs for its worker.
+    /// Returns a log with `bounds`, and the job queue for its worker.
     pub(crate) fn new(bounds: Bounds, published: Arc<Published>) -> (Self, mpsc::UnboundedReceiver<Job>) {
-        // A state that lags may be of a time when there was one member.
+        // A lagging state machine may still show a membership from when the cluster had one member.
         published.unsettle(bounds.last.map_or(0, |last| last.index + 1));
         let (jobs, work) = mpsc::unbounded_channel();
         let (cache, unsaved, sizes, postponed) = Default::default();
@@ -229,7 +229,7 @@ impl LogStore {
         (Self { shared: Arc::new(shared) }, work)
     }
 
-    /// Removes what was purged, as soon as the state has it.
+    /// Carries out a postponed purge once the state machine has applied its entries.
     async fn settle(&self) -> Result<(), StorageError> {
         let Some((from, upto)) = self.shared.postponed.lock().take() else { return Ok(()) };
         if !self.shared.published.wait_applied(upto.index).await {
@@ -239,12 +239,12 @@ impl LogStore {
         self.ask(|reply| Job::Purge { upto, from, left, reply }).await
     }
 
-    /// Ends the worker once the jobs before are done.
+    /// Stops the worker after it finishes the queued jobs.
     pub(crate) fn stop(&self) {
         let _ = self.shared.jobs.send(Job::Stop);
     }
 
-    /// Whether the entries since the last `true` are more than `limit` bytes.
+    /// Returns whether more than `limit` bytes were appended since this last returned `true`.
     pub(crate) fn wants_snapshot(&self, limit: u64) -> bool {
         let due = self.shared.unsaved.load(Ordering::Relaxed) >= limit;
         if due {
@@ -253,8 +253,8 @@ impl LogStore {
         due
     }
 
-    /// Up to which entry the log can go that has a snapshot of everything up to `last`, and is to keep
-    /// `kept` bytes. `None` where it has no more than that.
+    /// Returns the index up to which the log can be purged, given a snapshot up to `last` and `kept` bytes to retain.
+    /// Returns `None` if there is nothing to purge.
     pub(crate) fn before(&self, kept: u64, last: u64) -> Option<u64> {
         let found = self.shared.sizes.lock().before(kept, last);
         if kept == 0 { Some(last) } else { found }
@@ -288,10 +288,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if let Some(entries) = self.shared.cache.lock().read(from, to) {
             return Ok(entries);
         }
-        self.ask(|reply| Job::Read { from, to, most: usize::MAX, reply }).await
+        self.ask(|reply| Job::Read { from, to, max_bytes: usize::MAX, reply }).await
     }
 
-    /// Entries for another member: so many that they are sent within a heartbeat.
+    /// Returns entries to replicate, few enough to be sent within one heartbeat interval.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -300,7 +300,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let cached = self.shared.cache.lock().read(start, end);
         let mut entries = match cached {
             Some(entries) => entries,
-            None => self.ask(|reply| Job::Read { from: start, to: end, most: SENT_BYTES, reply }).await?,
+            None => {
+                self.ask(|reply| Job::Read { from: start, to: end, max_bytes: SENT_BYTES, reply }).await?
+            }
         };
         let mut size = 0;
         let sent = entries.iter().take_while(|entry| {
@@ -332,8 +334,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// A leader that starts again must be elected again. openraft would let it go on in its term, and answer reads
-    /// from a state that lags, since nothing on the disk says how far the log was committed.
+    /// A restarted leader must be elected again. openraft would let it resume its term and serve reads from a lagging
+    /// state machine, because the commit index is not stored on disk.
     async fn read_vote(&mut self) -> Result<Option<Vote<MemberId>>, StorageError> {
         let me = self.shared.published.member;
         Ok(self
@@ -400,8 +402,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             let mut postponed = self.shared.postponed.lock();
             *postponed = Some((postponed.map_or(from, |(first, _)| first), log_id));
         }
-        // openraft purges while a snapshot is still being installed. A member that was killed then would have
-        // neither the entries nor their effect.
+        // openraft purges while a snapshot is still being installed. A member killed at that point would have neither
+        // the entries nor their effects.
         if self.shared.published.applied() < log_id.index { Ok(()) } else { self.settle().await }
     }
 }

@@ -1,51 +1,51 @@
-//! Who the members are, as others see it.
+//! Public types that describe cluster members.
 
 use crate::types::MemberId;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's ID.
     pub id: MemberId,
-    /// Its name; empty for the member of a store that never had several.
+    /// The member's name. Empty in a store that has never had more than one member.
     pub name: String,
-    /// Where the other members reach it; empty like the name.
+    /// The address at which other members reach it. Empty in the same case as `name`.
     pub address: String,
-    /// Whether it votes. Others are learners, which are brought up to date first.
+    /// Whether the member votes. Non-voters are learners that are still catching up.
     pub voter: bool,
-    /// Whether it leads.
+    /// Whether the member is the leader.
     pub leader: bool,
-    /// Log entries that it lacks, as the leader knows it. `None` where there is no leader, or where the
-    /// leader has not heard of the member.
+    /// How many log entries the member is behind, according to the leader. `None` if there is no leader, or if the
+    /// leader has not heard from the member.
     pub lag: Option<u64>,
 }
 
-/// What a member says of itself.
+/// A member's own health report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Health {
-    /// Whether its disk is nearly full, or its quota is reached. No member takes ordinary writes then.
+    /// Whether its disk is nearly full or its quota is reached. If so, all members refuse ordinary writes.
     pub lacks_room: bool,
     /// Its [`crate::Options::client_url`].
     pub client_url: String,
 }
 
-/// Why the members were not changed.
+/// A membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
-    /// No majority or no leader. Retryable; the change may have happened.
+    /// There is no quorum or no leader. Retryable; the change may still have been applied.
     #[error("the store has no leader, or no majority of its members can be reached")]
     Unavailable,
-    /// One change at a time. Retryable.
-    #[error("another change of the members is in progress; try again when it is done")]
+    /// Another change is in progress. Retryable.
+    #[error("another membership change is in progress; try again when it is done")]
     Busy,
     /// The name belongs to another member. Choose another one, or remove that member first.
-    #[error("there is a member named `{name}` already")]
+    #[error("a member named `{name}` already exists")]
     NameTaken {
         /// The name.
         name: String,
     },
     /// The address belongs to another member. Choose another one, or remove that member first.
-    #[error("another member has the address {address} already")]
+    #[error("another member already has the address {address}")]
     AddressTaken {
         /// The address.
         address: String,
@@ -53,27 +53,27 @@ pub enum MembershipError {
     /// There is no such member.
     #[error("there is no member {id}")]
     Unknown {
-        /// The id.
+        /// The requested member ID.
         id: MemberId,
     },
-    /// The new member did not answer, or did not catch up. Nothing was changed.
+    /// The new member did not respond or did not catch up. Nothing was changed.
     #[error("the new member at {address} was not added: {reason}")]
     NotReached {
-        /// Its address.
+        /// The new member's address.
         address: String,
-        /// What went wrong.
+        /// The reason, as reported by the leader.
         reason: String,
     },
-    /// The last member that votes cannot go.
+    /// The last voter cannot be removed.
     #[error("the last member cannot be removed")]
     Last,
-    /// Without this member the others would have no majority that can be reached.
+    /// Removing this member would leave no reachable quorum.
     #[error(
-        "without member {id} no majority of the others can be reached; bring them back, or remove those first \
-         that are gone for good"
+        "without member {id} no majority of the remaining members can be reached; restart them, or first \
+         remove the members that are permanently lost"
     )]
     NoMajority {
-        /// The member that was to go.
+        /// The member that was to be removed.
         id: MemberId,
     },
     /// The member does not vote, cannot be reached or lags behind.

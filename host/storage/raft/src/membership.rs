@@ -1,14 +1,14 @@
-//! Changes of the members, made by the leader: one at a time.
+//! Membership changes, which the leader makes one at a time.
 //!
-//! A new member is a learner first, and votes when it has caught up. A leader that is to go, or to stop,
-//! hands over first.
+//! A new member starts as a learner and becomes a voter once it has caught up. A leader transfers leadership before it
+//! is removed or stopped.
 
 use crate::members::{Member, MembershipError};
 use crate::proposer::PIPELINE;
 use crate::replica::{Leader, Replica, TIMEOUT};
 use crate::transport::CallError;
 use crate::types::{Command, MemberId, Membership, Node};
-use crate::wire::{Answer, Ask};
+use crate::wire::{PeerRequest, PeerResponse};
 use openraft::ChangeMembers;
 use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use orlop_store::encode_batch;
@@ -17,22 +17,36 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Entries that a learner may lack when it begins to vote.
-const CLOSE: u64 = 64;
-/// How long a new member may be silent.
-const SILENT: Duration = Duration::from_secs(15);
+/// Maximum lag, in log entries, at which a learner is promoted to voter.
+const MAX_PROMOTION_LAG: u64 = 64;
+/// How long a new member may be unresponsive.
+const MAX_SILENCE: Duration = Duration::from_secs(15);
 /// How long a new member may take to catch up.
 const CATCH_UP: Duration = Duration::from_secs(600);
-/// A member that has answered within this time can be reached.
-const THERE: Duration = Duration::from_secs(3);
-/// How long a member may take to lead.
-const HANDOVER: Duration = Duration::from_secs(2);
-/// How often progress is looked at.
-const LOOK: Duration = Duration::from_millis(20);
+/// A member that responded within this time counts as reachable.
+const REACHABLE_WITHIN: Duration = Duration::from_secs(3);
+/// How long a leadership transfer may take.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often progress is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 type Changed = Result<(), MembershipError>;
 
-/// What openraft says of a change.
+/// Why a new member did not catch up. The peer protocol carries this as text.
+#[derive(Debug, thiserror::Error)]
+enum CatchUpError {
+    /// The last connection error, as it was logged.
+    #[error("{0}")]
+    Unreachable(String),
+    #[error("it is not responding")]
+    NoResponse,
+    #[error("it did not catch up in time")]
+    TimedOut,
+    #[error("the leader changed meanwhile; try again")]
+    LeaderChanged,
+}
+
+/// Converts openraft's result of a membership change.
 fn changed<T>(result: Result<T, RaftError<MemberId, ClientWriteError<MemberId, Node>>>) -> Changed {
     match result {
         Ok(_) => Ok(()),
@@ -48,8 +62,11 @@ fn voters(membership: &Membership) -> BTreeSet<MemberId> {
 }
 
 impl Replica {
-    /// Has the leader do something about the members, whoever it is.
-    pub(crate) async fn ask_leader(self: &Arc<Self>, ask: Ask) -> Result<Answer, MembershipError> {
+    /// Sends a membership request to the current leader.
+    pub(crate) async fn ask_leader(
+        self: &Arc<Self>,
+        ask: PeerRequest,
+    ) -> Result<PeerResponse, MembershipError> {
         let begun = Instant::now();
         while begun.elapsed() < TIMEOUT && !self.cancel.is_cancelled() && self.published.poison().is_none() {
             let answer = match self.leader() {
@@ -58,55 +75,56 @@ impl Replica {
                 Leader::Nobody => Err(CallError::NotSent),
             };
             match answer {
-                Ok(Answer::NotLeader) | Err(CallError::NotSent) => self.pause().await,
-                Ok(Answer::Unchanged(error)) => return Err(error),
-                Ok(Answer::Refused(_)) | Err(CallError::Lost) => return Err(MembershipError::Unavailable),
+                Ok(PeerResponse::NotLeader) | Err(CallError::NotSent) => self.pause().await,
+                Ok(PeerResponse::Unchanged(error)) => return Err(error),
+                Ok(PeerResponse::Refused(_)) | Err(CallError::Lost) => {
+                    return Err(MembershipError::Unavailable);
+                }
                 Ok(answer) => return Ok(answer),
             }
         }
         Err(MembershipError::Unavailable)
     }
 
-    /// Does as the leader what another member, or this one, asks for. It goes on where the one who
-    /// asked has gone.
-    pub(crate) async fn manage(self: &Arc<Self>, ask: Ask) -> Answer {
+    /// Handles a membership request as the leader. The work continues even if the requester disconnects.
+    pub(crate) async fn manage(self: &Arc<Self>, ask: PeerRequest) -> PeerResponse {
         if !matches!(self.leader(), Leader::Me) {
-            return Answer::NotLeader;
+            return PeerResponse::NotLeader;
         }
         let this = self.clone();
         let work = self.tracker.spawn(async move {
             tokio::select! {
-                () = this.cancel.cancelled() => Answer::NotLeader,
+                () = this.cancel.cancelled() => PeerResponse::NotLeader,
                 answer = this.lead(ask) => answer,
             }
         });
-        work.await.unwrap_or(Answer::NotLeader)
+        work.await.unwrap_or(PeerResponse::NotLeader)
     }
 
-    async fn lead(&self, ask: Ask) -> Answer {
+    async fn lead(&self, ask: PeerRequest) -> PeerResponse {
         let done = match ask {
-            Ask::Members => return Answer::Members(self.members()),
-            Ask::Invite => {
-                // The place of an entry in the log is a number that nobody had before.
+            PeerRequest::Members => return PeerResponse::Members(self.members()),
+            PeerRequest::Invite => {
+                // The index of a new log entry is a number that no earlier member has had.
                 return match self.raft.client_write(Command(encode_batch(&[]).into())).await {
-                    Ok(response) => Answer::Invited(response.log_id.index),
-                    Err(_) => Answer::Unchanged(MembershipError::Unavailable),
+                    Ok(response) => PeerResponse::Invited(response.log_id.index),
+                    Err(_) => PeerResponse::Unchanged(MembershipError::Unavailable),
                 };
             }
-            Ask::Add(member) => self.add(member).await,
-            Ask::Remove(id) => match self.remove(id).await {
+            PeerRequest::Add(member) => self.add(member).await,
+            PeerRequest::Remove(id) => match self.remove(id).await {
                 Ok(true) => Ok(()),
-                Ok(false) => return Answer::NotLeader,
+                Ok(false) => return PeerResponse::NotLeader,
                 Err(error) => Err(error),
             },
-            Ask::Move(id) => self.hand_over(id).await,
-            Ask::Announce(member) => self.announce(member).await,
-            _ => return Answer::NotLeader,
+            PeerRequest::Move(id) => self.hand_over(id).await,
+            PeerRequest::Announce(member) => self.announce(member).await,
+            _ => return PeerResponse::NotLeader,
         };
-        done.map_or_else(Answer::Unchanged, |()| Answer::Done)
+        done.map_or_else(PeerResponse::Unchanged, |()| PeerResponse::Done)
     }
 
-    /// The members as this one knows them; how far the others are only where it leads.
+    /// Returns the members as this one knows them. Their lag is only known on the leader.
     pub(crate) fn members(&self) -> Vec<Member> {
         let metrics = self.metrics.borrow().clone();
         let membership = metrics.membership_config.membership();
@@ -124,7 +142,7 @@ impl Replica {
             .collect()
     }
 
-    /// Entries that a member lacks, as the leader knows it.
+    /// Returns how many entries a member is behind, according to the leader.
     fn lag(&self, id: MemberId) -> Option<u64> {
         let data = self.raft.data_metrics();
         let data = data.borrow();
@@ -133,18 +151,19 @@ impl Replica {
         Some(last.saturating_sub(matching.index))
     }
 
-    /// Whether this member leads one that is there and lacks the entry `index`.
+    /// Returns whether this member leads a reachable follower that still needs the entry `index`.
     pub(crate) fn is_needed(&self, index: u64) -> bool {
         let membership = self.metrics.borrow().membership_config.clone();
         let replication = self.raft.data_metrics().borrow().replication.clone().unwrap_or_default();
         let mut behind =
             replication.iter().filter(|(_, matching)| matching.is_none_or(|id| id.index < index));
-        behind
-            .any(|(id, _)| membership.membership().get_node(id).is_some_and(|node| self.is_there(*id, node)))
+        behind.any(|(id, _)| {
+            membership.membership().get_node(id).is_some_and(|node| self.is_reachable(*id, node))
+        })
     }
 
-    fn is_there(&self, id: MemberId, node: &Node) -> bool {
-        id == self.me.member || self.peers.get(id, node).place.is_there(THERE)
+    fn is_reachable(&self, id: MemberId, node: &Node) -> bool {
+        id == self.me.member || self.peers.get(id, node).place.is_reachable(REACHABLE_WITHIN)
     }
 
     async fn add(&self, member: Member) -> Changed {
@@ -161,14 +180,14 @@ impl Replica {
         }
         match membership.get_node(&member.id) {
             None => changed(self.raft.add_learner(member.id, node.clone(), false).await)?,
-            // Somebody asks again, for instance after a change of leader.
+            // A repeated request, for example after a leader change.
             Some(_) if voters(&membership).contains(&member.id) => return Ok(()),
             Some(_) => {}
         }
         if let Err(reason) = self.caught_up(member.id, &node).await {
             let gone = ChangeMembers::RemoveNodes(BTreeSet::from([member.id]));
             changed(self.raft.change_membership(gone, false).await)?;
-            return Err(MembershipError::NotReached { address: node.address, reason });
+            return Err(MembershipError::NotReached { address: node.address, reason: reason.to_string() });
         }
         let voter = ChangeMembers::AddVoterIds(BTreeSet::from([member.id]));
         changed(self.raft.change_membership(voter, true).await)?;
@@ -176,30 +195,30 @@ impl Replica {
         Ok(())
     }
 
-    /// Waits until a new member has nearly everything; says why where that does not come.
-    async fn caught_up(&self, id: MemberId, node: &Node) -> Result<(), String> {
+    /// Waits until a new member has nearly caught up.
+    async fn caught_up(&self, id: MemberId, node: &Node) -> Result<(), CatchUpError> {
         let peer = self.peers.get(id, node);
         let begun = Instant::now();
         loop {
-            if self.lag(id).is_some_and(|lag| lag <= CLOSE) {
+            if self.lag(id).is_some_and(|lag| lag <= MAX_PROMOTION_LAG) {
                 return Ok(());
             }
-            let (trouble, refused) = peer.place.trouble();
-            let silent = begun.elapsed() > SILENT && !peer.place.is_there(SILENT);
+            let (last_error, refused) = peer.place.last_error();
+            let silent = begun.elapsed() > MAX_SILENCE && !peer.place.is_reachable(MAX_SILENCE);
             if refused || silent {
-                return Err(trouble.unwrap_or_else(|| "it does not answer".to_owned()));
+                return Err(last_error.map_or(CatchUpError::NoResponse, CatchUpError::Unreachable));
             }
             if begun.elapsed() > CATCH_UP {
-                return Err("it did not catch up in time".to_owned());
+                return Err(CatchUpError::TimedOut);
             }
             if !matches!(self.leader(), Leader::Me) {
-                return Err("the leader changed meanwhile; try again".to_owned());
+                return Err(CatchUpError::LeaderChanged);
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// `false` where this member handed over, and the next leader must go on.
+    /// Returns `false` if this member transferred leadership, so that the next leader must finish the removal.
     async fn remove(&self, id: MemberId) -> Result<bool, MembershipError> {
         let change = self.change.try_lock().map_err(|_| MembershipError::Busy)?;
         let membership = self.metrics.borrow().membership_config.membership().clone();
@@ -210,7 +229,7 @@ impl Replica {
                 return Err(MembershipError::Last);
             }
             let there =
-                |id: &&MemberId| membership.get_node(id).is_some_and(|node| self.is_there(**id, node));
+                |id: &&MemberId| membership.get_node(id).is_some_and(|node| self.is_reachable(**id, node));
             if rest.iter().filter(there).count() * 2 <= rest.len() {
                 return Err(MembershipError::NoMajority { id });
             }
@@ -228,24 +247,25 @@ impl Replica {
             changed(self.raft.change_membership(gone, false).await)?;
         }
         tracing::info!(member = id, name = node.name, address = node.address, "a member was removed");
-        // The log does not reach it any more. Where it is away, it learns it when it comes back.
+        // The removed member no longer receives the log. If it is offline, it learns of the removal when it returns.
         if let Some(by) = *self.published.membership().log_id() {
             let peer = self.peers.get(id, node);
-            let _ = tokio::time::timeout(THERE, peer.control(&Ask::Removed { by })).await;
+            let _ = tokio::time::timeout(REACHABLE_WITHIN, peer.control(&PeerRequest::Removed { by })).await;
         }
         self.peers.keep(&self.published.membership());
         Ok(true)
     }
 
-    /// The member that can lead best in place of this one.
+    /// Returns the best candidate to take over leadership.
     pub(crate) fn next_leader(&self) -> Option<MemberId> {
         let membership = self.metrics.borrow().membership_config.membership().clone();
         let others = voters(&membership).into_iter().filter(|id| *id != self.me.member);
-        let there = others.filter(|id| membership.get_node(id).is_some_and(|node| self.is_there(*id, node)));
+        let there =
+            others.filter(|id| membership.get_node(id).is_some_and(|node| self.is_reachable(*id, node)));
         there.filter_map(|id| Some((self.lag(id)?, id))).min().map(|(_, id)| id)
     }
 
-    /// Lets another member lead. Nothing is proposed meanwhile, so nothing is lost or refused.
+    /// Transfers leadership. Proposals are paused meanwhile, so no write is lost or refused.
     pub(crate) async fn hand_over(&self, to: MemberId) -> Changed {
         if to == self.me.member {
             return Ok(());
@@ -253,17 +273,17 @@ impl Replica {
         let membership = self.metrics.borrow().membership_config.membership().clone();
         let node = membership.get_node(&to).ok_or(MembershipError::Unknown { id: to })?;
         let refused = || MembershipError::CannotLead { id: to };
-        if !voters(&membership).contains(&to) || !self.is_there(to, node) {
+        if !voters(&membership).contains(&to) || !self.is_reachable(to, node) {
             return Err(refused());
         }
         let peer = self.peers.get(to, node);
-        let handed_over = tokio::time::timeout(HANDOVER, async {
+        let handed_over = tokio::time::timeout(TRANSFER_TIMEOUT, async {
             let _pause = self.pipeline.acquire_many(PIPELINE).await;
             while self.lag(to) != Some(0) {
-                tokio::time::sleep(LOOK / 10).await;
+                tokio::time::sleep(POLL_INTERVAL / 10).await;
             }
             let vote = self.metrics.borrow().vote;
-            if !matches!(peer.control(&Ask::Lead { vote }).await, Ok(Answer::Done)) {
+            if !matches!(peer.control(&PeerRequest::Lead { vote }).await, Ok(PeerResponse::Done)) {
                 return false;
             }
             self.metrics.clone().wait_for(|m| m.current_leader == Some(to)).await.is_ok()
@@ -271,11 +291,11 @@ impl Replica {
         if handed_over.await != Ok(true) {
             return Err(refused());
         }
-        tracing::info!(member = to, "handed the leadership over");
+        tracing::info!(member = to, "transferred leadership");
         Ok(())
     }
 
-    /// A member has another name or address than the others know.
+    /// Updates a member's name or address in the membership.
     async fn announce(&self, member: Member) -> Changed {
         let _change = self.change.try_lock().map_err(|_| MembershipError::Busy)?;
         let membership = self.metrics.borrow().membership_config.membership().clone();

@@ -1,12 +1,12 @@
-//! The other members, as openraft and this crate call them.
+//! Clients for the other members, used by openraft and by this crate.
 
 use crate::blocking::Blocking;
 use crate::identity::Identity;
 use crate::published::Published;
 use crate::state::chain;
-use crate::transport::{CallError, Dialer, Line, Place, TransferError, Wires, send_snapshot};
+use crate::transport::{CallError, Connection, Dialer, PeerState, TransferError, Transport, send_snapshot};
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
-use crate::wire::{Answer, Ask, Lease, Purpose};
+use crate::wire::{Lease, PeerRequest, PeerResponse, Purpose};
 use bytes::Bytes;
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
@@ -22,36 +22,36 @@ use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long openraft leaves a member alone that did not answer, at first and at last.
+/// Initial and maximum backoff after a member fails to respond.
 const BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(800);
-/// Pause before a snapshot is sent again.
+/// Delay before a snapshot is sent again.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(2);
 
-/// The lines to one other member.
+/// The connections to one other member.
 pub(crate) struct Peer {
-    pub(crate) place: Arc<Place>,
-    control: Line,
-    log: Line,
-    requests: Line,
+    pub(crate) place: Arc<PeerState>,
+    control: Connection,
+    log: Connection,
+    requests: Connection,
 }
 
 impl Peer {
-    /// Asks for something that is answered at once.
-    pub(crate) async fn control(&self, ask: &Ask) -> Result<Answer, CallError> {
+    /// Sends a request that is answered immediately.
+    pub(crate) async fn control(&self, ask: &PeerRequest) -> Result<PeerResponse, CallError> {
         read(self.control.call(ask.encode()).await?)
     }
 
-    /// Asks for something that may take long.
-    pub(crate) async fn request(&self, ask: &Ask) -> Result<Answer, CallError> {
+    /// Sends a request that may take a long time.
+    pub(crate) async fn request(&self, ask: &PeerRequest) -> Result<PeerResponse, CallError> {
         read(self.requests.call(ask.encode()).await?)
     }
 }
 
-/// What cannot be read may nevertheless have happened.
-fn read(record: Bytes) -> Result<Answer, CallError> {
-    Answer::decode(&record).map_err(|error| {
-        tracing::warn!(%error, "a member sent what is no answer");
+/// Decodes a response. If it is undecodable, the request may still have been executed.
+fn read(record: Bytes) -> Result<PeerResponse, CallError> {
+    PeerResponse::decode(&record).map_err(|error| {
+        tracing::warn!(%error, "a member sent an invalid response");
         CallError::Lost
     })
 }
@@ -60,7 +60,7 @@ fn read(record: Bytes) -> Result<Answer, CallError> {
 pub(crate) struct Peers {
     dialer: Arc<Dialer>,
     members: Mutex<HashMap<MemberId, Arc<Peer>>>,
-    /// The term in which this member wants to lead before the leader's lease has ended, and why.
+    /// The term in which this member campaigns before the leader's lease has expired, and the reason.
     campaign: Mutex<(u64, Lease)>,
     pub(crate) blocking: Blocking,
     tracker: TaskTracker,
@@ -71,73 +71,73 @@ impl Peers {
     pub(crate) fn new(
         me: Identity,
         address: String,
-        wires: Option<Arc<dyn Wires>>,
+        transport: Option<Arc<dyn Transport>>,
         blocking: Blocking,
         published: Arc<Published>,
         tracker: TaskTracker,
         cancel: CancellationToken,
     ) -> Arc<Self> {
-        let dialer = Arc::new(Dialer::new(me, address, wires, published));
+        let dialer = Arc::new(Dialer::new(me, address, transport, published));
         let (members, campaign) = (Mutex::default(), Mutex::new((0, Lease::Holds)));
         Arc::new(Self { dialer, members, campaign, blocking, tracker, cancel })
     }
 
-    pub(crate) fn wires(&self) -> Option<&Arc<dyn Wires>> {
-        self.dialer.wires.as_ref()
+    pub(crate) fn transport(&self) -> Option<&Arc<dyn Transport>> {
+        self.dialer.transport.as_ref()
     }
 
-    /// The lines to a member; they are made when they are first asked for.
+    /// Returns the connections to a member, creating them on first use.
     pub(crate) fn get(&self, id: MemberId, node: &Node) -> Arc<Peer> {
         let mut members = self.members.lock();
         if let Some(peer) = members.get(&id) {
             peer.place.list(&node.address);
             return peer.clone();
         }
-        let place = Arc::new(Place::new(id, &node.address));
-        let line = |purpose| Line::start(&self.dialer, &place, purpose, &self.tracker, &self.cancel);
+        let place = Arc::new(PeerState::new(id, &node.address));
+        let line = |purpose| Connection::start(&self.dialer, &place, purpose, &self.tracker, &self.cancel);
         let (control, log) = (line(Purpose::Control), line(Purpose::Log));
         let peer = Arc::new(Peer { control, log, requests: line(Purpose::Requests), place: place.clone() });
         members.insert(id, peer.clone());
         peer
     }
 
-    /// Forgets who is no member any more.
+    /// Drops the peers that are no longer members.
     pub(crate) fn keep(&self, membership: &StoredMembership) {
         self.members.lock().retain(|id, _| membership.membership().get_node(id).is_some());
     }
 
-    /// Somebody was called by a member that says where it is.
+    /// Records the address that a member announced on an incoming connection.
     pub(crate) fn called(&self, id: MemberId, address: &str) {
         if let Some(peer) = self.members.lock().get(&id) {
             peer.place.called(address);
         }
     }
 
-    /// Says when another member tells that this one was removed.
+    /// Watches for another member's report that this one was removed.
     pub(crate) fn watch_removed(&self) -> watch::Receiver<Option<LogId>> {
         self.dialer.removed.subscribe()
     }
 
-    /// Another member says that this one was removed.
+    /// Records another member's report that this one was removed.
     pub(crate) fn removed(&self, by: LogId) {
         self.dialer.removed.send_replace(Some(by));
     }
 
-    /// This member is about to want to lead after the term `term`, whose leader has no lease because of
-    /// `lease`.
+    /// Records that this member is about to campaign for the term after `term`. `lease` gives the reason to ignore that
+    /// term's leader lease.
     pub(crate) fn campaign(&self, term: u64, lease: Lease) {
         *self.campaign.lock() = (term + 1, lease);
     }
 }
 
-/// Makes openraft's clients.
+/// Creates openraft's network clients.
 pub(crate) struct Network(pub(crate) Arc<Peers>);
 
-/// What openraft calls one member by. There are several for each.
+/// openraft's client for one member. openraft creates several per member.
 pub(crate) struct Client {
     peers: Arc<Peers>,
     peer: Arc<Peer>,
-    /// Entries that were sent and not answered before openraft's patience ended.
+    /// Entries that were sent but not acknowledged before openraft timed out.
     pending: Option<Pending>,
 }
 
@@ -157,7 +157,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("member {0} does not answer")]
+#[error("member {0} is not responding")]
 struct NoAnswer(MemberId);
 
 type Rpc<T> = Result<T, RPCError<MemberId, Node, RaftError<MemberId>>>;
@@ -167,26 +167,26 @@ impl Client {
         Unreachable::new(&NoAnswer(self.peer.place.member))
     }
 
-    /// Entries may need longer than openraft waits, which is one heartbeat: it then sends them again, and
-    /// those that came meanwhile. The first sending is waited for instead, or a slow disk would make
-    /// all others late, too.
-    async fn append(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<Answer, CallError> {
+    /// Replication may take longer than openraft's timeout of one heartbeat, after which openraft resends the entries
+    /// with any newer ones. This waits for the first transmission instead. Otherwise one slow disk would delay all
+    /// later entries too.
+    async fn append(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<PeerResponse, CallError> {
         let (Some(first), Some(last)) = (rpc.entries.first(), rpc.entries.last()) else {
-            return self.peer.control(&Ask::Append(rpc)).await;
+            return self.peer.control(&PeerRequest::Append(rpc)).await;
         };
         let (vote, first, last) = (rpc.vote, first.log_id, last.log_id);
         let begins = |p: &Pending| p.vote == vote && p.first == first && p.last <= last;
         if !self.pending.as_ref().is_some_and(begins) {
             self.pending = None;
-            let answer = self.peer.log.begin(Ask::Append(rpc).encode()).await?;
+            let answer = self.peer.log.begin(PeerRequest::Append(rpc).encode()).await?;
             self.pending = Some(Pending { vote, first, last, answer });
         }
         let Some(pending) = &mut self.pending else { return Err(CallError::Lost) };
         let (answer, sent) = ((&mut pending.answer).await, pending.last);
         self.pending = None;
         match read(answer.map_err(|_| CallError::Lost)??)? {
-            Answer::Append(AppendEntriesResponse::Success) if sent < last => {
-                Ok(Answer::Append(AppendEntriesResponse::PartialSuccess(Some(sent))))
+            PeerResponse::Append(AppendEntriesResponse::Success) if sent < last => {
+                Ok(PeerResponse::Append(AppendEntriesResponse::PartialSuccess(Some(sent))))
             }
             answer => Ok(answer),
         }
@@ -200,7 +200,7 @@ impl RaftNetwork<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<MemberId>> {
         match self.append(rpc).await {
-            Ok(Answer::Append(response)) => Ok(response),
+            Ok(PeerResponse::Append(response)) => Ok(response),
             _ => Err(self.unreachable().into()),
         }
     }
@@ -212,8 +212,8 @@ impl RaftNetwork<TypeConfig> for Client {
     ) -> Rpc<VoteResponse<MemberId>> {
         let (term, lease) = *self.peers.campaign.lock();
         let lease = if request.vote.leader_id.term == term { lease } else { Lease::Holds };
-        match self.peer.control(&Ask::Vote { request, lease }).await {
-            Ok(Answer::Vote(response)) => Ok(response),
+        match self.peer.control(&PeerRequest::Vote { request, lease }).await {
+            Ok(PeerResponse::Vote(response)) => Ok(response),
             _ => Err(self.unreachable().into()),
         }
     }
@@ -231,9 +231,9 @@ impl RaftNetwork<TypeConfig> for Client {
                 Ok(vote) => return Some(SnapshotResponse { vote }),
                 Err(error) => error,
             };
-            // A member that cannot be called is known to be away.
+            // A failure to connect has already been recorded.
             if !matches!(error, TransferError::Dial(_)) {
-                tracing::warn!(member = place.member, error = %chain(&error), "the snapshot did not arrive");
+                tracing::warn!(member = place.member, error = %chain(&error), "could not send the snapshot");
                 tokio::time::sleep(SNAPSHOT_PAUSE).await;
             }
             None

@@ -1,11 +1,10 @@
-//! Collects what is asked for while earlier batches are on their way to the disks, and proposes it as
-//! one log entry.
+//! Group commit: collects requests while earlier batches are being written, and proposes them as one log entry.
 
-use crate::housekeeping::snapshot_where_due;
+use crate::housekeeping::snapshot_if_due;
 use crate::log::LogStore;
 use crate::published::Published;
 use crate::replica::{Metrics, TIMEOUT, leading};
-use crate::space::Room;
+use crate::space::Headroom;
 use crate::state::chain;
 use crate::types::{Command, TypeConfig};
 use openraft::Raft;
@@ -18,22 +17,22 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Requests in one log entry.
+/// Maximum number of requests in one log entry.
 const BATCH_REQUESTS: usize = 1024;
-/// Bytes in one log entry; a larger request goes alone.
+/// Maximum bytes in one log entry. A larger request is proposed alone.
 const BATCH_BYTES: usize = 1 << 20;
-/// Requests that wait for the proposer.
+/// Maximum number of queued requests.
 pub(crate) const QUEUE: usize = 4096;
-/// Batches on their way to other members at once. The disks of a lone member take one at a time.
+/// Maximum number of batches being replicated at once. A single member writes one batch at a time.
 pub(crate) const PIPELINE: u32 = 3;
-/// A leader that no majority has answered for so long proposes nothing more.
+/// A leader that has not heard from a quorum for this long stops proposing.
 const ISOLATED: Duration = Duration::from_secs(2);
 
 /// Why a write has no outcome.
 pub(crate) enum WriteError {
-    /// This member does not lead, or has lost the majority. The request can go elsewhere.
+    /// This member is not the leader or has lost its quorum. The request can be retried elsewhere.
     NotProposed(Request),
-    /// The store refused, or nobody knows.
+    /// The store rejected the request, or the outcome is unknown.
     Refused(StoreError),
 }
 
@@ -41,15 +40,15 @@ pub(crate) enum WriteError {
 pub(crate) struct Proposal {
     pub(crate) request: Request,
     pub(crate) urgent: bool,
-    /// The term in which it was decided, where it must not be proposed in a later one.
+    /// If set, the request was decided in this term and must not be proposed in a later one.
     pub(crate) term: Option<u64>,
-    /// The entry that it came with, and its outcome.
+    /// Receives the index of the request's log entry and its outcome.
     pub(crate) reply: Reply,
 }
 
 type Reply = oneshot::Sender<Result<(u64, Outcome), WriteError>>;
 
-/// What proposes.
+/// The task that batches and proposes writes.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     pub(crate) raft: Raft<TypeConfig>,
@@ -74,8 +73,8 @@ impl Proposer {
                     }
                 }
             }
-            let room = self.published.space.room_of_all();
-            refuse_without(room, &mut waiting);
+            let headroom = self.published.space.cluster_headroom();
+            refuse_without(headroom, &mut waiting);
             let mut rest = std::mem::take(&mut waiting).into_iter().peekable();
             while rest.peek().is_some() {
                 let (mut taken, mut size) = (Vec::new(), 0);
@@ -88,7 +87,8 @@ impl Proposer {
                 let Ok(permit) = self.pipeline.clone().acquire_owned().await else { return };
                 let leads = self.term();
                 let (mut batch, mut replies) = (Vec::new(), Vec::new());
-                // Somebody who has given up was told that nobody knows; better nothing happens.
+                // Skip requests whose caller has given up. It was told that the outcome is unknown, and not applying
+                // is safer.
                 for Proposal { request, term, reply, .. } in
                     taken.into_iter().filter(|p| !p.reply.is_closed())
                 {
@@ -102,8 +102,8 @@ impl Proposer {
                 if batch.is_empty() {
                     continue;
                 }
-                if room == Room::Little {
-                    // The past goes first. With the deletion in one batch it is not even written.
+                if headroom == Headroom::Little {
+                    // Compact the history first. If the deletion is in the same batch, its history is never written.
                     batch.push(Request::Compact { revision: NEWEST });
                 }
                 if self.published.is_alone() {
@@ -116,11 +116,11 @@ impl Proposer {
                     });
                 }
             }
-            snapshot_where_due(&self.log, &self.raft, room).await;
+            snapshot_if_due(&self.log, &self.raft, headroom).await;
         }
     }
 
-    /// The term in which this member leads, unless it has lost the others.
+    /// Returns the term in which this member leads, unless it has lost contact with a quorum.
     fn term(&self) -> Option<u64> {
         let silence = self.data.borrow().millis_since_quorum_ack;
         let has_others =
@@ -135,7 +135,7 @@ impl Proposer {
         } else {
             match tokio::time::timeout(TIMEOUT, write).await {
                 Ok(result) => result,
-                // It may still happen when the others come back.
+                // The batch may still commit when the other members return.
                 Err(_) => return self.refuse(replies),
             }
         };
@@ -150,7 +150,7 @@ impl Proposer {
                 let fatal = match &error {
                     RaftError::Fatal(openraft::error::Fatal::Stopped) => None,
                     RaftError::Fatal(fatal) => Some(chain(fatal)),
-                    // Another member leads. It may have the entry, or get it from one that has it.
+                    // Another member leads. It may already have the entry, or get it from a member that does.
                     RaftError::APIError(
                         ClientWriteError::ForwardToLeader(_) | ClientWriteError::ChangeMembershipError(_),
                     ) => None,
@@ -170,13 +170,13 @@ impl Proposer {
     }
 }
 
-/// Answers `NoSpace` before the engine runs into a full disk, from which it cannot return.
-fn refuse_without(room: Room, waiting: &mut Vec<Proposal>) {
-    if room == Room::Enough {
+/// Fails writes with `NoSpace` before the engine hits a full disk, from which it cannot recover.
+fn refuse_without(headroom: Headroom, waiting: &mut Vec<Proposal>) {
+    if headroom == Headroom::Enough {
         return;
     }
     for proposal in std::mem::take(waiting) {
-        if room == Room::Little && (proposal.urgent || !proposal.request.adds()) {
+        if headroom == Headroom::Little && (proposal.urgent || !proposal.request.adds()) {
             waiting.push(proposal);
         } else {
             let _ = proposal.reply.send(Err(WriteError::Refused(StoreError::NoSpace)));

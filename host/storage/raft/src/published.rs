@@ -1,5 +1,5 @@
-//! What the thread of the state machine shows to everybody else: the newest state, how far the log is
-//! applied, who the members are, and why the store has stopped.
+//! State that the state machine's thread shares with other tasks: the newest view, the applied index, the membership,
+//! and the reason if the store has stopped.
 
 use crate::directory::REMEDY;
 use crate::record::Progress;
@@ -13,29 +13,28 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Shared by the thread and all readers.
+/// Shared between the state machine's thread and all readers.
 pub(crate) struct Published {
     pub(crate) member: MemberId,
     /// `None` after shutdown, and while a snapshot is installed.
     view: RwLock<Option<Arc<View>>>,
-    /// Of the last view.
+    /// The revision of the last view.
     revision: AtomicU64,
     pub(crate) hub: Arc<Hub>,
     pub(crate) lessor: Mutex<Lessor>,
     poison: RwLock<Option<String>>,
     /// Cancelled when nothing more will be applied.
     ended: CancellationToken,
-    /// Whether the engine itself ran into a full disk. It takes no more writes before it is opened
-    /// again; reads go on.
+    /// Whether the engine itself hit a full disk. It then refuses writes until it is reopened; reads continue.
     full: AtomicBool,
     pub(crate) space: Arc<Space>,
-    /// Index of the last entry that was applied, where that is this member's own and it is the only voter; else 0.
+    /// Index of the last applied entry, if this member wrote it and is the only voter. Otherwise 0.
     alone_at: AtomicU64,
-    /// The entry before which that says nothing: the log may know of other members.
+    /// `alone_at` is meaningless before this entry, because the log may contain a membership with other members.
     unsettled_until: AtomicU64,
-    /// Index of the last log entry whose effect readers see.
+    /// Index of the last log entry that is visible to readers.
     applied: watch::Sender<u64>,
-    /// The membership that is applied, and so committed.
+    /// The applied, and therefore committed, membership.
     membership: watch::Sender<Arc<StoredMembership>>,
 }
 
@@ -77,17 +76,17 @@ impl Published {
         *self.view.write() = None;
     }
 
-    /// Whether a read needs nobody else.
+    /// Returns whether a linearizable read needs no other member.
     pub(crate) fn is_alone(&self) -> bool {
         self.alone_at.load(Ordering::Acquire) >= self.unsettled_until.load(Ordering::Acquire)
     }
 
-    /// This member is not taken for alone before it has applied the entry `index`.
+    /// Prevents this member from counting as alone until it has applied the entry `index`.
     pub(crate) fn unsettle(&self, index: u64) {
         self.unsettled_until.fetch_max(index, Ordering::AcqRel);
     }
 
-    /// Called when the effect of all entries so far can be seen.
+    /// Called when all entries applied so far are visible to readers.
     pub(crate) fn progress(&self, progress: &Progress, members_changed: bool) {
         self.alone_at
             .store(if is_alone(progress, self.member) { index(progress) } else { 0 }, Ordering::Release);
@@ -101,7 +100,7 @@ impl Published {
         *self.applied.borrow()
     }
 
-    /// Waits until the entry `index` has had its effect here; `false` where that will never be.
+    /// Waits until the entry `index` is applied on this member. Returns `false` if it never will be.
     pub(crate) async fn wait_applied(&self, index: u64) -> bool {
         if self.applied() >= index {
             return true;
@@ -123,13 +122,13 @@ impl Published {
         self.poison.read().clone()
     }
 
-    /// Records that a write failed: because of a full disk, or for good.
+    /// Records that a write failed, either because the disk is full or permanently.
     pub(crate) fn write_failed(&self, message: &str) {
         if self.poison.read().is_none() && (self.full.load(Ordering::Acquire) || self.space.is_tight()) {
             if !self.full.swap(true, Ordering::AcqRel) {
                 tracing::error!(
                     error = message,
-                    "the disk is full, the store takes no more writes until it is restarted"
+                    "the disk is full; the store refuses writes until it is restarted"
                 );
             }
         } else {
@@ -137,14 +136,14 @@ impl Published {
         }
     }
 
-    /// Records that the disk has failed, or holds what was never written. Returns what requests are answered.
+    /// Records that the disk has failed or returned corrupt data. Returns the error for requests.
     pub(crate) fn set_damaged(&self, what: &str) -> StoreError {
-        let message = format!("{what}; look after the disk and restart; where this comes again: {REMEDY}");
+        let message = format!("{what}; check the disk and restart. If the error recurs: {REMEDY}");
         self.set_poison(&message);
         StoreError::Poisoned { message }
     }
 
-    /// What a write is answered that cannot be made.
+    /// Returns the error for a write that cannot be made.
     pub(crate) fn refusal(&self) -> StoreError {
         if let Some(message) = self.poison() {
             return StoreError::Poisoned { message };
@@ -155,8 +154,8 @@ impl Published {
         if self.space.is_tight() {
             return StoreError::NoSpace;
         }
-        let message = "the disk was full in the middle of a write; there is space again, restart the program"
-            .to_owned();
+        let message =
+            "the disk filled up during a write; space is available again, so restart Orlop".to_owned();
         StoreError::Poisoned { message }
     }
 
@@ -182,7 +181,7 @@ fn index(progress: &Progress) -> u64 {
     progress.applied.map_or(0, |id| id.index)
 }
 
-/// Where a former leader made this member the only one, its last writes may not be applied here yet.
+/// If a former leader made this member the only voter, that leader's last writes may not be applied here yet.
 fn is_alone(progress: &Progress, member: MemberId) -> bool {
     let mut voters = progress.membership.voter_ids();
     let mine = progress.applied.is_some_and(|id| id.leader_id.node_id == member);

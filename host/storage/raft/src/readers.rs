@@ -1,4 +1,4 @@
-//! Threads that read the tables, since the engine blocks.
+//! Threads that read the tables, because the storage engine blocks.
 
 use crate::directory::OpenError;
 use crate::published::Published;
@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{mpsc, oneshot};
 
-/// Reads that wait for one thread.
+/// Maximum number of queued reads per thread.
 const QUEUE: usize = 1024;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// The threads; they end with the last handle.
+/// The reader threads. They exit when the last handle is dropped.
 pub(crate) struct Readers {
     queues: Vec<mpsc::Sender<Job>>,
     next: AtomicUsize,
@@ -40,7 +40,7 @@ impl Readers {
         Ok(Self { queues, next: AtomicUsize::new(0), published })
     }
 
-    /// `None` where there are no threads, as in a simulation.
+    /// Returns `None` if there are no threads, as in the simulation.
     fn pick(&self) -> Option<&mpsc::Sender<Job>> {
         let next = self.next.fetch_add(1, Ordering::Relaxed);
         self.queues.get(next.checked_rem(self.queues.len())?)

@@ -1,5 +1,5 @@
-//! A thread that gives back the room of what was deleted: where room is short, where a compaction has freed much,
-//! and when somebody asks. The engine merges tables only as others come, and deletions bring hardly any.
+//! A thread that reclaims the disk space of deleted data: when space is low, when a compaction has freed a lot, and on
+//! request. The engine only merges tables as new ones are written, and deletions write very few.
 
 use crate::space::Space;
 use crate::state::disk::MEMTABLE_BYTES;
@@ -11,53 +11,53 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 
-/// How often to see whether room should be made.
-const LOOK: Duration = Duration::from_secs(2);
-/// Superseded bytes that are worth a merge of everything at once, and after [`TIMEOUT`].
-const WORTH: u64 = 4 << 20;
-const WORTH_LATER: u64 = 64 << 10;
+/// How often to check whether space should be reclaimed.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Superseded bytes that justify a full merge: immediately, and after [`TIMEOUT`].
+const MERGE_THRESHOLD: u64 = 4 << 20;
+const DELAYED_MERGE_THRESHOLD: u64 = 64 << 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The same where there is room enough; they must be a third of all, too.
-const WORTH_WITH_ROOM: u64 = 16 << 20;
-/// Pause before a merge that found too little room is tried again: the others may have made some.
+/// The threshold when there is enough free space. Superseded data must also be a third of the total.
+const RELAXED_MERGE_THRESHOLD: u64 = 16 << 20;
+/// Delay before retrying a merge that lacked space. Other merges may have freed some.
 const RETRY: Duration = Duration::from_secs(10);
-/// How long the engine may take to write out a memtable.
+/// How long the engine may take to flush a memtable.
 const FLUSH: Duration = Duration::from_secs(30);
 
-/// Bytes that a merge gets through in a second, on a machine that has other things to do.
+/// Assumed merge throughput on a busy host, in bytes per second.
 const MERGED_PER_SECOND: u64 = 16 << 20;
 
-/// How fast the tables are written to.
+/// Estimates the write rate of the tables.
 #[derive(Default)]
-struct Pace {
-    /// Superseded bytes and the size of all, at the last look.
+struct WriteRate {
+    /// Superseded bytes and total size at the last check.
     before: Option<(u64, u64)>,
     per_second: u64,
 }
 
-impl Pace {
-    /// Takes the figures of one [`LOOK`]. A busy moment is forgotten slowly.
-    fn see(&mut self, garbage: u64, size: u64) {
+impl WriteRate {
+    /// Records the measurements of one [`POLL_INTERVAL`]. The estimate decays slowly after a burst.
+    fn observe(&mut self, garbage: u64, size: u64) {
         let (old_garbage, old_size) = self.before.replace((garbage, size)).unwrap_or((garbage, size));
         let written = garbage.saturating_sub(old_garbage).max(size.saturating_sub(old_size));
-        self.per_second = (written / LOOK.as_secs()).max(self.per_second / 4 * 3);
+        self.per_second = (written / POLL_INTERVAL.as_secs()).max(self.per_second / 4 * 3);
     }
 
-    /// Whether writes would go on during a merge of so many bytes. The engine writes out no memtable meanwhile, and halts all
-    /// writes when four are full. Where that many come, it merges tables by itself.
-    const fn bears(&self, size: u64) -> bool {
+    /// Returns whether writes could continue during a merge of `size` bytes. The engine flushes no memtable during a
+    /// merge, and stalls all writes when four are full. At such a write rate it merges tables by itself.
+    const fn allows_merge(&self, size: u64) -> bool {
         self.per_second.saturating_mul(size / MERGED_PER_SECOND) < 2 * MEMTABLE_BYTES
     }
 }
 
-/// What the thread is told.
-pub(crate) enum Order {
-    /// Merges now, and says whether there was room for that.
+/// A command for the thread.
+pub(crate) enum ReclaimCommand {
+    /// Merges now, and reports whether there was enough space.
     Merge(oneshot::Sender<bool>),
     Stop,
 }
 
-/// See the module.
+/// The state of the thread that reclaims space.
 pub(crate) struct Reclaimer {
     pub(crate) space: Arc<Space>,
     pub(crate) keyspaces: [Keyspace; 4],
@@ -65,29 +65,29 @@ pub(crate) struct Reclaimer {
 }
 
 impl Reclaimer {
-    pub(crate) fn run(self, orders: &Receiver<Order>) {
+    pub(crate) fn run(self, orders: &Receiver<ReclaimCommand>) {
         let space = &self.space;
         let (mut last, mut is_whole) = (Instant::now(), true);
-        let mut pace = Pace::default();
+        let mut pace = WriteRate::default();
         loop {
-            let asked = match orders.recv_timeout(LOOK) {
-                Ok(Order::Merge(reply)) => Some(reply),
+            let asked = match orders.recv_timeout(POLL_INTERVAL) {
+                Ok(ReclaimCommand::Merge(reply)) => Some(reply),
                 Err(RecvTimeoutError::Timeout) => None,
-                Ok(Order::Stop) | Err(RecvTimeoutError::Disconnected) => return,
+                Ok(ReclaimCommand::Stop) | Err(RecvTimeoutError::Disconnected) => return,
             };
             space.measure(&self.keyspaces);
             let (garbage, compacted) =
                 (space.garbage.load(Ordering::Relaxed), space.compacted.load(Ordering::Relaxed));
-            pace.see(garbage, space.size());
+            pace.observe(garbage, space.size());
             let is_worth = if space.is_short() {
-                garbage >= if last.elapsed() < TIMEOUT { WORTH } else { WORTH_LATER }
+                garbage >= if last.elapsed() < TIMEOUT { MERGE_THRESHOLD } else { DELAYED_MERGE_THRESHOLD }
             } else {
-                compacted >= WORTH_WITH_ROOM.max(space.size() / 3) && pace.bears(space.size())
+                compacted >= RELAXED_MERGE_THRESHOLD.max(space.size() / 3) && pace.allows_merge(space.size())
             };
             if asked.is_none() && (!is_worth || !is_whole && last.elapsed() < RETRY) {
                 continue;
             }
-            tracing::info!(bytes = garbage, "what was deleted is removed from the disk");
+            tracing::info!(bytes = garbage, "reclaimed the disk space of deleted data");
             is_whole = self.merge_all();
             if is_whole {
                 space.garbage.fetch_sub(garbage, Ordering::Relaxed);
@@ -100,7 +100,7 @@ impl Reclaimer {
         }
     }
 
-    /// Returns when no view shows what was deleted or replaced; `false` where the state machine has ended.
+    /// Waits until no view refers to deleted or replaced data. Returns `false` if the state machine has stopped.
     fn release(&self) -> bool {
         let (done, released) = oneshot::channel();
         self.state.send(Job::Release(done)).is_ok() && released.blocking_recv().is_ok()
@@ -109,20 +109,19 @@ impl Reclaimer {
     fn merge_all(&self) -> bool {
         let mut is_whole = true;
         for keyspace in &self.keyspaces {
-            is_whole &= self.release()
-                && self.merge(keyspace).unwrap_or_else(|error| {
-                    tracing::warn!(error = %chain(&error), "the store could not give back what was deleted");
-                    false
-                });
+            is_whole &= self.release() && self.merge(keyspace).unwrap_or_else(|error| {
+                tracing::warn!(error = %chain(&error), "could not reclaim the disk space of deleted data");
+                false
+            });
         }
         self.release();
         self.space.measure(&self.keyspaces);
         is_whole
     }
 
-    /// Writes a table without what is superseded, where there is room for both; says whether there was.
+    /// Rewrites a table without superseded data, if there is space for both copies. Returns whether there was.
     fn merge(&self, keyspace: &Keyspace) -> fjall::Result<bool> {
-        // Deletions are still in memory.
+        // Flush the deletions that are still in memory.
         keyspace.rotate_memtable()?;
         let begun = Instant::now();
         while keyspace.tree.sealed_memtable_count() > 0 {
@@ -144,12 +143,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_store_is_merged_when_it_is_quiet() {
-        let (mut pace, large) = (Pace::default(), 700 << 20);
-        pace.see(0, large);
-        pace.see(10 << 20, large);
-        assert!(!pace.bears(large) && pace.bears(32 << 20));
-        (0..15).for_each(|_| pace.see(10 << 20, large));
-        assert!(pace.bears(large));
+    fn large_store_is_merged_when_idle() {
+        let (mut pace, large) = (WriteRate::default(), 700 << 20);
+        pace.observe(0, large);
+        pace.observe(10 << 20, large);
+        assert!(!pace.allows_merge(large) && pace.allows_merge(32 << 20));
+        (0..15).for_each(|_| pace.observe(10 << 20, large));
+        assert!(pace.allows_merge(large));
     }
 }

@@ -1,5 +1,5 @@
-//! What Raft itself puts on disk and on the wire: votes, log ids, memberships, log entries. Version
-//! 1; see [`orlop_store::codec`]. A membership in which members have names is of version 2.
+//! The disk and wire encoding of Raft's own data: votes, log IDs, memberships and log entries. This is version 1; see
+//! [`orlop_store::codec`]. A membership with member names uses version 2.
 
 use crate::types::{Command, LogId, MemberId, Membership, Node, StoredMembership, TypeConfig};
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use orlop_store::codec::{DecodeError, Decoder, Encoder};
 use std::collections::{BTreeMap, BTreeSet};
 
 const VERSION: u8 = 1;
-/// Of a membership with names.
+/// The version of a membership with member names.
 const VERSION_NAMED: u8 = 2;
 
 const BLANK: u8 = 0;
@@ -82,7 +82,7 @@ fn get_membership(d: &mut Decoder<'_>, named: bool) -> Result<Membership, Decode
         let name = if named { d.text()?.to_owned() } else { String::new() };
         nodes.insert(id, Node { name, address });
     }
-    // openraft takes it for granted that every voter has an address.
+    // openraft assumes that every voter has an address.
     if configs.iter().flatten().any(|id| !nodes.contains_key(id)) {
         return Err(DecodeError::Integer);
     }
@@ -121,7 +121,7 @@ pub(crate) fn decode_log_id(record: &[u8]) -> Result<LogId, DecodeError> {
     Ok(id)
 }
 
-/// How far the state machine has come, and the membership at that point.
+/// The state machine's last applied entry, and the membership at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) applied: Option<LogId>,
@@ -155,8 +155,8 @@ impl Progress {
 }
 
 pub(crate) fn encode_entry(entry: &Entry<TypeConfig>) -> Vec<u8> {
-    let room = if let EntryPayload::Normal(command) = &entry.payload { command.0.len() } else { 64 };
-    let mut e = Encoder::with_capacity(room + 32);
+    let headroom = if let EntryPayload::Normal(command) = &entry.payload { command.0.len() } else { 64 };
+    let mut e = Encoder::with_capacity(headroom + 32);
     e.u8(VERSION);
     put_log_id(&mut e, &entry.log_id);
     match &entry.payload {
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn no_cut_and_no_flip_makes_a_decoder_panic() {
+    fn decoders_never_panic_on_truncated_or_flipped_input() {
         let membership = Membership::new(
             vec![BTreeSet::from([1, 2])],
             BTreeMap::from([(1, node("a", "")), (2, node("b", "second"))]),

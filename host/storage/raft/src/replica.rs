@@ -1,17 +1,17 @@
-//! This member among the others: who leads, how writes and linearizable reads reach the leader, and
-//! what this member answers to others.
+//! This member's role in the cluster: finding the leader, routing writes and linearizable reads to it, and serving
+//! requests from other members.
 //!
-//! A write is tried again only where nobody can have proposed it; a read always may. Both end after
-//! [`TIMEOUT`], and soon while there is no majority.
+//! A write is retried only if it certainly was not proposed; a read can always be retried. Both fail after [`TIMEOUT`],
+//! or sooner while there is no quorum.
 
 use crate::identity::Identity;
 use crate::peers::{Peer, Peers};
 use crate::proposer::{Proposal, WriteError};
 use crate::published::Published;
-use crate::space::Room;
+use crate::space::Headroom;
 use crate::transport::CallError;
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
-use crate::wire::{Answer, Ask, Hello, Lease, Refusal, StoreFailure};
+use crate::wire::{Hello, Lease, PeerRequest, PeerResponse, Refusal, StoreFailure};
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::{CommittedLeaderId, Raft, ServerState, Vote};
@@ -25,31 +25,31 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long a request waits for a leader and a majority.
+/// How long a request waits for a leader and a quorum.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(4);
-/// The same while the request before waited in vain.
-const TIMEOUT_WITHOUT_HOPE: Duration = Duration::from_millis(300);
-/// How long a write waits until this member has what the leader has acknowledged.
+/// The shorter timeout that applies after the previous request timed out.
+const TIMEOUT_WITHOUT_QUORUM: Duration = Duration::from_millis(300);
+/// How long a forwarded write waits for this member to apply it.
 const CATCH_UP: Duration = Duration::from_secs(2);
-/// How long a former leader may take to answer.
-const LAST_WORDS: Duration = Duration::from_millis(500);
-/// Pause before the leader is looked for again.
+/// How long a former leader may take to respond.
+const FORMER_LEADER_GRACE: Duration = Duration::from_millis(500);
+/// Delay before looking for the leader again.
 const RETRY: Duration = Duration::from_millis(20);
-/// How long a majority may take to confirm that the leader still leads.
+/// How long a quorum may take to confirm the leader.
 const CONFIRM: Duration = Duration::from_secs(1);
-/// Reads that wait for the next confirmation.
+/// Maximum number of reads waiting for the next confirmation.
 pub(crate) const READS: usize = 4096;
 
 pub(crate) type Metrics = RaftServerMetrics<MemberId, Node>;
-/// A read that waits for the entry that it must see.
+/// A read that is waiting for its read index.
 pub(crate) type Confirmation = oneshot::Sender<Option<u64>>;
 
-/// The term in which this member leads, where it does.
+/// Returns the current term if this member is the leader.
 pub(crate) fn leading(metrics: &Metrics) -> Option<u64> {
     (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
 }
 
-/// Who leads, as this member knows it.
+/// The leader, as far as this member knows.
 pub(crate) enum Leader {
     Me,
     Other(Arc<Peer>),
@@ -66,16 +66,16 @@ pub(crate) struct Replica {
     pub(crate) metrics: watch::Receiver<Metrics>,
     pub(crate) proposals: mpsc::Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Confirmation>,
-    /// Permits to have a batch on its way. Whoever holds them all keeps others from proposing.
+    /// Permits for batches in flight. Holding all of them pauses proposals.
     pub(crate) pipeline: Arc<Semaphore>,
     /// Connections from other members.
     pub(crate) callers: Mutex<HashMap<MemberId, usize>>,
-    /// Held while the members change.
+    /// Held during a membership change.
     pub(crate) change: tokio::sync::Mutex<()>,
-    /// Whether the last request waited in vain.
-    pub(crate) hopeless: AtomicBool,
+    /// Whether the last request timed out.
+    pub(crate) timed_out_last: AtomicBool,
     pub(crate) tracker: TaskTracker,
-    /// The caller's: nothing more is to be begun.
+    /// The caller's shutdown signal. No new work starts once it fires.
     pub(crate) cancel: CancellationToken,
     /// Cancelled when this member was removed.
     pub(crate) removed: CancellationToken,
@@ -96,7 +96,7 @@ impl Replica {
         }
     }
 
-    /// Returns when somebody else may lead, or it is time to look again.
+    /// Waits until the leader may have changed or the retry delay has passed.
     pub(crate) async fn pause(&self) {
         let mut metrics = self.metrics.clone();
         metrics.mark_unchanged();
@@ -105,7 +105,7 @@ impl Replica {
         }
     }
 
-    /// What keeps this member from serving for good.
+    /// Fails if this member has permanently stopped serving.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
         match self.published.poison() {
             Some(message) => Err(StoreError::Poisoned { message }),
@@ -114,15 +114,15 @@ impl Replica {
         }
     }
 
-    pub(crate) async fn patiently<T>(
+    pub(crate) async fn with_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
-        let hopeless = self.hopeless.load(Ordering::Relaxed);
-        let patience = if hopeless { TIMEOUT_WITHOUT_HOPE } else { TIMEOUT };
+        let timed_out_last = self.timed_out_last.load(Ordering::Relaxed);
+        let patience = if timed_out_last { TIMEOUT_WITHOUT_QUORUM } else { TIMEOUT };
         let result = tokio::time::timeout(patience, work).await;
-        if hopeless != result.is_err() {
-            self.hopeless.store(result.is_err(), Ordering::Relaxed);
+        if timed_out_last != result.is_err() {
+            self.timed_out_last.store(result.is_err(), Ordering::Relaxed);
         }
         result.unwrap_or_else(|_| Err(self.published.refusal()))
     }
@@ -131,14 +131,14 @@ impl Replica {
 
     pub(crate) async fn write(&self, mut request: Request, urgent: bool) -> Outcome {
         if self.published.is_alone() {
-            // Nobody is waited for but the own disk, which may take its time.
+            // Only the local disk is involved, so there is no timeout.
             match self.propose(request, urgent, None).await {
                 Ok((_, outcome)) => return outcome,
                 Err(WriteError::Refused(error)) => return Err(error),
                 Err(WriteError::NotProposed(back)) => request = back,
             }
         }
-        self.patiently(async {
+        self.with_timeout(async {
             loop {
                 self.check()?;
                 match self.leader() {
@@ -160,7 +160,7 @@ impl Replica {
         .await
     }
 
-    /// Proposes a write here. Returns the entry that it came with, too.
+    /// Proposes a write on this member. Also returns the index of its log entry.
     pub(crate) async fn propose(
         &self,
         request: Request,
@@ -173,44 +173,44 @@ impl Replica {
         answer.await.map_err(|_| stopped())?
     }
 
-    /// `None` where the write was certainly not proposed.
+    /// Returns `None` if the write was certainly not proposed.
     async fn forward(&self, peer: &Peer, request: &Request, urgent: bool) -> Option<Outcome> {
-        let ask = Ask::Write { urgent, request: request.clone() };
+        let ask = PeerRequest::Write { urgent, request: request.clone() };
         let answer = tokio::select! {
             answer = peer.request(&ask) => answer,
             () = self.deposed(peer.place.member) => Err(CallError::Lost),
         };
         match answer {
-            Ok(Answer::Written { index, outcome }) => {
-                // Whoever writes often reads what came of it at once, here.
+            Ok(PeerResponse::Written { index, outcome }) => {
+                // A client often reads its own write from this member right away.
                 let _ = tokio::time::timeout(CATCH_UP, self.published.wait_applied(index)).await;
                 Some(decode_outcome(&outcome, request).unwrap_or(Err(StoreError::Unavailable)))
             }
-            Ok(Answer::Refused(failure)) => Some(Err(failure.error())),
-            Ok(Answer::NotLeader) | Err(CallError::NotSent) => None,
+            Ok(PeerResponse::Refused(failure)) => Some(Err(failure.error())),
+            Ok(PeerResponse::NotLeader) | Err(CallError::NotSent) => None,
             Ok(_) | Err(CallError::Lost) => Some(Err(StoreError::Unavailable)),
         }
     }
 
-    /// Returns when a member has ceased to lead and has had time to answer what it was asked before. One
-    /// that cannot be reached never does.
+    /// Waits until `leader` has lost leadership and has had time to answer earlier requests. An unreachable member
+    /// never answers them.
     async fn deposed(&self, leader: MemberId) {
         let mut metrics = self.metrics.clone();
         let ended = metrics.wait_for(|m| m.current_leader != Some(leader)).await.is_ok();
         if ended {
-            tokio::time::sleep(LAST_WORDS).await;
+            tokio::time::sleep(FORMER_LEADER_GRACE).await;
         }
     }
 
     // === Reads ===
 
-    /// Waits until what is applied here holds everything that was acknowledged before the call.
+    /// Waits until this member has applied every write that was acknowledged before the call.
     pub(crate) async fn linearizable(&self) -> Result<(), StoreError> {
-        // A lone member acknowledges only what it has applied.
+        // A single member acknowledges only writes that it has applied.
         if self.published.is_alone() {
             return Ok(());
         }
-        self.patiently(async {
+        self.with_timeout(async {
             loop {
                 self.check()?;
                 let (reply, answer) = oneshot::channel();
@@ -228,7 +228,7 @@ impl Replica {
         .await
     }
 
-    /// Asks the leader which entry a read must see, once for all reads that wait.
+    /// Fetches the read index from the leader, once for all waiting reads.
     pub(crate) async fn confirm(self: Arc<Self>, mut queue: mpsc::Receiver<Confirmation>) {
         let mut waiting = Vec::new();
         loop {
@@ -243,8 +243,8 @@ impl Replica {
             let index = match self.leader() {
                 Leader::Me => self.read_index().await,
                 Leader::Other(peer) => {
-                    match tokio::time::timeout(CONFIRM, peer.request(&Ask::ReadIndex)).await {
-                        Ok(Ok(Answer::Index(index))) => Some(index),
+                    match tokio::time::timeout(CONFIRM, peer.request(&PeerRequest::ReadIndex)).await {
+                        Ok(Ok(PeerResponse::Index(index))) => Some(index),
                         _ => None,
                     }
                 }
@@ -256,7 +256,7 @@ impl Replica {
         }
     }
 
-    /// The entry that a read must see, where a majority confirms that this member leads.
+    /// Returns the read index if a quorum confirms that this member is the leader.
     async fn read_index(&self) -> Option<u64> {
         let (index, _) = tokio::time::timeout(CONFIRM, self.raft.get_read_log_id()).await.ok()?.ok()?;
         Some(index.map_or(0, |id| id.index))
@@ -264,7 +264,7 @@ impl Replica {
 
     // === Other members ===
 
-    /// Whether this member talks to the caller.
+    /// Decides whether to accept a connection from another member.
     pub(crate) fn admit(&self, hello: &Hello) -> Result<(), Refusal> {
         if hello.cluster != self.me.cluster {
             return Err(Refusal::Cluster { cluster: self.me.cluster });
@@ -275,7 +275,8 @@ impl Replica {
         let membership = self.published.membership();
         let effective = self.metrics.borrow().membership_config.clone();
         let is_in = |m: &StoredMembership| m.membership().get_node(&hello.from).is_some();
-        // Whoever knows a newer membership may have come with it; a member that waits to be added knows none.
+        // A caller with a newer membership may have been added by it. A member that is waiting to be added has no
+        // membership.
         if !is_in(&membership)
             && !is_in(&effective)
             && hello.known <= *membership.log_id()
@@ -287,24 +288,24 @@ impl Replica {
         Ok(())
     }
 
-    pub(crate) async fn answer(self: &Arc<Self>, from: MemberId, ask: Ask) -> Answer {
-        let unavailable = || Answer::Refused(StoreFailure::new(&StoreError::Unavailable));
+    pub(crate) async fn answer(self: &Arc<Self>, from: MemberId, ask: PeerRequest) -> PeerResponse {
+        let unavailable = || PeerResponse::Refused(StoreFailure::new(&StoreError::Unavailable));
         match ask {
-            // The engine cannot return from a full disk, and the leader tries again.
-            Ask::Append(request)
-                if !request.entries.is_empty() && self.published.space.room() == Room::None =>
+            // The engine cannot recover from a full disk, and the leader will retry.
+            PeerRequest::Append(request)
+                if !request.entries.is_empty() && self.published.space.headroom() == Headroom::None =>
             {
                 unavailable()
             }
-            Ask::Health => Answer::Health(self.health()),
-            Ask::Lease { id, renew } => {
-                self.lease_as_leader(id, renew).await.map_or(Answer::NotLeader, Answer::Lease)
+            PeerRequest::Health => PeerResponse::Health(self.health()),
+            PeerRequest::Lease { id, renew } => {
+                self.lease_as_leader(id, renew).await.map_or(PeerResponse::NotLeader, PeerResponse::Lease)
             }
-            Ask::Append(request) => match self.raft.append_entries(request).await {
-                Ok(response) => Answer::Append(response),
+            PeerRequest::Append(request) => match self.raft.append_entries(request).await {
+                Ok(response) => PeerResponse::Append(response),
                 Err(_) => unavailable(),
             },
-            Ask::Vote { request, lease } => {
+            PeerRequest::Vote { request, lease } => {
                 let leader = self.metrics.borrow().current_leader;
                 let ended = match lease {
                     Lease::Holds => false,
@@ -318,82 +319,81 @@ impl Replica {
                     let _ = self.raft.append_entries(end_lease(&request)).await;
                 }
                 match self.raft.vote(request).await {
-                    Ok(response) => Answer::Vote(response),
+                    Ok(response) => PeerResponse::Vote(response),
                     Err(_) => unavailable(),
                 }
             }
-            Ask::Lead { vote } => {
+            PeerRequest::Lead { vote } => {
                 self.peers.campaign(vote.leader_id.term, Lease::HandedOver);
                 match self.raft.trigger().elect().await {
-                    Ok(()) => Answer::Done,
+                    Ok(()) => PeerResponse::Done,
                     Err(_) => unavailable(),
                 }
             }
-            Ask::Removed { by } => {
+            PeerRequest::Removed { by } => {
                 self.peers.removed(by);
-                Answer::Done
+                PeerResponse::Done
             }
-            Ask::Write { urgent, request } => self.write_for_other(request, urgent).await,
-            Ask::ReadIndex => {
+            PeerRequest::Write { urgent, request } => self.write_for_other(request, urgent).await,
+            PeerRequest::ReadIndex => {
                 if !matches!(self.leader(), Leader::Me) {
-                    return Answer::NotLeader;
+                    return PeerResponse::NotLeader;
                 }
                 let (reply, answer) = oneshot::channel();
                 if self.reads.send(reply).await.is_err() {
-                    return Answer::NotLeader;
+                    return PeerResponse::NotLeader;
                 }
-                answer.await.ok().flatten().map_or(Answer::NotLeader, Answer::Index)
+                answer.await.ok().flatten().map_or(PeerResponse::NotLeader, PeerResponse::Index)
             }
-            // Where both have moved, the leader and the member may not find each other.
-            Ask::Announce(member) if member.id == from && !matches!(self.leader(), Leader::Me) => {
+            // If both have changed address, the leader and the member may be unable to reach each other.
+            PeerRequest::Announce(member) if member.id == from && !matches!(self.leader(), Leader::Me) => {
                 match self.leader() {
                     Leader::Other(peer) if peer.place.member != from => {
-                        peer.request(&Ask::Announce(member)).await.unwrap_or(Answer::NotLeader)
+                        peer.request(&PeerRequest::Announce(member)).await.unwrap_or(PeerResponse::NotLeader)
                     }
-                    _ => Answer::NotLeader,
+                    _ => PeerResponse::NotLeader,
                 }
             }
-            ask @ (Ask::Members
-            | Ask::Invite
-            | Ask::Add(_)
-            | Ask::Remove(_)
-            | Ask::Move(_)
-            | Ask::Announce(_)) => self.manage(ask).await,
-            Ask::Snapshot { .. } | Ask::Part(_) => {
-                tracing::warn!(member = from, "the member sent a snapshot where none is taken");
+            ask @ (PeerRequest::Members
+            | PeerRequest::Invite
+            | PeerRequest::Add(_)
+            | PeerRequest::Remove(_)
+            | PeerRequest::Move(_)
+            | PeerRequest::Announce(_)) => self.manage(ask).await,
+            PeerRequest::Snapshot { .. } | PeerRequest::Part(_) => {
+                tracing::warn!(member = from, "the member sent a snapshot on the wrong connection");
                 unavailable()
             }
         }
     }
 
-    async fn write_for_other(&self, request: Request, urgent: bool) -> Answer {
+    async fn write_for_other(&self, request: Request, urgent: bool) -> PeerResponse {
         if !matches!(self.leader(), Leader::Me) {
-            return Answer::NotLeader;
+            return PeerResponse::NotLeader;
         }
         if let Request::Txn(txn) = &request
             && let Err(error) = validate(txn)
         {
-            return Answer::Refused(StoreFailure::new(&error));
+            return PeerResponse::Refused(StoreFailure::new(&error));
         }
         match self.propose(request.clone(), urgent, None).await {
             Ok((index, outcome)) => {
-                Answer::Written { index, outcome: encode_outcome(&outcome, &request).into() }
+                PeerResponse::Written { index, outcome: encode_outcome(&outcome, &request).into() }
             }
-            Err(WriteError::NotProposed(_)) => Answer::NotLeader,
-            // This member has stopped, the other one has not.
+            Err(WriteError::NotProposed(_)) => PeerResponse::NotLeader,
+            // This member has stopped, but the requesting member has not.
             Err(WriteError::Refused(StoreError::Poisoned { .. })) => {
-                Answer::Refused(StoreFailure::new(&StoreError::Unavailable))
+                PeerResponse::Refused(StoreFailure::new(&StoreError::Unavailable))
             }
-            Err(WriteError::Refused(error)) => Answer::Refused(StoreFailure::new(&error)),
+            Err(WriteError::Refused(error)) => PeerResponse::Refused(StoreFailure::new(&error)),
         }
     }
 }
 
-/// Makes a member forget its lease to the leader, so that it may vote for another one at once.
+/// Makes a member drop the leader's lease, so that it can vote for another candidate immediately.
 ///
-/// The message is one of a leader that nobody has elected, of the term of the coming vote: it raises
-/// the member's own vote to that term, which is always safe. The entry that it builds on does not exist,
-/// so nothing else comes of it.
+/// The message appears to come from an unelected leader in the term of the upcoming vote. It raises the member's own
+/// vote to that term, which is always safe. The previous entry that it names does not exist, so it has no other effect.
 fn end_lease(request: &VoteRequest<MemberId>) -> AppendEntriesRequest<TypeConfig> {
     let term = request.vote.leader_id.term;
     AppendEntriesRequest {

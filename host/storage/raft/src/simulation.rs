@@ -1,18 +1,18 @@
-//! Members as they are, with networks, disks and clocks that are simulated and fail as a seed says.
+//! Deterministic simulation: real members on simulated networks, disks and clocks, with faults chosen by a seed.
 //!
-//! | | |
+//! | variable | effect |
 //! |---|---|
-//! | `ORLOP_SEED=17` | runs that schedule again, and tells what happens |
-//! | `ORLOP_SCHEDULES=5000` | runs so many, from the first on |
-//! | `ORLOP_SIMULATE=3600` | runs new ones for so many seconds |
+//! | `ORLOP_SEED=17` | replays that schedule and logs what happens |
+//! | `ORLOP_SCHEDULES=5000` | runs that many schedules, starting with the first |
+//! | `ORLOP_SIMULATE=3600` | runs new schedules for that many seconds |
 //!
-//! Each schedule has a process of its own, since tokio's random choices follow from those of the process.
+//! Each schedule runs in its own process, because tokio's random choices derive from process-wide state.
 
-mod chance;
 mod clients;
 mod disk;
 mod faults;
 mod network;
+mod random;
 mod world;
 
 use std::process::Command;
@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 const SEED: &str = "ORLOP_SEED";
 const SECONDS: &str = "ORLOP_SIMULATE";
 const COUNT: &str = "ORLOP_SCHEDULES";
-/// Set for the processes of a run, which tell nothing but their end.
+/// Set for child processes, which then print only their result.
 const QUIET: &str = "ORLOP_SIMULATE_QUIETLY";
 const SCHEDULES: u64 = 300;
 
@@ -31,7 +31,7 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// Runs a schedule in another process. Returns a digest of its history.
-fn run(seed: u64) -> Result<String, String> {
+fn run(seed: u64) -> Result<String, std::io::Error> {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args(["--exact", "simulation::schedules", "--nocapture"])
@@ -41,17 +41,17 @@ fn run(seed: u64) -> Result<String, String> {
     let said = String::from_utf8_lossy(&out.stdout);
     let digest = said.lines().find_map(|line| line.split_once("history ")).filter(|_| out.status.success());
     digest.map(|(_, digest)| digest.to_owned()).ok_or_else(|| {
-        format!(
+        std::io::Error::other(format!(
             "{SEED}={seed} fails: {}",
             String::from_utf8_lossy(&out.stderr).chars().take(700).collect::<String>()
-        )
+        ))
     })
 }
 
 #[test]
 fn schedules() {
     if let Some(seed) = number(SEED) {
-        // What spins while its clock stands still would never end.
+        // A task that spins while its clock is paused would never finish.
         std::thread::spawn(|| {
             std::thread::sleep(Duration::from_mins(1));
             eprintln!("the schedule does not end");
@@ -61,7 +61,7 @@ fn schedules() {
             let filter = std::env::var("ORLOP_LOG").unwrap_or_else(|_| "orlop_raft=debug".to_owned());
             tracing_subscriber::fmt().without_time().with_env_filter(filter).init();
         }
-        return println!("history {}", chance::seeded(seed, move || world::run(seed)));
+        return println!("history {}", random::seeded(seed, move || world::run(seed)));
     }
     let until = number(SECONDS).map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let count = number(COUNT).unwrap_or(SCHEDULES);
@@ -70,7 +70,7 @@ fn schedules() {
     let some = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let seeds = seeds.take_while(|seed| until.map_or(*seed < count, |until| Instant::now() < until));
-        seeds.filter_map(|seed| run(seed).err()).take(5).collect::<Vec<_>>()
+        seeds.filter_map(|seed| run(seed).err()).map(|error| error.to_string()).take(5).collect::<Vec<_>>()
     };
     let failures: Vec<String> = std::thread::scope(|scope| {
         let threads: Vec<_> =

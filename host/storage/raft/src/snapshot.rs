@@ -1,10 +1,10 @@
-//! Snapshots: the tables as one stream, made from a [`View`] while writes go on, received into a
-//! spool file, installed in place of what was there.
+//! Snapshots: the tables as one stream. A snapshot is produced from a [`View`] while writes continue, received into a
+//! spool file, and installed in place of the existing state.
 //!
-//! Stream, version 1: `ORLOPSNP`, version byte, how far the log is applied, then the records (tag
-//! 1, table, key, value), tag 0, number of records, SHA-256 of all before it.
+//! Version 1 of the stream: `ORLOPSNP`, the version byte, the applied log position, the records (tag 1, table, key,
+//! value), tag 0, the number of records, and the SHA-256 of everything before it.
 //!
-//! What comes in is checked as a whole before anything is replaced by it.
+//! An incoming snapshot is verified completely before it replaces anything.
 
 use crate::record::Progress;
 use crate::state::View;
@@ -24,33 +24,33 @@ const VERSION: u8 = 1;
 const END: u8 = 0;
 const RECORD: u8 = 1;
 
-/// Largest field of a stream: a record is never larger than a transaction.
+/// Maximum size of a field in the stream. A record is never larger than a transaction.
 const MAX_FIELD: u64 = 16 << 20;
 
-/// Bytes of a part.
+/// Size of a chunk, in bytes.
 const PART: usize = 256 << 10;
-/// Bytes of a spool file that are synced at once: the log's syncs may have to wait for them.
+/// Bytes of a spool file that are synced at once. The log's syncs may have to wait for them.
 const SYNC_STEP: usize = 4 << 20;
 
 /// Why a snapshot cannot be written, received or installed.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// A file or the network.
+    /// A file or network operation failed.
     #[error("the snapshot could not be read or written")]
     Io(#[from] std::io::Error),
-    /// The tables.
+    /// The tables cannot be read.
     #[error(transparent)]
     Table(#[from] TableError),
-    /// The storage engine.
+    /// The storage engine failed.
     #[error("the storage engine failed")]
     Engine(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The store's folder.
+    /// The data directory cannot be opened.
     #[error(transparent)]
     Directory(#[from] crate::OpenError),
-    /// Something else.
-    #[error("this is no snapshot of Orlop's store; one of etcd itself is restored by etcd")]
+    /// The data is not an Orlop snapshot.
+    #[error("this is not a snapshot of Orlop's store; use etcd's tools to restore a snapshot of etcd")]
     Foreign,
-    /// It is cut or damaged.
+    /// The snapshot is truncated or damaged.
     #[error("the snapshot is corrupt")]
     Corrupt(#[source] DecodeError),
     /// Its checksum is wrong.
@@ -67,11 +67,11 @@ impl From<fjall::Error> for SnapshotError {
     }
 }
 
-/// Makes the stream, part by part.
+/// Produces the stream in chunks.
 pub(crate) struct Writer {
-    /// What the next part begins with.
+    /// The start of the next chunk.
     head: Encoder,
-    /// Number of the table, and the key to go on from; `None` after the last part.
+    /// The table number and key to continue from. `None` after the last chunk.
     place: Option<(u8, Vec<u8>)>,
     count: u64,
     hash: Sha256,
@@ -114,7 +114,7 @@ impl Writer {
     }
 }
 
-/// A snapshot that goes out or comes in.
+/// An outgoing or incoming snapshot.
 pub(crate) struct SnapshotData(Inner);
 
 enum Inner {
@@ -123,7 +123,7 @@ enum Inner {
     Whole { spool: Spool },
 }
 
-/// A spool file. Goes with its owner.
+/// A spool file, which is removed on drop.
 struct Spool {
     path: PathBuf,
     kept: bool,
@@ -184,10 +184,10 @@ impl SnapshotData {
         Ok(())
     }
 
-    /// Ends an incoming snapshot: all of it is there. Blocking. Returns its size, too.
+    /// Finishes and verifies a complete incoming snapshot, and returns it with its size. Blocks.
     ///
     /// # Errors
-    /// [`SnapshotError`], where it is not what another member has written.
+    /// [`SnapshotError`] if it differs from what the sender wrote.
     pub(crate) fn check(self) -> Result<(Self, u64), SnapshotError> {
         let Inner::Incoming { file, spool, .. } = self.0 else { return Err(SnapshotError::Mismatch) };
         file.sync_all()?;
@@ -273,7 +273,7 @@ pub(crate) fn read(
                 let table =
                     Table::ALL.get(usize::from(number)).copied().ok_or_else(|| tag("table", number))?;
                 let (key, value) = (source.bytes()?, source.bytes()?);
-                // The engine panics over a key that is longer.
+                // The engine panics on longer keys.
                 if key.is_empty() || key.len() > u16::MAX.into() {
                     return Err(SnapshotError::Corrupt(DecodeError::Truncated));
                 }
@@ -296,7 +296,7 @@ pub(crate) fn read(
     Ok(progress)
 }
 
-/// Removes spool files that nobody will finish.
+/// Removes the spool files of abandoned transfers.
 pub(crate) fn clear_spool(spool: &Path) {
     for file in std::fs::read_dir(spool).into_iter().flatten().flatten() {
         let _ = std::fs::remove_file(file.path());
@@ -348,14 +348,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_snapshot_replaces_what_another_member_has() {
+    async fn snapshot_replaces_the_state_of_another_member() {
         let temp = tempfile::tempdir().unwrap();
         let mut a = open(&temp.path().join("a"));
         let entries: Vec<_> =
             (1..3000).map(|n| entry(n, &format!("k{}", n % 700), &"a".repeat(200))).collect();
         a.machine.apply(entries).await.unwrap();
         let mut snapshot = a.machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
-        // The stream shows the moment of the snapshot, not what came after.
+        // The stream contains the state at the time of the snapshot, without later writes.
         let expected = all(&a);
         a.machine.apply([entry(3000, "later", "x")]).await.unwrap();
         let parts: Vec<_> = std::iter::from_fn(|| snapshot.snapshot.next_part().unwrap()).collect();
@@ -364,7 +364,7 @@ mod tests {
 
         let mut b = open(&temp.path().join("b"));
         b.machine.apply([entry(1, "only b", "x"), entry(2, "k5", "from b")]).await.unwrap();
-        // A damaged or cut stream leaves everything as it was.
+        // A damaged or truncated stream changes nothing.
         let before = all(&b);
         for damaged in [
             &stream[..stream.len() - 1],

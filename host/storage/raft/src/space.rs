@@ -1,51 +1,60 @@
-//! How much room the disk has for the store, and what may be written with little of it.
+//! Tracks free disk space, and decides which writes are allowed when it is low.
 //!
-//! The engine writes more than it is given: it merges tables, and the old ones go only when the new
-//! ones are whole. A merge that finds the disk full is the end of all writes until a restart. So
-//! ordinary writes end while there is room for what the engine may do next, and for deletions.
+//! The engine writes more than it is given: it merges tables, and removes the old ones only when the new ones are
+//! complete. A merge that hits a full disk stops all writes until a restart. So ordinary writes stop while there is
+//! still space for the engine's next merge and for deletions.
 
 use crate::state::disk::{L0_TABLES, MEMTABLE_BYTES, TABLE_BYTES};
 use fjall::{AbstractTree, Keyspace};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The most that the engine merges at once: all tables of the first level and those above it.
+/// The size of the engine's largest merge: all tables of the first level and above.
 const LARGEST_MERGE: u64 = L0_TABLES as u64 * (MEMTABLE_BYTES + TABLE_BYTES);
 
-/// What may be written.
+/// Which writes the free space allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Room {
-    /// Everything.
+pub(crate) enum Headroom {
+    /// All writes.
     Enough,
-    /// Deletions and urgent writes.
+    /// Only deletions and urgent writes.
     Little,
-    /// Nothing.
+    /// No writes.
     None,
 }
 
-/// The room of one store.
+/// The disk space accounting of one store.
 pub(crate) struct Space {
     directory: PathBuf,
-    /// What ordinary writes leave free beside the room for merges; 0 for no limit at all.
+    /// Bytes that ordinary writes must leave free in addition to the space for merges. 0 disables the limit.
     reserve: u64,
     /// Bytes that the next merge may need.
     merge: AtomicU64,
-    /// Bytes that were superseded or deleted since room was last made.
+    /// Bytes superseded or deleted since space was last reclaimed.
     pub(crate) garbage: AtomicU64,
-    /// Those of them that compactions have removed.
+    /// The part of `garbage` that compactions have removed.
     pub(crate) compacted: AtomicU64,
-    /// Bytes that the tables may take; 0 for any number.
+    /// Maximum size of the tables in bytes, or 0 for no limit.
     quota: u64,
-    /// Bytes that they take.
+    /// Current size of the tables in bytes.
     size: AtomicU64,
-    /// Whether another member has said that it lacks room. Only the leader asks.
-    pub(crate) others_lack: AtomicBool,
+    /// Whether another member has reported that it is out of space. Only the leader polls for this.
+    pub(crate) peer_out_of_space: AtomicBool,
 }
 
 impl Space {
     pub(crate) fn new(directory: &Path, reserve: u64, quota: u64) -> Self {
-        let (merge, garbage, compacted, size, others_lack) = Default::default();
-        Self { directory: directory.to_owned(), reserve, merge, garbage, compacted, quota, size, others_lack }
+        let (merge, garbage, compacted, size, peer_out_of_space) = Default::default();
+        Self {
+            directory: directory.to_owned(),
+            reserve,
+            merge,
+            garbage,
+            compacted,
+            quota,
+            size,
+            peer_out_of_space,
+        }
     }
 
     pub(crate) fn size(&self) -> u64 {
@@ -56,56 +65,56 @@ impl Space {
         (1..self.size()).contains(&self.quota)
     }
 
-    /// Whether a table can be written anew beside itself.
+    /// Returns whether there is space for a second copy of a table.
     pub(crate) fn fits_twice(&self, keyspace: &Keyspace) -> bool {
         self.free().is_none_or(|free| keyspace.disk_space() + self.reserve / 4 <= free)
     }
 
-    /// Space that the file system has left for us, in bytes; `None` where it does not say.
+    /// Returns the available bytes on the file system, or `None` if unknown.
     fn free(&self) -> Option<u64> {
         let stat = nix::sys::statvfs::statvfs(&self.directory).ok()?;
         Some(stat.blocks_available() * stat.fragment_size())
     }
 
-    /// Whether there is so little space that it must be the reason for a failed write.
+    /// Returns whether space is so low that it must be the cause of a failed write.
     pub(crate) fn is_tight(&self) -> bool {
         self.free().is_some_and(|free| free < self.reserve.max(1 << 20))
     }
 
-    /// What ordinary writes leave free.
+    /// Returns the bytes that ordinary writes must leave free.
     fn wanted(&self) -> u64 {
         self.reserve + self.merge.load(Ordering::Relaxed)
     }
 
-    /// The room of this member.
-    pub(crate) fn room(&self) -> Room {
+    /// Returns which writes this member's free space allows.
+    pub(crate) fn headroom(&self) -> Headroom {
         let on_disk = (self.reserve > 0).then(|| self.free()).flatten();
-        match on_disk.map_or(Room::Enough, |free| room(free, self.wanted(), self.reserve)) {
-            Room::Enough if self.is_over_quota() => Room::Little,
-            room => room,
+        match on_disk.map_or(Headroom::Enough, |free| headroom(free, self.wanted(), self.reserve)) {
+            Headroom::Enough if self.is_over_quota() => Headroom::Little,
+            headroom => headroom,
         }
     }
 
-    /// What the leader may propose: every member must write it.
-    pub(crate) fn room_of_all(&self) -> Room {
-        match self.room() {
-            Room::Enough if self.others_lack.load(Ordering::Relaxed) => Room::Little,
-            room => room,
+    /// Returns which writes the leader may propose, given that every member must store them.
+    pub(crate) fn cluster_headroom(&self) -> Headroom {
+        match self.headroom() {
+            Headroom::Enough if self.peer_out_of_space.load(Ordering::Relaxed) => Headroom::Little,
+            headroom => headroom,
         }
     }
 
-    /// Whether as much as a snapshot of `bytes` holds can be written beside it.
+    /// Returns whether there is space to install a snapshot of `bytes` next to its spool file.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
         self.reserve == 0 || self.free().is_none_or(|free| free >= bytes + self.reserve / 8)
     }
 
-    /// Whether the next writes may find little room.
+    /// Returns whether space may soon run low.
     pub(crate) fn is_short(&self) -> bool {
         self.is_over_quota()
             || self.reserve > 0 && self.free().is_some_and(|free| free < self.wanted() + self.reserve / 2)
     }
 
-    /// Takes note of how large the tables are.
+    /// Records the current size of the tables.
     pub(crate) fn measure(&self, keyspaces: &[Keyspace]) {
         let size = |keyspace: &Keyspace| keyspace.disk_space() + keyspace.tree.active_memtable().size();
         self.size.store(keyspaces.iter().map(size).sum(), Ordering::Relaxed);
@@ -114,13 +123,13 @@ impl Space {
     }
 }
 
-fn room(free: u64, wanted: u64, reserve: u64) -> Room {
+fn headroom(free: u64, wanted: u64, reserve: u64) -> Headroom {
     if free >= wanted {
-        Room::Enough
+        Headroom::Enough
     } else if free >= reserve / 8 {
-        Room::Little
+        Headroom::Little
     } else {
-        Room::None
+        Headroom::None
     }
 }
 
@@ -129,16 +138,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn room_by_what_is_free() {
+    fn allowed_writes_depend_on_free_space() {
         let mib = |n: u64| n << 20;
         for (free, expected) in [
-            (300, Room::Enough),
-            (256, Room::Enough),
-            (255, Room::Little),
-            (8, Room::Little),
-            (7, Room::None),
+            (300, Headroom::Enough),
+            (256, Headroom::Enough),
+            (255, Headroom::Little),
+            (8, Headroom::Little),
+            (7, Headroom::None),
         ] {
-            assert_eq!(room(mib(free), mib(64 + 192), mib(64)), expected, "{free} MiB");
+            assert_eq!(headroom(mib(free), mib(64 + 192), mib(64)), expected, "{free} MiB");
         }
         assert_eq!(LARGEST_MERGE, mib(192));
     }

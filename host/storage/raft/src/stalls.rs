@@ -1,13 +1,13 @@
-//! A member whose disk is slow.
+//! Prevents needless elections while a member's disk is slow.
 //!
-//! openraft does everything in one task, which waits for each `fdatasync`. Where that takes a second, a
-//! leader shows no sign of life, and a follower thinks that its leader has shown none: each would cost an
-//! election. So somebody else shows that a waiting leader lives, and a follower that waited first reads
-//! what has come meanwhile. A disk that answers nobody for [`STUCK`] ends the patience.
+//! openraft does everything in one task, which waits for each `fdatasync`. If that takes a second, a leader sends no
+//! heartbeats and a follower processes none, and either would trigger an election. So this module sends heartbeats for
+//! a blocked leader, and lets a follower that was blocked read its pending messages before it campaigns. It stops doing
+//! so once the disk has been unresponsive for [`STUCK`].
 
 use crate::replica::Replica;
 use crate::state::chain;
-use crate::wire::Ask;
+use crate::wire::PeerRequest;
 use futures::future::join_all;
 use openraft::ServerState;
 use openraft::error::Fatal;
@@ -16,36 +16,36 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the task is looked at, and how often a waiting leader shows that it lives.
-const LOOK: Duration = Duration::from_millis(100);
-/// How often it is looked at where there are no other members.
-const LOOK_ALONE: Duration = Duration::from_secs(1);
-/// A task that has done nothing for so long waits for its disk: it has a clock that wakes it more often.
-const WAITS: Duration = Duration::from_millis(350);
-/// How long a member may need to read what came while it waited.
+/// How often openraft's task is checked, and how often heartbeats are sent for a blocked leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the task is checked in a single-member cluster.
+const POLL_INTERVAL_ALONE: Duration = Duration::from_secs(1);
+/// A task that is idle for this long is blocked on the disk, because its timer would have woken it sooner.
+const BLOCKED_AFTER: Duration = Duration::from_millis(350);
+/// How long a member may need to read the messages that arrived while it was blocked.
 const SETTLE: Duration = Duration::from_millis(300);
-/// A disk that takes so long is no better than none.
+/// A disk that blocks for this long is treated as failed.
 const STUCK: Duration = Duration::from_secs(5);
 
-/// Looks after the task for as long as it runs.
+/// Monitors openraft's task. Runs until cancelled.
 pub(crate) async fn watch(replica: Arc<Replica>) {
     let mut turns = replica.raft.metrics();
     let (mut turned, mut settled) = (Instant::now(), Instant::now());
     let mut elects = true;
     loop {
         let alone = replica.published.is_alone();
-        tokio::time::sleep(if alone { LOOK_ALONE } else { LOOK }).await;
+        tokio::time::sleep(if alone { POLL_INTERVAL_ALONE } else { POLL_INTERVAL }).await;
         match turns.has_changed() {
             Ok(true) => {
                 turns.mark_unchanged();
-                if turned.elapsed() > WAITS && !alone {
+                if turned.elapsed() > BLOCKED_AFTER && !alone {
                     settled = Instant::now() + SETTLE;
                 }
                 turned = Instant::now();
             }
             Ok(false) => {}
             Err(_) => {
-                // The task has ended. Where nobody proposes, nobody else would learn why.
+                // The task has stopped. Without any proposals, nothing else would report the reason.
                 match &turns.borrow().running_state {
                     Ok(()) | Err(Fatal::Stopped) => {}
                     Err(fatal) => replica.published.write_failed(&chain(fatal)),
@@ -54,19 +54,19 @@ pub(crate) async fn watch(replica: Arc<Replica>) {
             }
         }
         let waits = turned.elapsed();
-        let may_elect = waits > STUCK || (waits < WAITS && Instant::now() >= settled);
+        let may_elect = waits > STUCK || (waits < BLOCKED_AFTER && Instant::now() >= settled);
         if may_elect != elects {
             elects = may_elect;
             replica.raft.runtime_config().elect(may_elect);
         }
-        if (WAITS..STUCK).contains(&waits) && !alone {
-            show_life(&replica).await;
+        if (BLOCKED_AFTER..STUCK).contains(&waits) && !alone {
+            send_heartbeats(&replica).await;
         }
     }
 }
 
-/// Sends the heartbeat of a leader that cannot do so itself.
-async fn show_life(replica: &Replica) {
+/// Sends heartbeats on behalf of a blocked leader.
+async fn send_heartbeats(replica: &Replica) {
     let metrics = replica.metrics.borrow().clone();
     if metrics.state != ServerState::Leader {
         return;
@@ -76,8 +76,8 @@ async fn show_life(replica: &Replica) {
         let peer = replica.peers.get(*id, node);
         let (vote, entries) = (metrics.vote, Vec::new());
         let beat = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
-        async move { peer.control(&Ask::Append(beat)).await }
+        async move { peer.control(&PeerRequest::Append(beat)).await }
     });
-    // Nobody needs the answers.
-    let _ = tokio::time::timeout(LOOK, join_all(beats)).await;
+    // The responses are not needed.
+    let _ = tokio::time::timeout(POLL_INTERVAL, join_all(beats)).await;
 }

@@ -1,20 +1,20 @@
-//! How a member begins, and how it ends.
+//! Startup and shutdown of a member.
 
 use crate::blocking::Blocking;
-use crate::directory::{Directory, OpenError, corrupt, io};
+use crate::directory::{Directory, OpenError, corrupt, io, start_failed};
 use crate::identity::{self, Identity, Invitation};
 use crate::log::LogStore;
 use crate::peers::{Network, Peers};
 use crate::proposer::{PIPELINE, Proposer, QUEUE};
 use crate::published::Published;
 use crate::readers::Readers;
-use crate::reclaimer::{Order, Reclaimer};
+use crate::reclaimer::{ReclaimCommand, Reclaimer};
 use crate::replica::{READS, Replica};
 use crate::space::Space;
 use crate::state::{StateMachine, chain};
 use crate::store::RaftStore;
-use crate::transport::{PeerTransport, Wires, listen};
-use crate::types::{Command, FOUNDER, MemberId, Node, TypeConfig};
+use crate::transport::{PeerTransport, Transport, listen};
+use crate::types::{Command, FIRST_MEMBER, MemberId, Node, TypeConfig};
 use crate::{health, housekeeping, leases, log, stalls, state, status};
 use openraft::{Config, Raft, SnapshotPolicy};
 use orlop_store::encode_batch;
@@ -29,34 +29,33 @@ use tokio_util::task::TaskTracker;
 
 /// Log entries between two snapshots.
 const SNAPSHOT_ENTRIES: u64 = 2000;
-/// How long a lone member may take to lead. It has nobody to wait for.
+/// How long a single member may take to become the leader.
 const LEAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a member that stops may take to hand over.
-const FAREWELL: Duration = Duration::from_secs(3);
+/// How long a stopping leader may take to transfer leadership.
+const SHUTDOWN_TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How to open a store.
+/// Options for opening a store.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// This member's name among the others.
+    /// This member's name, unique in the cluster.
     pub name: String,
-    /// Where the other members reach `peers`, as `ip:port`. It may be another one at each start.
+    /// The address at which other members reach `peers`, as `ip:port`. It may change between restarts.
     pub address: String,
-    /// How members reach each other. A store without it has one member.
+    /// The transport to other members. Without it, the store has a single member.
     pub peers: Option<PeerTransport>,
-    /// What [`RaftStore::invite`] gave for this member, where it joins a cluster.
+    /// The result of [`RaftStore::invite`], if this member is joining a cluster.
     pub join: Option<Invitation>,
     /// Size of the cache of disk blocks, in bytes.
     pub cache_bytes: u64,
-    /// Threads that read.
+    /// The number of reader threads.
     pub readers: usize,
-    /// Writes are refused where the file system has less space than this, in bytes, and as much
-    /// again as the largest table holds (192 MiB at most), which the engine needs to merge tables.
-    /// Deletions, compactions and urgent writes pass until an eighth of it is left. 0 for no limit:
-    /// the engine itself may then find the disk full, and must be opened again.
+    /// Writes are refused when free space falls below this many bytes plus the size of the largest table (at most 192
+    /// MiB), which the engine needs for merges. Deletions, compactions and urgent writes are allowed until an eighth of
+    /// it is left. 0 disables the limit: the engine may then hit a full disk and must be reopened.
     pub min_free_bytes: u64,
-    /// The same happens where the tables take more bytes than this; 0 for no limit.
+    /// Writes are refused in the same way when the tables exceed this many bytes. 0 disables the limit.
     pub quota_bytes: u64,
-    /// Where clients of the store reach this member, for whoever asks; empty where they do not.
+    /// The URL at which etcd clients reach this member, or empty if there is none. It is only reported to others.
     pub client_url: String,
 }
 
@@ -79,20 +78,20 @@ impl Default for Options {
 pub(crate) fn config() -> Config {
     Config {
         cluster_name: "orlop".to_owned(),
-        // The leader shows itself every one and a half heartbeats. A follower waits for the larger
-        // timeout, the lease, and then for a random one.
+        // The leader sends a heartbeat every 1.5 intervals. A follower waits for the maximum election timeout (the
+        // leader's lease), and then for a random timeout.
         heartbeat_interval: 100,
         election_timeout_min: 400,
         election_timeout_max: 600,
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        // What leaves the log is decided in `housekeeping`.
+        // `housekeeping` decides when the log is purged.
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()
     }
 }
 
-/// All by which a member touches disks, threads and the network. A simulation has its own.
+/// All of a member's access to disks, threads and the network. The simulation substitutes its own.
 pub(crate) struct Parts {
     pub(crate) path: PathBuf,
     pub(crate) me: Identity,
@@ -101,19 +100,19 @@ pub(crate) struct Parts {
     pub(crate) machine: StateMachine,
     pub(crate) published: Arc<Published>,
     pub(crate) readers: Arc<Readers>,
-    pub(crate) reclaimer: std::sync::mpsc::Sender<Order>,
-    pub(crate) wires: Option<Arc<dyn Wires>>,
+    pub(crate) reclaimer: std::sync::mpsc::Sender<ReclaimCommand>,
+    pub(crate) transport: Option<Arc<dyn Transport>>,
     pub(crate) blocking: Blocking,
 }
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// Opens a folder, checks that it has lost nothing, and starts its threads, which `tracker` waits for. Blocks.
+/// Opens a data directory, checks that no data is lost, and starts its threads, which `tracker` waits for. Blocks.
 fn open_directory(path: &Path, options: &Options, tracker: &TaskTracker) -> Result<Parts, OpenError> {
     let directory = Directory::claim(path)?;
     let me = identity::claim(&directory, options.join)?;
     let space = Arc::new(Space::new(path, options.min_free_bytes, options.quota_bytes));
-    // The two replay their journals side by side.
+    // The log and the state machine replay their journals in parallel.
     let (log, state) = std::thread::scope(|scope| {
         let log = scope.spawn(|| log::disk::Disk::open(&directory, &space));
         let state = state::disk::Disk::open(&directory, options.cache_bytes, &space);
@@ -126,7 +125,7 @@ fn open_directory(path: &Path, options: &Options, tracker: &TaskTracker) -> Resu
         return Err(corrupt(path, loss));
     }
     if bounds.purged > progress.applied {
-        return Err(corrupt(path, "the state has lost writes that the log no longer has"));
+        return Err(corrupt(path, "the state is missing writes that are no longer in the log"));
     }
     let keyspaces = state_disk.all();
     let (machine, worker) =
@@ -155,19 +154,19 @@ fn open_directory(path: &Path, options: &Options, tracker: &TaskTracker) -> Resu
         };
         std::thread::Builder::new().name(name.to_owned()).spawn(tracked).map_err(io(path))?;
     }
-    // Readers hold nothing of the folder, and end with the last handle to the store.
+    // The readers hold no files, and exit when the last handle to the store is dropped.
     let readers = Arc::new(Readers::start(options.readers.max(1), published.clone(), path)?);
-    let wires = options.peers.clone().map(|transport| Arc::new(transport) as Arc<dyn Wires>);
+    let transport = options.peers.clone().map(|transport| Arc::new(transport) as Arc<dyn Transport>);
     let (path, blocking) = (path.to_owned(), Blocking::Threads(tracker.clone()));
-    Ok(Parts { path, me, config: config(), log, machine, published, readers, reclaimer, wires, blocking })
+    Ok(Parts { path, me, config: config(), log, machine, published, readers, reclaimer, transport, blocking })
 }
 
 impl RaftStore {
-    /// Opens the store in `directory`, which is created where it does not exist. Tasks run on `tracker`
-    /// until `cancel`, upon which a leader first hands over.
+    /// Opens the store in `directory`, creating it if needed. Tasks run on `tracker` until `cancel` fires; a leader
+    /// then transfers leadership before it stops.
     ///
-    /// A lone member returns when every write that was ever acknowledged can be read. One of several
-    /// returns at once and serves as soon as it finds the others; see [`RaftStore::ready`].
+    /// For a single member, this returns once every acknowledged write can be read. In a larger cluster it returns
+    /// immediately, and the member serves once it reaches the others; see [`RaftStore::ready`].
     ///
     /// # Errors
     /// [`OpenError`]
@@ -190,8 +189,8 @@ impl RaftStore {
         tracker: TaskTracker,
         cancel: CancellationToken,
     ) -> Result<Arc<Self>, OpenError> {
-        let Parts { path, me, config, log, machine, published, readers, reclaimer, wires, blocking } = parts;
-        let failed = |message: String| OpenError::Raft { path: path.clone(), message };
+        let Parts { path, me, config, log, machine, published, readers, reclaimer, transport, blocking } =
+            parts;
         let (jobs, built) = (machine.jobs.clone(), machine.built.clone());
         // The transport must outlive `cancel`, so that a leader can hand over.
         let ended = CancellationToken::new();
@@ -199,13 +198,13 @@ impl RaftStore {
         let peers = Peers::new(
             me,
             options.address.clone(),
-            wires.clone(),
+            transport.clone(),
             blocking,
             published.clone(),
             tracker.clone(),
             ended.clone(),
         );
-        let config = Arc::new(config.validate().map_err(|e| failed(e.to_string()))?);
+        let config = Arc::new(config.validate().map_err(start_failed(&path))?);
         let raft = Raft::new(me.member, config, Network(peers.clone()), log.clone(), machine)
             .await
             .map_err(|e| corrupt(&path, chain(&e)))?;
@@ -223,29 +222,29 @@ impl RaftStore {
             pipeline: Arc::new(Semaphore::new(PIPELINE as usize)),
             callers: parking_lot::Mutex::default(),
             change: tokio::sync::Mutex::new(()),
-            hopeless: AtomicBool::new(false),
+            timed_out_last: AtomicBool::new(false),
             tracker: tracker.clone(),
             cancel: cancel.clone(),
             removed: CancellationToken::new(),
         });
         {
-            // Ends everything in order.
+            // Shuts everything down in order.
             let (replica, cancel, log) = (replica.clone(), cancel.clone(), log.clone());
             let reclaimer = reclaimer.clone();
             tracker.spawn(async move {
                 cancel.cancelled().await;
                 if let Some(next) = replica.next_leader() {
-                    let _ = tokio::time::timeout(FAREWELL, replica.hand_over(next)).await;
+                    let _ = tokio::time::timeout(SHUTDOWN_TRANSFER_TIMEOUT, replica.hand_over(next)).await;
                 }
                 let _ = replica.raft.shutdown().await;
                 ended.cancel();
                 log.stop();
-                let _ = (jobs.send(state::Job::Stop), reclaimer.send(Order::Stop));
+                let _ = (jobs.send(state::Job::Stop), reclaimer.send(ReclaimCommand::Stop));
                 replica.published.close();
             });
         }
         let node = Node { name: options.name, address: options.address };
-        let alone = lead_alone(&raft, me.member, &node).await.map_err(&failed)?;
+        let alone = lead_alone(&raft, me.member, &node, &path).await?;
         let proposer = Proposer {
             metrics: replica.metrics.clone(),
             data: raft.data_metrics(),
@@ -268,15 +267,15 @@ impl RaftStore {
             })
         };
         until(Box::pin(housekeeping::purge(replica.clone(), log.clone(), built)));
-        until(Box::pin(housekeeping::tend(replica.clone(), log, node, path.clone())));
+        until(Box::pin(housekeeping::maintain_membership(replica.clone(), log, node, path.clone())));
         let (status, seen) = watch::channel(status::of(&replica));
         until(Box::pin(status::publish(replica.clone(), status)));
         until(Box::pin(stalls::watch(replica.clone())));
         until(Box::pin(leases::expire(replica.clone())));
         until(Box::pin(health::watch(replica.clone())));
-        match wires {
-            Some(wires) => {
-                tracker.spawn(listen(wires, replica.clone(), tracker.clone(), listening));
+        match transport {
+            Some(transport) => {
+                tracker.spawn(listen(transport, replica.clone(), tracker.clone(), listening));
             }
             None if !alone => return Err(OpenError::NoPeers { path }),
             None => {}
@@ -285,24 +284,29 @@ impl RaftStore {
     }
 }
 
-/// Makes a member that has no others lead, at once. `false` where there are others, or will be.
-async fn lead_alone(raft: &Raft<TypeConfig>, member: MemberId, node: &Node) -> Result<bool, String> {
-    if !raft.is_initialized().await.map_err(|e| e.to_string())? {
-        if member != FOUNDER {
+/// Makes a single member the leader immediately. Returns `false` if it has, or is about to have, other members.
+async fn lead_alone(
+    raft: &Raft<TypeConfig>,
+    member: MemberId,
+    node: &Node,
+    path: &Path,
+) -> Result<bool, OpenError> {
+    if !raft.is_initialized().await.map_err(start_failed(path))? {
+        if member != FIRST_MEMBER {
             return Ok(false);
         }
-        raft.initialize(BTreeMap::from([(member, node.clone())])).await.map_err(|e| e.to_string())?;
+        raft.initialize(BTreeMap::from([(member, node.clone())])).await.map_err(start_failed(path))?;
     } else {
         let metrics = raft.server_metrics().borrow().clone();
         if metrics.membership_config.voter_ids().any(|id| id != member) {
             return Ok(false);
         }
         if metrics.current_leader != Some(member) {
-            raft.trigger().elect().await.map_err(|e| e.to_string())?;
+            raft.trigger().elect().await.map_err(start_failed(path))?;
         }
     }
-    raft.wait(Some(LEAD_TIMEOUT)).current_leader(member, "lead").await.map_err(|e| e.to_string())?;
-    // An entry of this term commits, and so applies, all entries of earlier ones.
-    raft.client_write(Command(encode_batch(&[]).into())).await.map_err(|e| chain(&e))?;
+    raft.wait(Some(LEAD_TIMEOUT)).current_leader(member, "lead").await.map_err(start_failed(path))?;
+    // An entry of this term commits, and thereby applies, all entries of earlier terms.
+    raft.client_write(Command(encode_batch(&[]).into())).await.map_err(start_failed(path))?;
     Ok(true)
 }

@@ -1,8 +1,8 @@
 //! The state machine.
 //!
-//! One worker applies. Each step is one atomic write: those of [`orlop_store::apply`], and how far the log is
-//! applied. It is not synced: the log is, and after a crash openraft applies again what is missing. After a step a
-//! [`View`] of the new state is published, then the events, then the answers.
+//! One worker thread applies entries. Each step is one atomic write, with the writes of [`orlop_store::apply`] and the
+//! applied log position. It is not synced: the log is, and after a crash openraft reapplies the missing entries. After
+//! each step the worker publishes a [`View`] of the new state, then the events, then the responses.
 
 pub(crate) mod disk;
 
@@ -26,11 +26,12 @@ use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
-/// Changes that one step of a compaction removes. A write may have to wait for it: a millisecond.
+/// Changes removed by one compaction step. A write may have to wait for one step, about a millisecond.
 const GARBAGE_STEP: usize = 100;
-/// Changes that are removed for each that is applied, so that writes without a pause do not keep a compaction from ending.
+/// Changes removed for each change applied, so that a compaction finishes even under continuous writes.
 const GARBAGE_PACE: usize = 3;
-/// Time without a job after which a step is made. At full speed a compaction of five minutes would take a processor for seconds.
+/// Idle time before each compaction step. At full speed, compacting five minutes of history would occupy a CPU for
+/// seconds.
 const GARBAGE_PAUSE: Duration = Duration::from_millis(4);
 
 /// Wakes the worker's thread.
@@ -42,23 +43,23 @@ impl Wake for Unpark {
     }
 }
 
-/// Where the state lies. Every call may block.
+/// Storage for the state machine. Every call may block.
 pub(crate) trait Engine: Send {
-    /// The tables as they are now, whatever is written later.
+    /// Returns a point-in-time view of the tables.
     fn tables(&self) -> Box<dyn Tables + Send + Sync>;
-    /// Atomic, and not synced.
+    /// Commits writes atomically, without syncing.
     fn commit(&mut self, writes: Vec<Write>, progress: &Progress) -> Result<(), TableError>;
-    /// Syncs all that was committed.
+    /// Syncs all committed writes.
     fn sync(&mut self) -> Result<(), TableError>;
-    /// Puts a snapshot, which was checked, in place of what the tables hold, and removes its file. Synced.
+    /// Replaces the tables with a verified snapshot, syncs them, and removes the spool file.
     fn install(&mut self, spool: &Path) -> Result<Progress, SnapshotError>;
-    /// Lets go of files that no view shows any more.
+    /// Releases files that no view refers to any more.
     fn release(&mut self) -> Result<(), TableError> {
         Ok(())
     }
 }
 
-/// The state at one moment. Cheap to share; what it shows never changes.
+/// An immutable point-in-time view of the state. Cheap to share.
 pub(crate) struct View {
     pub(crate) tables: Box<dyn Tables + Send + Sync>,
     pub(crate) counters: Counters,
@@ -72,7 +73,7 @@ pub(crate) enum Job {
         reply: Reply<Vec<Response>>,
     },
     Build {
-        /// Whether the log can go that the snapshot has, so that all of it must be on the disk.
+        /// Whether the log that the snapshot covers may be purged, which requires syncing the state first.
         durable: bool,
         reply: Reply<(SnapshotMeta, Arc<View>)>,
     },
@@ -81,12 +82,12 @@ pub(crate) enum Job {
         spool: PathBuf,
         reply: Reply<()>,
     },
-    /// Ends a compaction that is under way, and lets go of files that merged ones have replaced.
+    /// Finishes any compaction in progress, and releases files that merges have replaced.
     Release(oneshot::Sender<()>),
     Stop,
 }
 
-/// What applies.
+/// The worker that applies log entries.
 pub(crate) struct Worker {
     engine: Box<dyn Engine>,
     pub(crate) work: mpsc::UnboundedReceiver<Job>,
@@ -95,9 +96,9 @@ pub(crate) struct Worker {
     pub(crate) published: Arc<Published>,
     /// Changes up to this revision were removed by a compaction.
     collected: u64,
-    /// Changes that the compaction is to remove for those that were applied.
+    /// Changes that the compaction must remove to keep up with the applied ones.
     owed: usize,
-    /// Bytes of states that were superseded, and stay until a compaction.
+    /// Bytes of superseded states, which remain until a compaction.
     superseded: u64,
 }
 
@@ -106,13 +107,13 @@ pub(crate) struct StateMachine {
     pub(crate) jobs: mpsc::UnboundedSender<Job>,
     progress: Progress,
     spool: PathBuf,
-    /// Told of each snapshot that was made.
+    /// Notified of each new snapshot.
     pub(crate) built: Arc<Notify>,
-    /// Whether openraft knows what is applied.
+    /// Whether openraft has been told the applied position.
     begun: bool,
 }
 
-/// The state machine of an engine that has come to `progress`. Snapshots are received in the folder `spool`.
+/// Creates the state machine for an engine at `progress`. Snapshots are received into the directory `spool`.
 pub(crate) fn new(
     engine: Box<dyn Engine>,
     progress: Progress,
@@ -134,7 +135,7 @@ pub(crate) fn new(
 }
 
 impl Worker {
-    /// Does jobs until the last one; blocks.
+    /// Runs jobs until told to stop. Blocks.
     pub(crate) fn run(mut self) {
         let waker = Waker::from(Arc::new(Unpark(thread::current())));
         loop {
@@ -153,14 +154,14 @@ impl Worker {
                 Poll::Pending => thread::park(),
             }
         }
-        // The views hold tables: without them the engine can close.
+        // Drop the views, which keep the engine from closing.
         self.published.close();
         if let Err(error) = self.engine.sync() {
             tracing::warn!(%error, "the state could not be synced at shutdown");
         }
     }
 
-    /// Does one small step of a compaction, where one is under way.
+    /// Runs one small step of the current compaction, if any.
     pub(crate) fn tidy(&mut self) -> bool {
         let due = self.collected < self.counters.compacted;
         if due && let Err(error) = self.collect() {
@@ -170,7 +171,7 @@ impl Worker {
         due
     }
 
-    /// Does a job, and says whether more are to come.
+    /// Runs a job and returns whether the worker should continue.
     pub(crate) fn step(&mut self, job: Job) -> ControlFlow<()> {
         match job {
             Job::Apply { entries, reply } => {
@@ -182,7 +183,7 @@ impl Worker {
                     self.owed = if self.tidy() { self.owed - GARBAGE_STEP } else { 0 };
                 }
             }
-            // A snapshot is a view: building one costs a sync at most.
+            // A snapshot is a view, so building one costs at most a sync.
             Job::Build { durable, reply } => {
                 let synced = if durable { self.engine.sync() } else { Ok(()) };
                 let built = synced.map(|()| (meta_of(&self.progress), self.view()));
@@ -235,7 +236,7 @@ impl Worker {
         let before = self.published.view().unwrap_or_else(|| self.view());
         let applied = apply(&*before.tables, self.counters, requests)?;
         let garbage: usize = applied.events.iter().filter_map(|e| Some(e.prev.as_ref()?.value.len())).sum();
-        // Once as the current state, and once as a past one.
+        // The data is stored twice: once as the current state and once as history.
         self.published.space.garbage.fetch_add(garbage as u64, Ordering::Relaxed);
         self.superseded += garbage as u64;
         self.owed += applied.events.len() * GARBAGE_PACE;
@@ -262,7 +263,7 @@ impl Worker {
             let superseded = std::mem::take(&mut self.superseded);
             self.published.space.garbage.fetch_add(superseded, Ordering::Relaxed);
             self.published.space.compacted.fetch_add(superseded, Ordering::Relaxed);
-            // So that the next view does not show, and the engine does not keep, what is gone.
+            // Publish a new view, so that the removed records are neither visible nor kept by the engine.
             self.published.show(self.view());
         }
         Ok(())
@@ -275,7 +276,7 @@ impl Worker {
     }
 
     fn install(&mut self, meta: &SnapshotMeta, spool: &Path) -> Result<(), SnapshotError> {
-        // What readers have seen so far is about to be replaced under their feet.
+        // Hide the state from readers while it is being replaced.
         self.published.hide();
         let progress = self.engine.install(spool)?;
         if progress.applied != meta.last_log_id {
@@ -298,7 +299,7 @@ pub(crate) fn meta_of(progress: &Progress) -> SnapshotMeta {
     SnapshotMeta { last_log_id: progress.applied, last_membership: progress.membership.clone(), snapshot_id }
 }
 
-/// An error and its sources in one line.
+/// Formats an error and its sources on one line.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -369,13 +370,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        // A view of the last snapshot would pin what it shows for as long as nobody asks for it.
+        // Build the snapshot on demand. A stored view would pin its data even if nobody ever requested it.
         if self.progress.applied.is_none() {
             return Ok(None);
         }
         let mut builder = self.get_snapshot_builder().await;
-        // The first one tells openraft what the log need not have; later ones go to other members, which
-        // are asked again and again while they are away.
+        // The first snapshot tells openraft which entries the log no longer needs. Later ones are for other members,
+        // and are requested repeatedly while those are offline.
         builder.durable = !std::mem::replace(&mut self.begun, true);
         Ok(Some(builder.build_snapshot().await?))
     }

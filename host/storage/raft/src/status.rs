@@ -1,4 +1,4 @@
-//! What a member is, and how far it has come, for whoever looks.
+//! A member's role and progress, for observers.
 
 use crate::replica::Replica;
 use crate::types::MemberId;
@@ -6,47 +6,47 @@ use openraft::ServerState;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// What a member is to the others.
+/// A member's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It waits to be added.
+    /// Waiting to be added.
     Joining,
-    /// It follows without a vote.
+    /// Replicates the log but does not vote.
     Learner,
-    /// It follows and votes.
+    /// Replicates the log and votes.
     Follower,
-    /// It wants to lead.
+    /// Campaigning to become the leader.
     Candidate,
-    /// It leads.
+    /// The leader.
     Leader,
-    /// It was removed, and serves no more.
+    /// Removed from the cluster; serves no requests.
     Removed,
-    /// It has ended.
+    /// Shut down.
     Stopped,
 }
 
-/// A member's role, and who leads.
+/// A member's role and the current leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// What the member is.
+    /// The member's role.
     pub role: Role,
-    /// The term of Raft.
+    /// The Raft term.
     pub term: u64,
-    /// Who leads, as far as the member knows.
+    /// The leader, as far as the member knows.
     pub leader: Option<MemberId>,
 }
 
-/// Numbers of a member.
+/// A member's replication progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What the member is, and who leads.
+    /// The member's role and the current leader.
     pub status: Status,
     /// Index of the last entry of the log.
     pub last_log: u64,
-    /// Index of the last entry that had its effect here.
+    /// Index of the last applied entry.
     pub applied: u64,
-    /// Entries that the voter lacks that lacks most; `None` where this member does not lead, or one of
-    /// them was never reached.
+    /// The lag of the slowest voter, in entries. `None` if this member is not the leader, or if some voter was never
+    /// reached.
     pub lag: Option<u64>,
 }
 
@@ -71,11 +71,11 @@ pub(crate) fn progress(replica: &Replica) -> Progress {
     let last_log = data.last_log.map_or(0, |id| id.index);
     let metrics = replica.metrics.borrow().clone();
     let lag = data.replication.as_ref().and_then(|replication| {
-        let mut most = 0;
+        let mut max_bytes = 0;
         for id in metrics.membership_config.voter_ids() {
-            most = most.max(last_log.saturating_sub(replication.get(&id)?.as_ref()?.index));
+            max_bytes = max_bytes.max(last_log.saturating_sub(replication.get(&id)?.as_ref()?.index));
         }
-        Some(most)
+        Some(max_bytes)
     });
     Progress { status: of(replica), last_log, applied: replica.published.applied(), lag }
 }
@@ -99,7 +99,7 @@ pub(crate) async fn publish(replica: Arc<Replica>, status: watch::Sender<Status>
         tokio::select! {
             () = replica.removed.cancelled() => {}
             changed = metrics.changed() => {
-                // Raft has ended, perhaps because the member was removed.
+                // Raft has stopped, perhaps because the member was removed.
                 if changed.is_err() {
                     status.send_modify(|last| (last.role, last.leader) = (Role::Stopped, None));
                     replica.removed.cancelled().await;

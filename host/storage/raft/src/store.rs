@@ -1,16 +1,16 @@
-//! [`RaftStore`]: what can be asked of a member.
+//! [`RaftStore`], the public interface of a member.
 
 use crate::backup::Backup;
 use crate::identity::{ClusterId, Invitation};
 use crate::members::{Health, Member, MembershipError};
 use crate::published::Published;
 use crate::readers::Readers;
-use crate::reclaimer::Order;
+use crate::reclaimer::ReclaimCommand;
 use crate::replica::Replica;
 use crate::state::View;
 use crate::status::{self, Progress, Status};
 use crate::types::MemberId;
-use crate::wire::{Answer, Ask};
+use crate::wire::{PeerRequest, PeerResponse};
 use async_trait::async_trait;
 use bytes::Bytes;
 use orlop_store::{
@@ -27,7 +27,7 @@ pub struct RaftStore {
     pub(crate) replica: Arc<Replica>,
     pub(crate) readers: Arc<Readers>,
     pub(crate) status: watch::Receiver<Status>,
-    pub(crate) reclaimer: std::sync::mpsc::Sender<Order>,
+    pub(crate) reclaimer: std::sync::mpsc::Sender<ReclaimCommand>,
 }
 
 impl RaftStore {
@@ -57,23 +57,23 @@ impl RaftStore {
 
     // === Leases ===
 
-    /// Makes a lease that lasts for `ttl` seconds after each renewal. Keys join it by [`Op::Amend`].
+    /// Creates a lease that expires `ttl` seconds after its last renewal. [`Op::Amend`] attaches keys to it.
     ///
     /// # Errors
-    /// [`StoreError::LeaseExists`], and as [`Store::txn`].
+    /// [`StoreError::LeaseExists`], and those of [`Store::txn`].
     pub async fn grant(&self, id: LeaseId, ttl: u64) -> Result<(), StoreError> {
         self.replica.write(Request::Grant(Lease { id, ttl, nonce: rand::random() }), false).await.map(drop)
     }
 
-    /// Ends a lease and deletes its keys.
+    /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
-    /// [`StoreError::LeaseNotFound`], and as [`Store::txn`].
+    /// [`StoreError::LeaseNotFound`], and those of [`Store::txn`].
     pub async fn revoke(&self, id: LeaseId) -> Result<(), StoreError> {
         self.replica.write(Request::Revoke { id, nonce: None }, false).await.map(drop)
     }
 
-    /// Gives a lease its whole time again, counted from this call at the earliest. `None` where it has ended.
+    /// Resets a lease to its full TTL, starting no earlier than this call. Returns `None` if it has expired.
     ///
     /// # Errors
     /// [`StoreError::Unavailable`]
@@ -81,7 +81,7 @@ impl RaftStore {
         self.replica.lease(id, true).await
     }
 
-    /// How long a lease lasts. `None` where it has ended.
+    /// Returns a lease's remaining lifetime, or `None` if it has expired.
     ///
     /// # Errors
     /// [`StoreError::Unavailable`]
@@ -89,19 +89,19 @@ impl RaftStore {
         self.replica.lease(id, false).await
     }
 
-    /// The keys of a lease.
+    /// Returns the keys attached to a lease.
     ///
     /// # Errors
-    /// As [`Store::range`].
+    /// See [`Store::range`].
     pub async fn leased_keys(&self, id: LeaseId) -> Result<Vec<Bytes>, StoreError> {
         self.replica.linearizable().await?;
         self.readers.read(move |view| Ok(leased_keys(&*view.tables, id)?)).await
     }
 
-    /// All leases.
+    /// Returns the IDs of all leases.
     ///
     /// # Errors
-    /// As [`Store::range`].
+    /// See [`Store::range`].
     pub async fn leases(&self) -> Result<Vec<LeaseId>, StoreError> {
         self.replica.linearizable().await?;
         Ok(self.published().lessor.lock().ids().collect())
@@ -109,15 +109,15 @@ impl RaftStore {
 
     // === This member's data ===
 
-    /// The newest revision here, and the compacted one.
+    /// Returns this member's newest and compacted revisions.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] while a snapshot is installed.
+    /// [`StoreError::Unavailable`] while a snapshot is being installed.
     pub fn counters(&self) -> Result<Counters, StoreError> {
         Ok(self.view()?.counters)
     }
 
-    /// Bytes of the tables here, which is what a quota counts.
+    /// Returns the size of this member's tables in bytes. The quota applies to this size.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.published().space.size()
@@ -129,41 +129,41 @@ impl RaftStore {
         self.replica.health().lacks_room
     }
 
-    /// Why this member serves no more until it is opened again, where that is so.
+    /// Returns the reason if this member has stopped serving until it is reopened.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
         if let StoreError::Poisoned { message } = self.published().refusal() { Some(message) } else { None }
     }
 
-    /// A checksum of all keys as they were at `revision`; the same on all members.
+    /// Returns a checksum of all keys at `revision`. It is the same on all members.
     ///
     /// # Errors
-    /// As [`Store::range`].
+    /// See [`Store::range`].
     pub async fn hash(&self, revision: u64) -> Result<u32, StoreError> {
         self.readers.read(move |view| hash(&*view.tables, view.counters, revision)).await
     }
 
-    /// All that this member holds now, also where it has no majority. Writes go on while it is read.
+    /// Takes a snapshot of this member's current data, even without a quorum. Writes continue while it is read.
     ///
     /// # Errors
-    /// [`StoreError::Unavailable`] while a snapshot is installed.
+    /// [`StoreError::Unavailable`] while a snapshot is being installed.
     pub fn backup(&self) -> Result<Backup, StoreError> {
         Ok(Backup::new(self.view()?, self.replica.peers.blocking.clone()))
     }
 
-    /// Gives the room of what was deleted or compacted back to this member's disk. Reads and writes go on.
+    /// Reclaims the disk space of deleted and compacted data on this member. Reads and writes continue.
     ///
     /// # Errors
-    /// [`StoreError::NoSpace`] where a table cannot be written anew beside itself.
+    /// [`StoreError::NoSpace`] if there is no space for a second copy of a table.
     pub async fn defragment(&self) -> Result<(), StoreError> {
         let (reply, done) = oneshot::channel();
-        self.reclaimer.send(Order::Merge(reply)).map_err(|_| StoreError::Unavailable)?;
+        self.reclaimer.send(ReclaimCommand::Merge(reply)).map_err(|_| StoreError::Unavailable)?;
         done.await.map_err(|_| StoreError::Unavailable)?.then_some(()).ok_or(StoreError::NoSpace)
     }
 
     // === The members ===
 
-    /// What this member says of itself, and each other one that answers within a second.
+    /// Returns the health of this member and of every other member that responds within a second.
     pub async fn health(&self) -> BTreeMap<MemberId, Health> {
         self.replica.health_of_all().await
     }
@@ -180,29 +180,29 @@ impl RaftStore {
         self.replica.me.member
     }
 
-    /// What this member is now, and who leads. Follow it to learn that the member was removed.
+    /// Watches this member's role and the current leader. Use it to detect that the member was removed.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<Status> {
         self.status.clone()
     }
 
-    /// The term of Raft.
+    /// Returns the Raft term.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.status.borrow().term
     }
 
-    /// Numbers for metrics. Cheap.
+    /// Returns replication progress for metrics. Cheap.
     #[must_use]
     pub fn progress(&self) -> Progress {
         status::progress(&self.replica)
     }
 
-    /// Waits until this member serves: it was added, has found the leader and has caught up. Waits for
-    /// ever where that never happens. Cancel-safe.
+    /// Waits until this member can serve requests: it has been added, has found the leader and has caught up. There is
+    /// no timeout. Cancel-safe.
     ///
     /// # Errors
-    /// [`StoreError::Poisoned`] where it never will, for instance because it was removed.
+    /// [`StoreError::Poisoned`] if it can never serve, for example because it was removed.
     pub async fn ready(&self) -> Result<(), StoreError> {
         loop {
             if let Some(message) = self.published().poison() {
@@ -218,59 +218,59 @@ impl RaftStore {
         }
     }
 
-    /// The members. Where no leader can be asked, as this member knows them, without their lag.
+    /// Lists the members. If the leader is unreachable, returns this member's view, without lag.
     pub async fn members(&self) -> Vec<Member> {
-        match self.replica.ask_leader(Ask::Members).await {
-            Ok(Answer::Members(members)) => members,
+        match self.replica.ask_leader(PeerRequest::Members).await {
+            Ok(PeerResponse::Members(members)) => members,
             _ => self.replica.members(),
         }
     }
 
-    /// Gives a new member its id; the member opens its store with it, and then [`RaftStore::add_member`]
-    /// lets it in. Nothing is kept of an invitation that nobody uses.
+    /// Allocates an ID for a new member. The member opens its store with the invitation, and then
+    /// [`RaftStore::add_member`] adds it. An unused invitation leaves no state behind.
     ///
     /// # Errors
     /// [`MembershipError::Unavailable`]
     pub async fn invite(&self) -> Result<Invitation, MembershipError> {
-        match self.replica.ask_leader(Ask::Invite).await? {
-            Answer::Invited(member) => Ok(Invitation { cluster: self.cluster(), member }),
+        match self.replica.ask_leader(PeerRequest::Invite).await? {
+            PeerResponse::Invited(member) => Ok(Invitation { cluster: self.cluster(), member }),
             _ => Err(MembershipError::Unavailable),
         }
     }
 
-    /// Lets an invited member in, whose store is open: brings it up to date, then gives it a vote. The
-    /// name and the address are those of its options. May be called again with the same.
+    /// Adds an invited member whose store is open: replicates the data to it, then promotes it to voter. The name and
+    /// address must match its options. Idempotent.
     ///
     /// # Errors
-    /// [`MembershipError`]; nothing is changed then.
+    /// [`MembershipError`]. The membership is then unchanged.
     pub async fn add_member(&self, id: MemberId, name: &str, address: &str) -> Result<(), MembershipError> {
         let (name, address) = (name.to_owned(), address.to_owned());
         let member = Member { id, name, address, voter: false, leader: false, lag: None };
-        self.replica.ask_leader(Ask::Add(member)).await.map(drop)
+        self.replica.ask_leader(PeerRequest::Add(member)).await.map(drop)
     }
 
-    /// Removes a member, whether it lives or not. It stops serving and never comes back; its folder is
-    /// of no use any more. A leader that is removed hands over first.
+    /// Removes a member, whether or not it is running. It stops serving permanently, and its data directory cannot be
+    /// used again. A leader transfers leadership first.
     ///
     /// # Errors
     /// [`MembershipError`]
     pub async fn remove_member(&self, id: MemberId) -> Result<(), MembershipError> {
-        self.replica.ask_leader(Ask::Remove(id)).await.map(drop)
+        self.replica.ask_leader(PeerRequest::Remove(id)).await.map(drop)
     }
 
-    /// Lets another member lead.
+    /// Transfers leadership to another member.
     ///
     /// # Errors
     /// [`MembershipError`]
     pub async fn move_leadership(&self, to: MemberId) -> Result<(), MembershipError> {
-        self.replica.ask_leader(Ask::Move(to)).await.map(drop)
+        self.replica.ask_leader(PeerRequest::Move(to)).await.map(drop)
     }
 }
 
 #[async_trait]
 impl Store for RaftStore {
     async fn range(&self, request: Range) -> Result<RangeResult, StoreError> {
-        // The past does not change.
+        // Past revisions never change, so they need no read index.
         let past = request.revision != 0 && request.revision <= self.revision();
         if !request.serializable && !past {
             self.replica.linearizable().await?;

@@ -1,18 +1,17 @@
-//! The transport between members: mutual TLS over TCP, a connection for each purpose.
+//! The transport between members: mutual TLS over TCP, with one connection per purpose.
 //!
-//! Whoever calls says hello first: members of another cluster or of another version of the protocol
-//! are refused, and so is a member that was removed. The TLS settings come from the caller; they
-//! decide who may speak at all.
+//! The connecting side sends a hello first. Members of another cluster, members with another protocol version and
+//! removed members are refused. The caller supplies the TLS configuration, which decides who may connect at all.
 
-mod line;
+mod connection;
 mod listener;
-mod place;
+mod peer_state;
 mod snapshots;
 mod tls;
 
-pub(crate) use line::{CallError, Line};
+pub(crate) use connection::{CallError, Connection};
 pub(crate) use listener::listen;
-pub(crate) use place::Place;
+pub(crate) use peer_state::PeerState;
 pub(crate) use snapshots::{TransferError, send_snapshot};
 pub use tls::PeerTransport;
 
@@ -33,7 +32,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-/// How long a connection may take until both sides have said hello.
+/// Timeout for connecting and exchanging the handshake.
 const CONNECT: Duration = Duration::from_secs(3);
 
 /// A connection.
@@ -43,40 +42,41 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
 
 pub(crate) type Stream = Box<dyn Io>;
 
-/// What connects members, and nobody else.
+/// Provides connections that only members can use.
 #[async_trait]
-pub(crate) trait Wires: Send + Sync {
+pub(crate) trait Transport: Send + Sync {
     async fn connect(&self, address: &str) -> io::Result<Stream>;
-    /// Who calls, and the connection once the caller has shown that it is a member.
+    /// Returns the remote address, and a future that yields the connection once the peer is authenticated.
     async fn accept(&self) -> io::Result<(SocketAddr, BoxFuture<'static, io::Result<Stream>>)>;
-    /// Whether anybody listens; `ConnectionRefused` where the machine says that nobody does.
-    async fn knock(&self, address: &str) -> io::Result<()>;
+    /// Checks whether anything listens at `address`. Fails with `ConnectionRefused` if the host reports that nothing
+    /// does.
+    async fn probe_port(&self, address: &str) -> io::Result<()>;
 }
 
-/// Why another member could not be called.
+/// A connection to another member failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
-    #[error("this member has no port for others, and calls none")]
+    #[error("this member has no peer port and cannot connect to other members")]
     NoTransport,
     #[error("the connection failed")]
     Io(#[from] std::io::Error),
-    #[error("it did not answer in time")]
+    #[error("the member did not respond in time")]
     Timeout,
-    #[error("it does not speak the protocol between members")]
+    #[error("the remote side does not speak the peer protocol")]
     Garbage(#[from] DecodeError),
     #[error(transparent)]
     Refused(Refusal),
 }
 
-/// Calls other members.
+/// Connects to other members.
 pub(crate) struct Dialer {
     pub(crate) me: Identity,
-    /// Where this member is called.
+    /// This member's own peer address.
     address: String,
-    pub(crate) wires: Option<Arc<dyn Wires>>,
+    pub(crate) transport: Option<Arc<dyn Transport>>,
     published: Arc<Published>,
-    /// Set when somebody says that this member is in no membership up to an entry. That is true before it
-    /// comes, too.
+    /// Set when another member reports that this one is not in the membership as of some entry. That is also true
+    /// before this member is added.
     pub(crate) removed: watch::Sender<Option<LogId>>,
 }
 
@@ -84,22 +84,23 @@ impl Dialer {
     pub(crate) fn new(
         me: Identity,
         address: String,
-        wires: Option<Arc<dyn Wires>>,
+        transport: Option<Arc<dyn Transport>>,
         published: Arc<Published>,
     ) -> Self {
-        Self { me, address, wires, published, removed: watch::Sender::new(None) }
+        Self { me, address, transport, published, removed: watch::Sender::new(None) }
     }
 
-    /// A connection on which both sides have said hello.
-    async fn dial(&self, place: &Place, purpose: Purpose) -> Result<Stream, DialError> {
+    /// Opens a connection and completes the handshake.
+    async fn dial(&self, place: &PeerState, purpose: Purpose) -> Result<Stream, DialError> {
         match tokio::time::timeout(CONNECT, self.connect(place, purpose)).await {
             Ok(result) => result,
             Err(_) => Err(DialError::Timeout),
         }
     }
 
-    async fn connect(&self, place: &Place, purpose: Purpose) -> Result<Stream, DialError> {
-        let mut stream = self.wires.as_ref().ok_or(DialError::NoTransport)?.connect(&place.address()).await?;
+    async fn connect(&self, place: &PeerState, purpose: Purpose) -> Result<Stream, DialError> {
+        let mut stream =
+            self.transport.as_ref().ok_or(DialError::NoTransport)?.connect(&place.address()).await?;
         let known = *self.published.membership().log_id();
         let hello = Hello {
             cluster: self.me.cluster,
@@ -122,7 +123,7 @@ impl Dialer {
     }
 }
 
-/// Frames of at most `max` bytes.
+/// Reads frames of at most `max` bytes.
 fn frames<R: AsyncRead>(read: R, max: usize) -> FramedRead<R, LengthDelimitedCodec> {
     let codec = LengthDelimitedCodec::builder().length_field_length(4).max_frame_length(max).new_codec();
     FramedRead::new(read, codec)
@@ -135,8 +136,7 @@ async fn write_first(stream: &mut (impl AsyncWriteExt + Unpin), record: &[u8]) -
     stream.flush().await
 }
 
-/// Reads the first frame. Nothing comes after it before it is answered, so nothing is lost with the
-/// buffer.
+/// Reads the first frame. The peer sends nothing more until it gets a reply, so dropping the buffer loses no data.
 async fn read_first(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<BytesMut> {
     frames(stream, MAX_HELLO).next().await.unwrap_or_else(|| Err(std::io::ErrorKind::UnexpectedEof.into()))
 }

@@ -5,18 +5,18 @@ use bytes::Bytes;
 use openraft::{Entry, TokioRuntime};
 use orlop_store::Outcome;
 
-/// Id of a member; never 0, and never used again for another one.
+/// A member's ID. It is never 0 and is never reused.
 pub type MemberId = u64;
 
-/// The member that began the cluster.
-pub(crate) const FOUNDER: MemberId = 1;
+/// The ID of the member that created the cluster.
+pub(crate) const FIRST_MEMBER: MemberId = 1;
 
-/// What the members know of each other.
+/// A member's name and address, as stored in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Node {
-    /// Its name; empty where it never had one.
+    /// Empty if the member never had a name.
     pub(crate) name: String,
-    /// `ip:port` for the other members; empty where it never had any.
+    /// The peer address, as `ip:port`. Empty if the member never had peers.
     pub(crate) address: String,
 }
 

@@ -1,4 +1,4 @@
-//! Checks the engine's lists of tables, whose checksums it writes and never reads.
+//! Verifies the engine's table lists. The engine writes their checksums but never checks them.
 //!
 //! Each keyspace has a file `current`: the number of its list (8 bytes), XXH3-128 of that list (16), and a zero.
 
@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Of the database `name` in `directory`.
+/// Checks the database `name` in `directory`.
 pub(crate) fn check(directory: &Path, name: &str) -> Result<(), OpenError> {
     let keyspaces = fs::read_dir(directory.join(name).join("keyspaces")).into_iter().flatten().flatten();
     match keyspaces.map(|keyspace| keyspace.path()).find(|keyspace| !is_sound(keyspace)) {
@@ -20,7 +20,7 @@ pub(crate) fn check(directory: &Path, name: &str) -> Result<(), OpenError> {
 
 fn is_sound(keyspace: &Path) -> bool {
     let Ok(current) = fs::read(keyspace.join("current")) else {
-        // The engine removes it, as one that it had not finished making.
+        // The engine removes such a keyspace, assuming that its creation was interrupted.
         return fs::read_dir(keyspace.join("tables")).into_iter().flatten().next().is_none();
     };
     let Some((number, rest)) = current.split_first_chunk() else { return false };

@@ -1,25 +1,25 @@
-//! What members say to each other, version 1.
+//! The peer protocol, version 1.
 //!
-//! A frame is a length (four bytes, big-endian) and so many bytes. The first frame of a connection is
-//! a [`Hello`], which is answered by a [`Welcome`]. Then each side sends frames of a number and a
-//! record; an answer has the number of what it answers, and 0 is a sign of life. The layout of the
-//! records is that of [`orlop_store::codec`]. What comes in is never larger than [`MAX_FRAME`].
+//! A frame is a four-byte big-endian length followed by that many bytes. The first frame of a connection is a
+//! [`Hello`], which is answered by a [`Welcome`]. After that, each frame holds a number and a record. A response has
+//! the number of its request, and number 0 is a keepalive. Records use the encoding of [`orlop_store::codec`]. Incoming
+//! frames are limited to [`MAX_FRAME`].
 
-mod answer;
-mod ask;
 mod hello;
+mod request;
+mod response;
 
-pub(crate) use answer::{Answer, StoreFailure};
-pub(crate) use ask::{Ask, Lease};
 pub(crate) use hello::{Hello, Purpose, Refusal, Welcome};
+pub(crate) use request::{Lease, PeerRequest};
+pub(crate) use response::{PeerResponse, StoreFailure};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use orlop_store::codec::{DecodeError, Decoder, Encoder};
 
-/// Largest frame. A log entry has at most some 2 MiB, and so has what a transaction reads or deletes
-/// in all but the most curious cases.
+/// Maximum frame size. A log entry has at most about 2 MiB, and so does the result of all but very unusual
+/// transactions.
 pub(crate) const MAX_FRAME: usize = 16 << 20;
-/// Largest first frame: nobody knows yet who sends it.
+/// Maximum size of the first frame, whose sender is not yet known.
 pub(crate) const MAX_HELLO: usize = 1 << 10;
 
 /// Appends the frame of a numbered record.
@@ -39,26 +39,34 @@ pub(crate) fn open_frame(frame: &Bytes) -> Result<(u64, Bytes), DecodeError> {
     Ok((number, frame.slice_ref(d.rest())))
 }
 
-/// Feeds every reader of what comes from the network with `input`. For fuzz tests.
+/// A message changed when it was encoded and decoded again.
+#[doc(hidden)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message} changed when it was encoded and decoded again")]
+pub struct RoundTripError {
+    message: &'static str,
+}
+
+/// Feeds `input` to every decoder of network data. For fuzz tests.
 ///
 /// # Errors
-/// Where something that was read and written is then read as something else, which must never happen.
+/// Fails if a decoded message does not survive a round trip, which is a bug.
 #[doc(hidden)]
-pub fn probe(input: &[u8]) -> Result<(), String> {
+pub fn probe(input: &[u8]) -> Result<(), RoundTripError> {
     let frame = Bytes::copy_from_slice(input);
     let record = open_frame(&frame).map_or_else(|_| frame.clone(), |(_, record)| record);
-    let twice = |what: &str, written: Vec<u8>, again: &dyn Fn(&Bytes) -> Option<Vec<u8>>| {
+    let twice = |message: &'static str, written: Vec<u8>, again: &dyn Fn(&Bytes) -> Option<Vec<u8>>| {
         let written = Bytes::from(written);
         match again(&written) {
             Some(again) if again == written => Ok(()),
-            _ => Err(format!("{what} is another one after it was written and read")),
+            _ => Err(RoundTripError { message }),
         }
     };
-    if let Ok(ask) = Ask::decode(&record) {
-        twice("a request", ask.encode(), &|r| Ask::decode(r).ok().map(|a| a.encode()))?;
+    if let Ok(ask) = PeerRequest::decode(&record) {
+        twice("a request", ask.encode(), &|r| PeerRequest::decode(r).ok().map(|a| a.encode()))?;
     }
-    if let Ok(answer) = Answer::decode(&record) {
-        twice("an answer", answer.encode(), &|r| Answer::decode(r).ok().map(|a| a.encode()))?;
+    if let Ok(answer) = PeerResponse::decode(&record) {
+        twice("a response", answer.encode(), &|r| PeerResponse::decode(r).ok().map(|a| a.encode()))?;
     }
     if let Ok(hello) = Hello::decode(&record) {
         twice("a hello", hello.encode(), &|r| Hello::decode(r).ok().map(|h| h.encode()))?;
@@ -73,7 +81,7 @@ pub fn probe(input: &[u8]) -> Result<(), String> {
 #[doc(hidden)]
 #[must_use]
 pub fn samples() -> Vec<Vec<u8>> {
-    let records = ask::samples().into_iter().chain(answer::samples()).chain(hello::samples());
+    let records = request::samples().into_iter().chain(response::samples()).chain(hello::samples());
     let framed = |record: Vec<u8>| {
         let mut out = BytesMut::new();
         put_frame(&mut out, 300, &record);

@@ -1,4 +1,4 @@
-//! The members of an etcd. One is asked until it fails, then the next.
+//! Connections to the members of an etcd cluster. One member is used until it fails, then the next.
 
 use crate::errors::{NO_LEADER, from_status};
 use orlop_grpc::{Client, Endpoint, Status};
@@ -10,25 +10,28 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// How long a member may take to answer.
+/// How long a member may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// See the module.
+/// A client of an etcd cluster that fails over between its members.
 pub struct Cluster {
     members: Vec<Client>,
-    /// How often another member was chosen.
+    /// Increases with every failover; selects the current member.
     turn: watch::Sender<usize>,
     trouble: watch::Sender<Option<String>>,
-    /// The newest revision that was heard of.
+    /// The newest revision seen in any response.
     revision: AtomicU64,
 }
 
 impl Cluster {
-    /// Touches nothing yet.
+    /// Creates the clients without connecting.
     ///
     /// # Errors
-    /// What is wrong with a URL, in words.
-    pub fn new(urls: &[String], tls: Option<&Arc<ClientConfig>>) -> Result<Arc<Self>, String> {
+    /// Fails if a URL is invalid.
+    pub fn new(
+        urls: &[String],
+        tls: Option<&Arc<ClientConfig>>,
+    ) -> Result<Arc<Self>, orlop_grpc::EndpointError> {
         let members = urls
             .iter()
             .map(|url| Endpoint::remote(url, tls).map(Client::of))
@@ -37,7 +40,7 @@ impl Cluster {
         Ok(Arc::new(Self { members, turn, trouble: watch::Sender::new(None), revision: AtomicU64::new(0) }))
     }
 
-    /// Why the last member that was asked gave no answer; `None` where it did.
+    /// Watches the error of the last request that got no response, or `None` if the last request got one.
     #[must_use]
     pub fn trouble(&self) -> watch::Receiver<Option<String>> {
         self.trouble.subscribe()
@@ -51,7 +54,7 @@ impl Cluster {
         self.revision.fetch_max(revision, Ordering::AcqRel);
     }
 
-    /// The member to ask, and what tells when another one is chosen.
+    /// Returns the current member, its turn, and a receiver that signals the next failover.
     pub(super) fn current(&self) -> Result<(&Client, usize, watch::Receiver<usize>), StoreError> {
         let mut turns = self.turn.subscribe();
         let turn = *turns.borrow_and_update();
@@ -59,7 +62,7 @@ impl Cluster {
         Ok((member.ok_or(StoreError::Unavailable)?, turn, turns))
     }
 
-    /// Chooses the next member, unless somebody else has done so since `turn`.
+    /// Fails over to the next member, unless another request has done so since `turn`.
     pub(super) fn failed(&self, member: &Client, turn: usize, status: &Status) {
         let is_news = self.turn.send_if_modified(|now| {
             let is_same = *now == turn;
@@ -73,11 +76,11 @@ impl Cluster {
             cause.map_or_else(|| status.message().to_owned(), ToString::to_string)
         );
         if is_news && self.trouble.send_replace(Some(why.clone())).is_none() {
-            tracing::warn!(why, "a member of etcd gives no answer");
+            tracing::warn!(why, "an etcd member is not responding");
         }
     }
 
-    /// A call that may be made twice. `revision` is the one that it is about.
+    /// Makes an idempotent call, which may be retried. `revision` is the revision that it reads.
     pub(super) async fn read<A: Message + Default>(
         &self,
         method: &str,
@@ -87,7 +90,7 @@ impl Cluster {
         self.call(method, request, revision, true).await
     }
 
-    /// A call that goes to another member only where the first has certainly done nothing.
+    /// Makes a call that is retried on another member only if the first certainly did not execute it.
     pub(super) async fn write<A: Message + Default>(
         &self,
         method: &str,

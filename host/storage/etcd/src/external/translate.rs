@@ -1,4 +1,4 @@
-//! The store's steps as etcd's requests, and its answers as results.
+//! Translates store operations into etcd requests, and etcd responses into store results.
 
 use crate::convert::{signed, unsigned};
 use crate::wire::{self, RequestOp, ResponseOp};
@@ -7,17 +7,17 @@ use orlop_store::{
     Compare, Detail, KeyValue, Op, OpResult, Operand, Range, RangeResult, Relation, Span, Txn, TxnResult,
 };
 
-/// How keys and revisions are in etcd.
+/// Maps the store's keys and revisions to etcd's.
 #[derive(Clone)]
 pub(super) struct Mapping {
-    /// What each key begins with.
+    /// The prefix of every key in etcd.
     pub(super) prefix: Bytes,
-    /// By how much the store's revisions are higher.
+    /// The store's revision minus etcd's.
     pub(super) offset: i64,
 }
 
 impl Mapping {
-    /// A revision as etcd has it; -1 for one before its first. 0 stands for none, or for now.
+    /// Converts a store revision to etcd's, or -1 if it precedes etcd's first. 0 means none or current, and is kept.
     pub(super) fn down(&self, revision: i64) -> i64 {
         match revision.saturating_sub(self.offset) {
             _ if revision == 0 => 0,
@@ -26,7 +26,7 @@ impl Mapping {
         }
     }
 
-    /// A revision as the store has it.
+    /// Converts an etcd revision to the store's.
     pub(super) fn up(&self, revision: i64) -> u64 {
         if revision == 0 { 0 } else { unsigned(revision.saturating_add(self.offset)) }
     }
@@ -35,7 +35,7 @@ impl Mapping {
         self.up(header.map_or(0, |header| header.revision))
     }
 
-    /// Key and end.
+    /// Returns etcd's `key` and `range_end` for a span.
     fn span(&self, span: Span) -> (Bytes, Bytes) {
         let add = |key: &Bytes| Bytes::from([&self.prefix[..], key].concat());
         let end = match &span {
@@ -43,11 +43,11 @@ impl Mapping {
             span if span.is_open() => Span::below(self.prefix.clone()).end,
             span => add(&span.end),
         };
-        // etcd has no empty key.
+        // etcd does not allow the empty key.
         (Some(add(&span.start)).filter(|key| !key.is_empty()).unwrap_or_else(|| "\0".into()), end)
     }
 
-    /// `None` for somebody else's key.
+    /// Removes the prefix. Returns `None` for a key outside it.
     pub(super) fn strip(&self, kv: wire::KeyValue) -> Option<KeyValue> {
         let key = kv.key.slice_ref(kv.key.strip_prefix(&self.prefix[..])?);
         let (create_revision, mod_revision) = (self.up(kv.create_revision), self.up(kv.mod_revision));
@@ -129,7 +129,7 @@ impl Mapping {
         wire::TxnRequest { compare, success: ops(&txn.success), failure: ops(&txn.failure) }
     }
 
-    /// `None` where the answer does not fit the transaction.
+    /// Returns `None` if the response does not match the transaction.
     pub(super) fn result(&self, txn: Txn, answer: wire::TxnResponse, revision: u64) -> Option<TxnResult> {
         let ops = Some(if answer.succeeded { txn.success } else { txn.failure })
             .filter(|ops| ops.len() == answer.responses.len())?;

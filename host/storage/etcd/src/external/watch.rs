@@ -1,7 +1,7 @@
-//! A watch of an etcd, which goes on at another member where its own fails.
+//! A watch on an external etcd, which resumes on another member after a failure.
 //!
-//! It is of all keys, and sorted out here. So each revision brings an event, and nobody needs etcd's progress
-//! notifications, which overtake events in releases before 3.4.31 and 3.5.13.
+//! It watches all keys and filters them here. Every revision then produces an event, so etcd's progress notifications
+//! are not needed. They can overtake events in releases before 3.4.31 and 3.5.13.
 
 use super::Cluster;
 use super::translate::Mapping;
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Pause before another member is asked.
-const PAUSE: Duration = Duration::from_millis(100);
+/// Delay before trying another member.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(super) struct Watch {
     pub(super) cluster: Arc<Cluster>,
@@ -29,7 +29,7 @@ impl Watch {
         while let Ok((member, turn, mut turns)) = self.cluster.current() {
             let ended = tokio::select! {
                 () = self.batches.closed() => return,
-                // Somebody else has seen the member fail.
+                // Another request has seen the member fail.
                 _ = turns.changed() => None,
                 ended = self.follow(member, &mut after) => Some(ended),
             };
@@ -38,11 +38,11 @@ impl Watch {
                 Some(Err(status)) => self.cluster.failed(member, turn, &status),
                 None => {}
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Returns what ends the watch for good, or how the member failed. Cancel-safe.
+    /// Returns `Ok` with an error that ends the watch permanently, or `Err` if the member failed. Cancel-safe.
     async fn follow(&self, member: &Client, after: &mut u64) -> Result<StoreError, Status> {
         let (key, range_end, start_revision) =
             ("\0".into(), "\0".into(), self.mapping.down(signed(*after + 1)));

@@ -1,7 +1,8 @@
-//! The service `Auth`. It is always on, and has no users of its own: each client sees what its certificate says.
+//! The `Auth` service. Authentication is always enabled and there is no user database: each client sees the user and
+//! roles in its certificate.
 
 use super::Session;
-use crate::rights::Role;
+use crate::permissions::Role;
 use crate::wire;
 use orlop_grpc::{Reply, Requests, Status};
 
@@ -15,13 +16,13 @@ impl Session {
         Ok(match method {
             "AuthStatus" => Reply::one(&wire::AuthStatusResponse { header: header.clone(), enabled: true }),
             "AuthEnable" => self.done(),
-            "UserList" => names(vec![self.rights.user.clone()]),
-            "RoleList" => names(self.rights.role_names()),
+            "UserList" => names(vec![self.permissions.user.clone()]),
+            "RoleList" => names(self.permissions.role_names()),
             "UserGet" => {
-                if requests.one::<wire::Named>().await?.name != self.rights.user {
+                if requests.one::<wire::Named>().await?.name != self.permissions.user {
                     return Err(Status::failed_precondition("etcdserver: user name not found"));
                 }
-                names(self.rights.role_names())
+                names(self.permissions.role_names())
             }
             "RoleGet" => {
                 let wire::Named { name } = requests.one().await?;
@@ -34,7 +35,7 @@ impl Session {
             }
             _ => {
                 return Err(Status::unimplemented(
-                    "users and roles of Orlop's store are those of certificates: `orlop store credentials` makes one",
+                    "Orlop's store takes users and roles from client certificates; create one with `orlop store credentials`",
                 ));
             }
         })

@@ -1,7 +1,7 @@
-//! The service `KV`.
+//! The `KV` service.
 //!
-//! After a compaction to *c* etcd still tells the events of *c*, and the store those after it. So etcd's *c* is the
-//! store's *c* − 1.
+//! After a compaction to *c*, etcd still delivers the events of *c*, while the store delivers only later ones. So
+//! etcd's *c* is the store's *c* − 1.
 
 use super::{Session, requests};
 use crate::convert::unsigned;
@@ -11,7 +11,7 @@ use orlop_grpc::Status;
 use orlop_store::{Op, OpResult, Span, Store, StoreError, Txn, TxnResult, validate};
 
 impl Session {
-    /// The oldest revision that can be read or watched; 0 where nothing is compacted.
+    /// Returns the oldest revision that can be read or watched, or 0 if nothing is compacted.
     pub(super) fn oldest(&self) -> Result<u64, Status> {
         let compacted = self.store.counters().map_err(to_status)?.compacted;
         Ok(compacted + u64::from(compacted > 0))
@@ -19,11 +19,11 @@ impl Session {
 
     pub(super) async fn range(&self, request: wire::RangeRequest) -> Result<wire::RangeResponse, Status> {
         let read = request.read()?;
-        self.rights.read(&Span { start: read.start.clone(), end: read.end.clone() })?;
+        self.permissions.read(&Span { start: read.start.clone(), end: read.end.clone() })?;
         if read.revision != 0 && read.revision < self.oldest()?.min(self.store.revision()) {
             return Err(Status::out_of_range(COMPACTED));
         }
-        // Also of a key that the engine could not even look for.
+        // Also handle keys that are too long for the storage engine to look up.
         if read.start.len().max(read.end.len()) > orlop_store::MAX_KEY {
             validate(&Txn::of([Op::Range(read.clone())])).map_err(to_status)?;
         }
@@ -33,12 +33,16 @@ impl Session {
     }
 
     pub(super) async fn run(&self, txn: Txn) -> Result<TxnResult, Status> {
-        self.rights.txn(&txn)?;
+        self.permissions.txn(&txn)?;
         self.store.txn(txn).await.map_err(to_status)
     }
 
     async fn step(&self, op: Op) -> Result<OpResult, Status> {
-        self.run(Txn::of([op])).await?.results.pop().ok_or_else(|| Status::internal("a step has no result"))
+        self.run(Txn::of([op]))
+            .await?
+            .results
+            .pop()
+            .ok_or_else(|| Status::internal("an operation returned no result"))
     }
 
     pub(super) async fn put(&self, request: wire::PutRequest) -> Result<wire::PutResponse, Status> {
@@ -51,7 +55,7 @@ impl Session {
     ) -> Result<wire::DeleteRangeResponse, Status> {
         match self.step(request.op()?).await? {
             OpResult::Range(gone) => Ok(requests::deleted(self.header(gone.revision), gone)),
-            _ => Err(Status::internal("a step has the result of another")),
+            _ => Err(Status::internal("an operation returned a result of the wrong type")),
         }
     }
 
@@ -62,7 +66,7 @@ impl Session {
     }
 
     pub(super) async fn compact(&self, request: wire::AtRevision) -> Result<wire::Done, Status> {
-        self.rights.writer()?;
+        self.permissions.writer()?;
         let (requested, current) =
             (unsigned(request.revision), self.store.read_index().await.map_err(to_status)?);
         if requested > current {

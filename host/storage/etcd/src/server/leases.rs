@@ -1,4 +1,4 @@
-//! The service `Lease`.
+//! The `Lease` service.
 
 use super::{Session, unknown};
 use crate::convert::{signed, unsigned};
@@ -9,7 +9,7 @@ use orlop_grpc::{Reply, Requests, Status};
 use orlop_store::{LeaseId, Span};
 use std::sync::Arc;
 
-/// Seconds that a lease lasts at least, as in etcd: a new leader must have time to come.
+/// Minimum TTL in seconds, as in etcd. It leaves time to elect a new leader.
 const MIN_TTL: u64 = 2;
 const MAX_TTL: u64 = 9_000_000_000;
 
@@ -19,7 +19,7 @@ impl Session {
             "LeaseGrant" => Reply::one(&self.grant(requests.one().await?).await?),
             "LeaseRevoke" => {
                 let wire::Id { id } = requests.one().await?;
-                self.may_end(id).await?;
+                self.authorize_lease(id).await?;
                 self.store.revoke(id).await.map_err(to_status)?;
                 self.done()
             }
@@ -34,7 +34,7 @@ impl Session {
     }
 
     pub(super) async fn grant(&self, request: wire::LeaseGrantRequest) -> Result<LeaseResponse, Status> {
-        self.rights.writer()?;
+        self.permissions.writer()?;
         let ttl = unsigned(request.ttl).max(MIN_TTL);
         if ttl > MAX_TTL {
             return Err(Status::out_of_range("etcdserver: too large lease TTL"));
@@ -44,14 +44,14 @@ impl Session {
         Ok(LeaseResponse { header: self.header_now(), id, ttl: signed(ttl), ..LeaseResponse::default() })
     }
 
-    /// Whoever decides when a lease ends decides about all of its keys.
-    async fn may_end(&self, id: LeaseId) -> Result<(), Status> {
-        if self.rights.root().is_ok() {
+    /// Controlling a lease's lifetime affects all of its keys, so it requires permission to write them.
+    async fn authorize_lease(&self, id: LeaseId) -> Result<(), Status> {
+        if self.permissions.root().is_ok() {
             return Ok(());
         }
-        self.rights.writer()?;
+        self.permissions.writer()?;
         let keys = self.store.leased_keys(id).await.map_err(to_status)?;
-        keys.into_iter().try_for_each(|key| self.rights.write(&Span::single(key)))
+        keys.into_iter().try_for_each(|key| self.permissions.write(&Span::single(key)))
     }
 
     async fn time_to_live(&self, request: wire::LeaseTimeToLiveRequest) -> Result<LeaseResponse, Status> {
@@ -61,20 +61,20 @@ impl Session {
             (answer.ttl, answer.granted_ttl) = (signed(remaining.left.as_secs()), signed(remaining.ttl));
             if request.keys {
                 answer.keys = self.store.leased_keys(request.id).await.map_err(to_status)?;
-                answer.keys.iter().try_for_each(|key| self.rights.read(&Span::single(key.clone())))?;
+                answer.keys.iter().try_for_each(|key| self.permissions.read(&Span::single(key.clone())))?;
             }
         }
         Ok(answer)
     }
 
-    /// A lease that has ended is answered with no time.
+    /// An expired lease is reported with a TTL of 0.
     pub(super) fn keep_alive(
         self: Arc<Self>,
         requests: Requests,
     ) -> impl Stream<Item = Result<LeaseResponse, Status>> {
         futures::stream::try_unfold((self, requests), |(this, mut requests)| async move {
             let Some(wire::Id { id }) = requests.next().await? else { return Ok(None) };
-            this.may_end(id).await?;
+            this.authorize_lease(id).await?;
             let ttl =
                 this.store.renew(id).await.map_err(to_status)?.map_or(0, |remaining| signed(remaining.ttl));
             let answer = LeaseResponse { header: this.header_now(), id, ttl, ..LeaseResponse::default() };

@@ -1,4 +1,4 @@
-//! The service `Maintenance`.
+//! The `Maintenance` service.
 
 use super::{Session, VERSION, members, unknown};
 use crate::convert::{signed, unsigned};
@@ -11,7 +11,7 @@ use orlop_store::Store;
 impl Session {
     pub(super) async fn maintenance(&self, method: &str, requests: Requests) -> Result<Reply, Status> {
         if !["Status", "Alarm"].contains(&method) {
-            self.rights.root()?;
+            self.permissions.root()?;
         }
         Ok(match method {
             "Status" => Reply::one(&self.status()),
@@ -50,7 +50,7 @@ impl Session {
         }
     }
 
-    /// An alarm is raised by its cause, and ends with it.
+    /// Alarms cannot be set or cleared by hand. They follow their cause.
     async fn alarm(&self, request: wire::AlarmRequest) -> Result<wire::AlarmResponse, Status> {
         let full = self
             .store
@@ -65,9 +65,9 @@ impl Session {
             [0, found.alarm].contains(&request.alarm) && [0, found.member_id].contains(&request.member_id)
         });
         match request.action {
-            1 => Err(Status::unimplemented("an alarm of Orlop's store is raised by its cause alone")),
+            1 => Err(Status::unimplemented("alarms of Orlop's store cannot be raised manually")),
             2 if !alarms.is_empty() => Err(Status::failed_precondition(
-                "the alarm ends by itself with its cause: delete keys, free the disk, or raise --store-quota",
+                "the alarm clears automatically once its cause is gone: delete keys, free disk space, or raise --store-quota",
             )),
             _ => Ok(wire::AlarmResponse { header: self.header_now(), alarms }),
         }

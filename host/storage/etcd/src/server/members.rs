@@ -1,4 +1,4 @@
-//! The service `Cluster`. Members are masters, which join by themselves.
+//! The `Cluster` service. Members are masters, which add themselves when they join.
 
 use super::{Session, unknown};
 use crate::wire;
@@ -18,14 +18,13 @@ impl Session {
         match method {
             "MemberList" => {}
             "MemberRemove" => {
-                self.rights.root()?;
+                self.permissions.root()?;
                 let wire::Id { id } = requests.one().await?;
                 self.store.remove_member(id.cast_unsigned()).await.map_err(refusal)?;
             }
             "MemberAdd" | "MemberUpdate" | "MemberPromote" => {
                 return Err(Status::unimplemented(
-                    "a member is a master of Orlop: `orlop server --join` adds one, which tells its address and begins \
-                     to vote by itself",
+                    "members are Orlop masters: add one with `orlop server --join`; it announces its address and becomes a voter automatically",
                 ));
             }
             _ => return Err(unknown(method)),

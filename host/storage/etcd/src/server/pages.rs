@@ -1,5 +1,5 @@
-//! What etcd answers by plain HTTP on the same port. Probes and `etcdctl check datascale` ask without a certificate,
-//! so nothing here tells of keys.
+//! The plain HTTP endpoints that etcd serves on the same port. Probes and `etcdctl check datascale` call them without a
+//! certificate, so they reveal nothing about keys.
 
 use super::VERSION;
 use bytes::Bytes;
@@ -7,6 +7,7 @@ use http::{Response, StatusCode};
 use orlop_grpc::Body;
 use orlop_raft::{RaftStore, Role};
 use orlop_store::Store;
+use orlop_telemetry::metrics::Exposition;
 
 pub(super) async fn answer(store: &RaftStore, path: &str) -> Response<Body> {
     let (status, text) = match path {
@@ -31,11 +32,15 @@ fn metrics(store: &RaftStore) -> String {
     let resident = process
         .lines()
         .find_map(|line| line.strip_prefix("VmRSS:")?.trim_end_matches("kB").trim().parse::<u64>().ok());
-    let gauges = [
+    let gauges: [(&str, u64); 4] = [
         ("etcd_server_has_leader", status.leader.is_some().into()),
         ("etcd_server_is_leader", (status.role == Role::Leader).into()),
         ("etcd_mvcc_db_total_size_in_bytes", store.size()),
         ("process_resident_memory_bytes", resident.unwrap_or(0) << 10),
     ];
-    gauges.map(|(name, value)| format!("# TYPE {name} gauge\n{name} {value}\n")).concat()
+    let mut exposition = Exposition::default();
+    for (name, value) in gauges {
+        exposition.gauge(name, "", &[], value);
+    }
+    exposition.text()
 }

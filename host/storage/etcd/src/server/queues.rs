@@ -1,5 +1,5 @@
-//! The services `Lock` and `Election`. Both are a queue of keys `NAME/LEASE`, in the order of their creation, whose
-//! first one holds or leads. etcd's client library keeps the same queue, so its users and these take turns.
+//! The `Lock` and `Election` services. Both use a queue of keys `NAME/LEASE` in creation order, and the first key holds
+//! the lock or leads. etcd's client library uses the same queue, so the two interoperate.
 
 use super::watch::follow;
 use super::{Session, unknown};
@@ -13,7 +13,7 @@ use orlop_store::{Compare, EventKind, KeyValue, Op, OpResult, Operand, Relation,
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Seconds of the lease of somebody who brings none.
+/// TTL, in seconds, of the lease created for a client that provides none.
 const TTL: i64 = 60;
 
 /// The keys by their create revision.
@@ -23,13 +23,13 @@ fn span(name: &Bytes) -> Span {
     Span::below([name, &b"/"[..]].concat().into())
 }
 
-/// Steps that are done where a key was created at a revision, or does not exist for 0.
+/// Returns a transaction that runs `step` if the key was created at `revision` (0: if it does not exist).
 fn if_created(key: &Bytes, revision: i64, step: Op) -> Txn {
     let (span, operand) = (Span::single(key.clone()), Operand::CreateRevision(revision));
     Txn { compares: vec![Compare::Field { span, relation: Relation::Equal, operand }], ..Txn::of([step]) }
 }
 
-/// A place in a queue, which is given up where its client goes before its turn.
+/// A position in a queue. It is released if the client disconnects before its turn.
 struct Waiting(Option<(Arc<Session>, Txn)>);
 
 impl Drop for Waiting {
@@ -86,7 +86,7 @@ impl Session {
         Ok((result.revision, all.kvs.into_iter().map(|kv| (kv.create_revision, kv)).collect()))
     }
 
-    /// Takes a place, and returns when it is the first.
+    /// Joins the queue and returns on reaching its head.
     async fn campaign(self: &Arc<Self>, request: CampaignRequest) -> Result<LeaderKey, Status> {
         let CampaignRequest { name, mut lease, value } = request;
         if lease == 0 {
@@ -97,7 +97,7 @@ impl Session {
             .run(Txn::of([Op::Amend { key: key.clone(), value: Some(value), lease: Some(lease) }]))
             .await?;
         let Some(OpResult::Put(own)) = placed.results.first() else {
-            return Err(Status::internal("a step has no result"));
+            return Err(Status::internal("an operation returned no result"));
         };
         let revision = signed(own.create_revision);
         let mut waiting =
@@ -122,7 +122,7 @@ impl Session {
         Ok(LeaderKey { name, key, revision, lease })
     }
 
-    /// The leader, and each later one and what it proclaims.
+    /// Streams the current leader, then every new leader and proclamation.
     pub(super) async fn observe(
         self: Arc<Self>,
         request: CampaignRequest,

@@ -1,4 +1,4 @@
-//! Requests about keys as the store's steps, and its results as answers.
+//! Translates etcd key-value requests into store operations, and store results into etcd responses.
 
 use crate::convert::{all_into, signed, unsigned};
 use crate::errors::invalid;
@@ -24,8 +24,8 @@ fn span(key: &Bytes, end: &Bytes) -> Result<Span, Status> {
 }
 
 impl RangeRequest {
-    /// Whether the first keys of the range may not be the ones that it wants.
-    fn picks(&self) -> bool {
+    /// Returns whether sorting or filtering may select keys other than the first ones in the range.
+    fn needs_full_range(&self) -> bool {
         let bounds = [
             self.min_mod_revision,
             self.max_mod_revision,
@@ -48,7 +48,8 @@ impl RangeRequest {
             Self { keys_only: true, sort_target: ..BY_VALUE, .. } => Detail::Keys,
             _ => Detail::Values,
         };
-        let (revision, limit) = (unsigned(self.revision), if self.picks() { 0 } else { self.most() });
+        let (revision, limit) =
+            (unsigned(self.revision), if self.needs_full_range() { 0 } else { self.most() });
         Ok(Range {
             revision,
             limit,
@@ -60,7 +61,7 @@ impl RangeRequest {
 
     pub(super) fn answer(&self, found: RangeResult, header: Option<wire::Header>) -> wire::RangeResponse {
         let RangeResult { mut kvs, mut more, count, .. } = found;
-        if self.picks() {
+        if self.needs_full_range() {
             let is_within =
                 |revision, min, max| signed(revision) >= min && (max == 0 || signed(revision) <= max);
             kvs.retain(|kv| {
@@ -151,7 +152,7 @@ impl TxnRequest {
         Writes::of(&txn).map(drop).map(|()| txn)
     }
 
-    /// Inner answers tell their revision and nothing else, as etcd's do.
+    /// As in etcd, the headers of nested responses contain only the revision.
     pub(super) fn answer(&self, result: TxnResult, header: Option<wire::Header>) -> wire::TxnResponse {
         let at = |revision| Some(wire::Header { revision: signed(revision), ..wire::Header::default() });
         let ops = if result.succeeded { &self.success } else { &self.failure };
@@ -178,7 +179,7 @@ pub(super) fn deleted(header: Option<wire::Header>, gone: RangeResult) -> wire::
     wire::DeleteRangeResponse { header, deleted: signed(gone.count), prev_kvs: all_into(gone.kvs) }
 }
 
-/// Of what [`PutRequest::op`] gave.
+/// Converts the result of the operation returned by [`PutRequest::op`].
 pub(super) fn put(result: OpResult, header: impl Fn(u64) -> Option<wire::Header>) -> wire::PutResponse {
     let (revision, before) = match result {
         OpResult::Txn(both) => (both.revision, both.results.into_iter().next()),
@@ -189,7 +190,7 @@ pub(super) fn put(result: OpResult, header: impl Fn(u64) -> Option<wire::Header>
     wire::PutResponse { header: header(revision), prev_kv }
 }
 
-/// What a transaction may write. etcd refuses one that could put a key twice, or put and delete it.
+/// The keys that a transaction may write. etcd rejects one that could put a key twice, or both put and delete it.
 #[derive(Default)]
 struct Writes {
     puts: BTreeSet<Bytes>,
@@ -237,17 +238,28 @@ impl Writes {
     }
 }
 
-/// Takes `input` for a transaction of a client, and runs it on an empty store. For fuzz tests.
+/// A transaction was accepted, but a member could not apply it.
+#[derive(Debug, thiserror::Error)]
+pub enum ProbeError {
+    /// Its log entry cannot be decoded.
+    #[error(transparent)]
+    Decode(#[from] orlop_store::codec::DecodeError),
+    /// The state machine failed.
+    #[error(transparent)]
+    Apply(#[from] orlop_store::TableError),
+}
+
+/// Decodes `input` as a client's transaction and runs it on an empty store. For fuzz tests.
 ///
 /// # Errors
-/// Where one that is accepted could not be applied by every member, which must never happen.
-pub fn probe(input: &[u8]) -> Result<(), String> {
+/// Fails if an accepted transaction cannot be applied by every member, which is a bug.
+pub fn probe(input: &[u8]) -> Result<(), ProbeError> {
     let Ok(request) = TxnRequest::decode(input) else { return Ok(()) };
     let Ok(txn) = request.txn() else { return Ok(()) };
     let batch = orlop_store::encode_batch(&[orlop_store::Request::Txn(txn)]);
-    let batch = orlop_store::decode_batch(&batch).map_err(|error| error.to_string())?;
+    let batch = orlop_store::decode_batch(&batch)?;
     let applied = orlop_store::apply(&orlop_store::MemoryTables::default(), Default::default(), batch);
-    for result in applied.map_err(|error| error.to_string())?.outcomes.into_iter().flatten() {
+    for result in applied?.outcomes.into_iter().flatten() {
         request.answer(result, None);
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! The service `Watch`: many watches on one stream. One whose client is slow falls behind and goes on from the
-//! history; only a compaction ends it.
+//! The `Watch` service, which multiplexes many watches on one stream. A watch with a slow client falls behind and
+//! resumes from the history. Only a compaction ends it.
 
 use super::Session;
 use crate::convert::{signed, unsigned};
@@ -15,18 +15,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
-/// How often a watch that wants it is told of the revision, where nothing else happens.
+/// Interval of progress notifications for idle watches that request them.
 const PROGRESS: Duration = Duration::from_secs(5);
-/// Bytes of events after which an answer ends: with their revision, or at once where the client joins fragments.
+/// Bytes of events after which a response is split: at the end of the revision, or immediately if the client accepts
+/// fragments.
 const ANSWER_BYTES: usize = 1 << 20;
-/// Watches of one stream.
+/// Maximum number of watches per stream.
 const MAX_WATCHES: usize = 100_000;
-/// The id of what is said to all watches of a stream, or to one that never began.
-const NOBODY: i64 = -1;
-/// Pause where the member cannot serve a watch just now.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The watch ID of a response for all watches of a stream, or for a watch that could not be created.
+const NO_WATCH_ID: i64 = -1;
+/// Delay before retrying when the member temporarily cannot serve a watch.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Every event of a span after a revision. An error is the last item.
+/// Why a watch was not created. Clients receive the text as `cancel_reason` and match on etcd's wording.
+#[derive(Debug, thiserror::Error)]
+enum CreateError {
+    #[error("{}", orlop_grpc::describe(.0))]
+    Denied(Status),
+    #[error("mvcc: watcher range is empty")]
+    EmptyRange,
+    #[error("a stream can have at most {MAX_WATCHES} watches, and a key at most {MAX_KEY} bytes")]
+    Limit,
+    #[error("mvcc: duplicate watch ID provided on the WatchStream")]
+    DuplicateId,
+}
+
+/// Streams every event of a span after a revision. An error is the last item.
 pub(super) fn follow(
     store: Arc<RaftStore>,
     span: Span,
@@ -50,7 +64,7 @@ pub(super) fn follow(
                 match batch {
                     Ok(batch) => return Some((Ok(batch.clone()), Some((batch.revision, watch)))),
                     Err(StoreError::SlowWatcher) => {}
-                    Err(StoreError::Unavailable) => tokio::time::sleep(PAUSE).await,
+                    Err(StoreError::Unavailable) => tokio::time::sleep(RETRY_DELAY).await,
                     Err(error) => return Some((Err(error), None)),
                 }
                 watch = None;
@@ -63,24 +77,24 @@ pub(super) fn follow(
 struct Watch {
     request: WatchCreateRequest,
     abort: AbortHandle,
-    /// Every event up to here was answered.
+    /// All events up to this revision have been sent.
     reached: u64,
-    /// Whether there were none since progress was last due.
+    /// Whether no events were sent since the last progress interval.
     is_quiet: bool,
 }
 
 struct Watches {
     session: Arc<Session>,
-    /// `None` where the client has said all.
+    /// `None` once the client has closed its side of the stream.
     requests: Option<Requests>,
     watches: BTreeMap<i64, Watch>,
     batches: SelectAll<BoxStream<'static, (i64, Result<WatchBatch, StoreError>)>>,
     answers: VecDeque<WatchResponse>,
     next_id: i64,
     ticks: Interval,
-    /// Where the client has asked for progress: the revision then, and the watches that have not come so far.
+    /// A pending progress request: the revision at that time, and the watches that have not reached it.
     asked: Option<(u64, BTreeSet<i64>)>,
-    /// Revision of the last event that any watch was told.
+    /// The revision of the last event sent to any watch.
     newest: u64,
 }
 
@@ -114,13 +128,13 @@ impl Watches {
             let requests = self.requests.as_mut();
             tokio::select! {
                 Some(request) = async { Some(requests?.next().await) } => match request? {
-                    Some(request) => self.obey(request),
+                    Some(request) => self.handle_request(request),
                     None => self.requests = None,
                 },
                 Some((id, batch)) = self.batches.next() => self.take(id, batch)?,
-                _ = self.ticks.tick() => self.tell_quiet_ones(),
+                _ = self.ticks.tick() => self.notify_idle_watches(),
             }
-            self.tell_progress();
+            self.report_progress();
         }
     }
 
@@ -128,14 +142,16 @@ impl Watches {
         WatchResponse { header: self.session.header(revision), watch_id, ..WatchResponse::default() }
     }
 
-    fn obey(&mut self, request: WatchRequest) {
+    fn handle_request(&mut self, request: WatchRequest) {
         let now = self.session.store.revision();
         if let Some(create) = request.create {
             let answer = match self.create(create, now) {
                 Ok(id) => self.answer(id, now),
-                Err(cancel_reason) => {
-                    WatchResponse { canceled: true, cancel_reason, ..self.answer(NOBODY, now) }
-                }
+                Err(error) => WatchResponse {
+                    canceled: true,
+                    cancel_reason: error.to_string(),
+                    ..self.answer(NO_WATCH_ID, now)
+                },
             };
             self.answers.push_back(WatchResponse { created: true, ..answer });
         } else if let Some(wire::Id { id }) = request.cancel {
@@ -147,26 +163,24 @@ impl Watches {
         }
     }
 
-    fn create(&mut self, request: WatchCreateRequest, now: u64) -> Result<i64, String> {
+    fn create(&mut self, request: WatchCreateRequest, now: u64) -> Result<i64, CreateError> {
         let start = if request.key.is_empty() { "\0".into() } else { request.key.clone() };
         let span = Span { start, end: request.range_end.clone() };
-        self.session.rights.read(&span).map_err(|status| orlop_grpc::describe(&status))?;
+        self.session.permissions.read(&span).map_err(CreateError::Denied)?;
         if !span.is_single() && !span.is_open() && span.end <= span.start {
-            return Err("mvcc: watcher range is empty".to_owned());
+            return Err(CreateError::EmptyRange);
         }
         if self.watches.len() >= MAX_WATCHES || span.start.len().max(span.end.len()) > MAX_KEY {
-            return Err(format!(
-                "a stream has at most {MAX_WATCHES} watches, and a key at most {MAX_KEY} bytes"
-            ));
+            return Err(CreateError::Limit);
         }
         let mut id = request.watch_id;
         if id == 0 {
-            id = (self.next_id..).find(|id| !self.watches.contains_key(id)).unwrap_or(NOBODY);
+            id = (self.next_id..).find(|id| !self.watches.contains_key(id)).unwrap_or(NO_WATCH_ID);
             self.next_id = id + 1;
-        } else if id == NOBODY || self.watches.contains_key(&id) {
-            return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
+        } else if id == NO_WATCH_ID || self.watches.contains_key(&id) {
+            return Err(CreateError::DuplicateId);
         }
-        // One that begins in the future leaves out what comes before.
+        // A watch that starts at a future revision skips the events before it.
         let reached = unsigned(request.start_revision).checked_sub(1).unwrap_or(now);
         let (batches, abort) = stream::abortable(follow(self.session.store.clone(), span, reached.min(now)));
         self.batches.push(batches.map(move |batch| (id, batch)).boxed());
@@ -226,7 +240,7 @@ impl Watches {
         Ok(())
     }
 
-    fn tell_quiet_ones(&mut self) {
+    fn notify_idle_watches(&mut self) {
         let now = self.session.store.revision();
         let mut quiet = Vec::new();
         for (id, watch) in &mut self.watches {
@@ -242,14 +256,14 @@ impl Watches {
         }
     }
 
-    /// Answers a request for progress once every watch has come so far. Clients resume from what they are told, so
-    /// where one watch has gone further than another, each is told its own revision.
-    fn tell_progress(&mut self) {
+    /// Responds to a progress request once every watch has reached its revision. Clients resume from the reported
+    /// revision, so if the watches differ, each gets its own.
+    fn report_progress(&mut self) {
         let Some((asked, _)) = self.asked.take_if(|(_, lagging)| lagging.is_empty()) else { return };
         let now = self.session.store.revision();
         let all: Vec<_> = self.watches.iter().map(|(id, watch)| (*id, watch.reached.min(now))).collect();
         let least = all.iter().map(|(_, reached)| *reached).min().unwrap_or(asked);
-        for (id, revision) in if least >= self.newest { vec![(NOBODY, least)] } else { all } {
+        for (id, revision) in if least >= self.newest { vec![(NO_WATCH_ID, least)] } else { all } {
             self.answers.push_back(self.answer(id, revision));
         }
     }

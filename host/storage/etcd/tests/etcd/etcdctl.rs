@@ -1,4 +1,4 @@
-//! Debian's etcdctl on one member.
+//! Runs Debian's etcdctl against one member.
 
 use crate::servers::{Site, TIMEOUT, call, orlop, put};
 use orlop_etcd::wire::{PutRequest, PutResponse, method};
@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 
 const ADMIN: &str = "pki/admin";
 
-/// `user` is where its certificate and key lie; empty for none.
+/// `user` is the path of the client's certificate and key, or empty for none.
 fn spawn(site: &Site, user: &str, line: &str) -> Child {
     let mut command = Command::new("etcdctl");
     command.current_dir(site.directory.path()).args([
@@ -31,7 +31,7 @@ fn spawn(site: &Site, user: &str, line: &str) -> Child {
     command.spawn().expect("etcdctl is missing: install Debian's package etcd-client")
 }
 
-/// All that it says, with single spaces between the words. What follows ` < ` is its input.
+/// Returns etcdctl's output with whitespace collapsed. Text after ` < ` is passed as standard input.
 async fn run(site: &Site, user: &str, line: &str) -> String {
     let (line, input) = line.split_once(" < ").unwrap_or((line, ""));
     let mut child = spawn(site, user, line);
@@ -44,7 +44,7 @@ async fn run(site: &Site, user: &str, line: &str) -> String {
         .join(" ")
 }
 
-/// `*` before what is expected stands for anything around it.
+/// An expected value that starts with `*` is matched as a substring.
 async fn expect(site: &Site, user: &str, all: &[(&str, &str)]) {
     for (line, expected) in all {
         let said = run(site, user, line).await;
@@ -63,7 +63,7 @@ async fn until(site: &Site, line: &str, holds: impl Fn(&str) -> bool) {
     }
 }
 
-/// Reads so many lines of a command that runs on.
+/// Reads `count` lines from a running command.
 async fn lines(child: &mut Child, count: usize) -> Vec<String> {
     let (mut all, mut read) = (BufReader::new(child.stdout.as_mut().unwrap()).lines(), Vec::new());
     while read.len() < count {
@@ -131,7 +131,7 @@ async fn keys_leases_locks_and_maintenance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_says_what_its_client_may_do() {
+async fn certificate_determines_client_permissions() {
     let site = orlop(Options::default()).await;
     orlop_pki::store_client(&site.file("pki"), &site.file("app"), "app", "write=/app/,read=/shared/")
         .unwrap();
@@ -156,9 +156,9 @@ async fn a_certificate_says_what_its_client_may_do() {
     )
     .await;
     expect(&site, "pki/node-client", &[("get /app/a", denied)]).await;
-    // Another CA's word counts for nothing, and neither does silence.
+    // A certificate from another CA is rejected, and so is a client without one.
     for stranger in ["pki/front-proxy-client", ""] {
-        expect(&site, stranger, &[("get /app/a", "*show a valid certificate")]).await;
+        expect(&site, stranger, &[("get /app/a", "*a valid client certificate")]).await;
     }
 }
 
@@ -187,7 +187,7 @@ async fn a_quota_raises_an_alarm_that_ends_when_keys_are_deleted() {
         ADMIN,
         &[
             ("alarm list", "memberID:1 alarm:NOSPACE"),
-            ("alarm disarm", "*ends by itself"),
+            ("alarm disarm", "*clears automatically"),
             ("get small", "small stays"),
             ("del --prefix big/", &written.to_string()),
         ],

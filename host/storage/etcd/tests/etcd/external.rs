@@ -1,4 +1,5 @@
-//! What every store must do, of three members of etcd, and of Orlop's store through both directions of this crate.
+//! Runs the store test suite against a three-member etcd, and against Orlop's store through this crate's server and
+//! client.
 
 use crate::servers::{Etcd, Site, TIMEOUT, orlop};
 use orlop_store::*;
@@ -7,7 +8,7 @@ use orlop_store_suite::{Opened, store_suite};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The suite knows an empty store by revision 0. etcd's begins with 1, and noting the offset is one more.
+/// The suite expects an empty store at revision 0. etcd starts at 1, and storing the offset adds one more.
 async fn from_zero(site: &Site, members: usize) -> Opened {
     site.store(members).await.shift(-2).await.unwrap();
     Arc::new(site.store(members).await)

@@ -1,4 +1,4 @@
-//! A member of Orlop's store behind its API, and etcd itself. Each has a loopback address of its own.
+//! Test servers: Orlop's store behind the etcd API, and etcd itself. Each has its own loopback address.
 
 use orlop_etcd::wire::{self, method};
 use orlop_etcd::{Cluster, EtcdStore, Server};
@@ -18,7 +18,7 @@ use tokio_util::task::TaskTracker;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A folder in memory with the keys of a cluster, and an address that they are for.
+/// An in-memory directory with a cluster's keys, and the address that the keys are valid for.
 pub(crate) struct Site {
     pub(crate) directory: TempDir,
     pki: Pki,
@@ -59,7 +59,7 @@ impl Site {
         Client::of(Endpoint::remote(&self.url(0), Some(&self.tls())).unwrap())
     }
 
-    /// As a store, once it answers.
+    /// Opens the server as a store, once it responds.
     pub(crate) async fn store(&self, members: usize) -> EtcdStore {
         let urls: Vec<_> = (0..members).map(|member| self.url(member)).collect();
         let (cluster, begun) = (Cluster::new(&urls, Some(&self.tls())).unwrap(), Instant::now());
@@ -90,7 +90,7 @@ pub(crate) async fn put(client: &Client, key: &str, value: impl Into<bytes::Byte
     call::<wire::PutResponse>(client, method::PUT, &request).await.unwrap().header.unwrap().revision
 }
 
-/// At revision 1, where etcd begins.
+/// Starts Orlop's store at revision 1, where etcd starts.
 pub(crate) async fn orlop(options: Options) -> Site {
     let (site, tracker) = (Site::new(), TaskTracker::new());
     let options = Options { name: "a".into(), client_url: site.url(0), min_free_bytes: 0, ..options };

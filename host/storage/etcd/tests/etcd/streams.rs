@@ -1,4 +1,4 @@
-//! Watches, locks and elections, in what etcdctl does not show.
+//! Behaviour of watches, locks and elections that etcdctl does not show.
 
 use crate::servers::{TIMEOUT, call, orlop, put};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
@@ -32,7 +32,7 @@ impl Watches {
         .await
     }
 
-    /// Watch, and the revisions of its events.
+    /// Returns the watch ID and the revisions of the next response's events.
     async fn events(&mut self) -> (i64, Vec<i64>) {
         let answer = next(&mut self.1).await;
         (answer.watch_id, answer.events.into_iter().map(|event| event.kv.unwrap().mod_revision).collect())
@@ -40,7 +40,7 @@ impl Watches {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watches_begin_end_and_tell_how_far_they_are() {
+async fn watches_start_end_and_report_progress() {
     let site = orlop(Default::default()).await;
     let client = site.client();
     let (mut watches, plain) = (Watches::new(&client).await, WatchCreateRequest::default);
@@ -84,7 +84,7 @@ async fn watches_begin_end_and_tell_how_far_they_are() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_revision_is_cut_only_for_those_who_join_it() {
+async fn revision_is_split_only_for_clients_that_accept_fragments() {
     let site = orlop(Default::default()).await;
     let client = site.client();
     for key in ["a", "b", "c"] {

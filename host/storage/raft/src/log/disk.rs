@@ -1,12 +1,12 @@
-//! The log on fjall.
+//! The log, stored in fjall.
 //!
-//! The engine gives back the room of purged entries late, and that of its journals later still. So
-//! every now and then the few entries that are left go into new files, and the old ones are removed
-//! as a whole. A process that is killed meanwhile finds one or the other, whole:
+//! The engine is slow to reclaim the space of purged entries, and slower still for its journals. So the few
+//! remaining entries are periodically copied to new files, and the old files are removed. A process that is
+//! killed meanwhile finds either the old or the new files intact:
 //!
 //! ```text
-//! log/       what counts, where it exists
-//! log.new/   becomes log/ where that does not exist; else not yet whole, and removed
+//! log/       authoritative if it exists
+//! log.new/   becomes log/ if that does not exist; otherwise incomplete, and removed
 //! log.old/   removed
 //! ```
 
@@ -28,14 +28,14 @@ use tokio::sync::mpsc;
 const VOTE: &str = "vote";
 const PURGED: &str = "purged";
 
-/// Bytes that were written before a purge leads to new files; fewer where room is short.
+/// Bytes that must be written before a purge rewrites the files. The limit is lower when disk space is low.
 const RENEW_BYTES: u64 = 32 << 20;
 const RENEW_BYTES_WHEN_SHORT: u64 = 2 << 20;
 
 /// Bytes of entries that are copied to new files at once.
 const COPY_STEP: usize = 1 << 20;
 
-/// A database, and its tables.
+/// A fjall database and its keyspaces.
 struct Files {
     db: Database,
     log: Keyspace,
@@ -56,14 +56,14 @@ impl Files {
     }
 }
 
-/// The log of a folder.
+/// The log of a data directory.
 pub(crate) struct Disk {
-    /// `None` where new files could not be opened in place of the old ones.
+    /// `None` if the new files could not be opened after a rewrite.
     files: Option<Files>,
     mark: Mark,
     path: PathBuf,
     space: Arc<Space>,
-    /// Bytes of entries since the files were made.
+    /// Bytes of entries written since the files were created.
     written: u64,
     _lock: File,
 }
@@ -75,7 +75,7 @@ fn remove(directory: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Syncs everything in a folder, and the folder.
+/// Syncs a directory and everything in it.
 fn sync(directory: &Path) -> std::io::Result<()> {
     for file in std::fs::read_dir(directory)? {
         let file = file?;
@@ -88,7 +88,7 @@ fn sync(directory: &Path) -> std::io::Result<()> {
     File::open(directory)?.sync_all()
 }
 
-/// Ends a change of files that was interrupted.
+/// Completes an interrupted rewrite of the files.
 fn settle(path: &Path) -> std::io::Result<()> {
     let new = path.with_extension("new");
     if !path.exists() && new.exists() {
@@ -99,7 +99,7 @@ fn settle(path: &Path) -> std::io::Result<()> {
 }
 
 impl Disk {
-    /// Opens the log, and says what it holds.
+    /// Opens the log and returns its bounds.
     pub(crate) fn open(directory: &Directory, space: &Arc<Space>) -> Result<(Self, Bounds), OpenError> {
         let path = directory.path.join("log");
         let (failed, damaged) = (|e| engine(&directory.path, e), |e| corrupt(&directory.path, e));
@@ -127,17 +127,17 @@ impl Disk {
         Ok((disk, Bounds { purged, last, vote }))
     }
 
-    /// What the log had on the disk and has no more, in words.
+    /// Describes synced data that the log has lost, if any.
     pub(crate) fn loss(&self, bounds: &Bounds) -> Option<String> {
         let (entries, term) =
             (bounds.last.map_or(0, |id| id.index + 1), bounds.vote.map_or(0, |vote| vote.leader_id.term));
         match self.mark.entries.saturating_sub(entries) {
             0 => (self.mark.term > term).then(|| "the log has lost its last vote".to_owned()),
-            lost => Some(format!("the log has lost its last {lost} entries, which were on the disk")),
+            lost => Some(format!("the log has lost its last {lost} entries, which had been synced to disk")),
         }
     }
 
-    /// Does jobs until the last one.
+    /// Runs jobs until told to stop.
     pub(crate) fn run(mut self, mut work: mpsc::UnboundedReceiver<Job>) {
         while work.blocking_recv().is_some_and(|job| job.run(&mut self).is_continue()) {}
         if let Err(error) = self.files().and_then(|files| files.db.persist(PersistMode::SyncAll)) {
@@ -169,7 +169,7 @@ impl Disk {
             remove(&new)?;
             return Err(error);
         }
-        // The engine must have let go of its files before they get another name.
+        // The engine must close its files before they are renamed.
         self.files = None;
         let moved = remove(&old)
             .and_then(|()| orlop_durable::rename(&self.path, &old))
@@ -207,7 +207,7 @@ impl Engine for Disk {
             self.mark.set(self.mark.entries.min(from), self.mark.term)?;
         }
         self.write(PersistMode::Buffer, |files, batch| {
-            // A snapshot purges entries that never were here.
+            // Installing a snapshot purges entries that this member never had.
             let there = files.log.last_key_value().and_then(|last| last.key().ok()?.as_ref().try_into().ok());
             for index in from..to.min(there.map_or(0, |last| u64::from_be_bytes(last) + 1)) {
                 batch.remove(&files.log, index.to_be_bytes());
@@ -218,11 +218,11 @@ impl Engine for Disk {
         })
     }
 
-    fn read(&self, from: u64, to: u64, most: usize) -> io::Result<Vec<Entry<TypeConfig>>> {
+    fn read(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<Entry<TypeConfig>>> {
         let (mut entries, mut size) = (Vec::new(), 0);
         for guard in self.files().map_err(io::Error::other)?.log.range(from.to_be_bytes()..to.to_be_bytes()) {
             let (_, record) = guard.into_inner().map_err(io::Error::other)?;
-            if size >= most {
+            if size >= max_bytes {
                 break;
             }
             size += record.len();
@@ -231,9 +231,9 @@ impl Engine for Disk {
         Ok(entries)
     }
 
-    /// Moves what a purge has left to new files, where enough was written to make that worth while.
+    /// Copies the remaining entries to new files, if enough was written to make that worthwhile.
     fn tidy(&mut self, left: u64) {
-        // What stays for other members is copied, and they all wait meanwhile: that must be seldom.
+        // Entries kept for other members are copied while all writers wait, so this must be rare.
         let enough = RENEW_BYTES + 16 * left;
         if self.written < enough && (self.written < RENEW_BYTES_WHEN_SHORT || !self.space.is_short()) {
             return;
@@ -241,12 +241,12 @@ impl Engine for Disk {
         if let Err(error) = self.renew() {
             tracing::warn!(%error, "the log could not be moved to new files");
         }
-        // Where it failed it is tried again after as much.
+        // After a failure, retry once the same amount has been written again.
         self.written = 0;
     }
 }
 
-/// Writes everything in `from` to a new folder.
+/// Copies everything in `from` to a new directory.
 fn copy(from: &Files, to: &Path) -> fjall::Result<()> {
     let to = Files::open(to)?;
     for (from, into) in [(&from.meta, &to.meta), (&from.log, &to.log)] {

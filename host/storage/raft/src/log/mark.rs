@@ -1,7 +1,7 @@
-//! How much the log had on the disk, noted in a file beside it.
+//! Records how much of the log was synced, in a file next to it.
 //!
-//! The engine takes a journal that ends early for one whose last write was torn. Only with this note can that be
-//! told from a file that was cut or damaged. It is not synced when it rises: it may say too little, never too much.
+//! The engine treats a journal that ends early as a torn last write. This record is the only way to distinguish that
+//! from a truncated or damaged file. It is not synced when it increases, so it may be too low but is never too high.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -12,11 +12,11 @@ pub(super) struct Mark {
     file: File,
     /// Index of the first entry that was not synced.
     pub(super) entries: u64,
-    /// Term of the last vote that was.
+    /// Term of the last vote that was synced.
     pub(super) term: u64,
 }
 
-/// Both numbers, and their checksum.
+/// Encodes both numbers and their checksum.
 fn encode(entries: u64, term: u64) -> Vec<u8> {
     let mut record = [entries.to_le_bytes(), term.to_le_bytes()].concat();
     record.extend(crc32fast::hash(&record).to_le_bytes());
@@ -24,7 +24,7 @@ fn encode(entries: u64, term: u64) -> Vec<u8> {
 }
 
 impl Mark {
-    /// One that is missing or damaged says nothing.
+    /// Opens the file. A missing or damaged file counts as zero.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
         let mut record = [0; 20];

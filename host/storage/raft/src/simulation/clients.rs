@@ -1,6 +1,6 @@
-//! Who uses a member. They run in its process, as the API server does, and die with it.
+//! Clients of a member. Like the API server, they run in the member's process and die with it.
 
-use super::chance::{one_in, within};
+use super::random::{one_in, within};
 use crate::RaftStore;
 use orlop_store::Store;
 use orlop_store_suite::history::Recorder;
@@ -15,8 +15,8 @@ pub(super) struct Clients {
     pub(super) are_busy: AtomicBool,
 }
 
-async fn pause(most: u64) {
-    tokio::time::sleep(Duration::from_millis(within(1..most))).await;
+async fn pause(max_bytes: u64) {
+    tokio::time::sleep(Duration::from_millis(within(1..max_bytes))).await;
 }
 
 impl Clients {
@@ -32,7 +32,7 @@ impl Clients {
         self.are_busy.load(Ordering::Relaxed)
     }
 
-    /// Compacts, too, but only what the history has.
+    /// Also compacts, but only revisions that the history has recorded.
     async fn act(&self, store: &RaftStore) {
         while self.are_busy() {
             if one_in(30) {

@@ -1,6 +1,6 @@
-//! A disk that may be slow or fail, and that loses what was not synced when the power goes.
+//! A simulated disk that can be slow or fail, and loses unsynced writes on power loss.
 
-use super::chance::{below, one_in, within};
+use super::random::{below, one_in, within};
 use crate::record::Progress;
 use crate::snapshot::{self, SnapshotError};
 use crate::types::{LogId, MemberId, TypeConfig};
@@ -21,7 +21,7 @@ struct Log {
     purged: Option<LogId>,
 }
 
-/// What was synced last, and what came of each write since.
+/// The last synced state, and the state after each later write.
 #[derive(Default)]
 struct Versions<T> {
     earlier: Vec<T>,
@@ -50,7 +50,7 @@ impl<T: Clone> Versions<T> {
 struct Contents {
     log: Versions<Log>,
     state: Versions<(MemoryTables, Progress)>,
-    /// So many of the next jobs take long.
+    /// The number of upcoming jobs that are slow.
     slow: u64,
     /// Whether the next write fails.
     fails: bool,
@@ -71,7 +71,7 @@ impl Disk {
         (contents.slow, contents.fails) = (slow, fails);
     }
 
-    /// What a member finds that starts.
+    /// Returns the state that a starting member finds.
     pub(super) fn open(&self) -> (log::Bounds, Progress) {
         let contents = self.0.lock();
         let Log { entries, vote, purged } = &contents.log.now;
@@ -79,7 +79,7 @@ impl Disk {
         (log::Bounds { purged: *purged, last, vote: *vote }, contents.state.now.1.clone())
     }
 
-    /// Takes the time of one job.
+    /// Waits for the simulated duration of one job.
     pub(super) async fn wait(&self) {
         let is_slow = {
             let mut contents = self.0.lock();
@@ -95,7 +95,7 @@ impl Disk {
     fn write(&self, write: impl FnOnce(&mut Contents)) -> io::Result<()> {
         let mut contents = self.0.lock();
         let fails = std::mem::take(&mut contents.fails);
-        // A write that fails may have happened.
+        // A failed write may still have reached the disk.
         if !fails || one_in(2) {
             write(&mut contents);
         }

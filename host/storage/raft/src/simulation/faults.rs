@@ -1,12 +1,12 @@
-//! What goes wrong, and what operators do meanwhile.
+//! Injected faults and concurrent operator actions.
 
-use super::chance::{below, one_in, within};
+use super::random::{below, one_in, within};
 use super::world::{MACHINES, TICK, World, id};
 use std::time::Duration;
 
 impl World {
-    /// Does one thing to one machine, mostly to that of the leader.
-    pub(super) fn strike(&mut self) {
+    /// Injects one fault into one machine, usually the leader's.
+    pub(super) fn inject_fault(&mut self) {
         let at = self.leader().filter(|_| one_in(2)).unwrap_or_else(|| below(MACHINES));
         let (other, until) =
             (below(MACHINES), self.tick + if one_in(2) { within(1..20) } else { within(20..250) });
@@ -76,7 +76,7 @@ impl World {
         tracing::info!(tick = self.tick, member = id(at), other = id(other), until, "{what}");
     }
 
-    /// Has a member forget all of its log that it may, so that whoever lags needs a snapshot.
+    /// Makes a member purge as much of its log as possible, so that lagging members need a snapshot.
     pub(super) fn purge(&self, at: usize) {
         self.operate(at, async |store| {
             let raft = &store.replica.raft;

@@ -1,8 +1,8 @@
-//! Connections as TCP gives them: what comes, comes in order; it may be late, stall in one direction, or end.
+//! Simulated TCP connections: data arrives in order, but may be delayed, stall in one direction, or be cut off.
 
-use super::chance::within;
+use super::random::within;
 use super::world::MACHINES;
-use crate::transport::{Stream, Wires};
+use crate::transport::{Stream, Transport};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -21,12 +21,12 @@ use tokio::sync::mpsc;
 struct Pipe {
     from: usize,
     to: usize,
-    /// With the tick at which each is due; an empty one is the end.
+    /// Packets in flight, with the tick at which each arrives. An empty packet closes the stream.
     flying: VecDeque<(u64, Bytes)>,
     arrived: VecDeque<Bytes>,
     reader: Option<Waker>,
     is_reset: bool,
-    /// The sender's machine has lost its power, and says nothing more.
+    /// The sender's machine has lost power and sends nothing more.
     is_mute: bool,
 }
 
@@ -35,15 +35,15 @@ pub(super) struct Network {
     tick: u64,
     pipes: Vec<Arc<Mutex<Pipe>>>,
     listeners: [Option<mpsc::UnboundedSender<Stream>>; MACHINES],
-    /// The tick until which nothing goes from one machine to another.
+    /// The tick until which traffic from one machine to another is blocked.
     pub(super) cut: [[u64; MACHINES]; MACHINES],
-    /// The tick until which what a machine sends takes long.
+    /// The tick until which a machine's outgoing traffic is slow.
     pub(super) slow: [u64; MACHINES],
     pub(super) is_off: [bool; MACHINES],
 }
 
 impl Network {
-    /// Delivers what is due.
+    /// Delivers the packets that are due.
     pub(super) fn step(&mut self, tick: u64) {
         self.tick = tick;
         self.pipes.retain(|pipe| Arc::strong_count(pipe) > 1);
@@ -57,7 +57,7 @@ impl Network {
         }
     }
 
-    /// Breaks the connections of a machine; what is on its way is lost.
+    /// Resets a machine's connections. Packets in flight are lost.
     pub(super) fn reset(&mut self, machine: usize) {
         for mut pipe in
             self.pipes.iter().map(|pipe| pipe.lock()).filter(|pipe| [pipe.from, pipe.to].contains(&machine))
@@ -74,7 +74,7 @@ impl Network {
         }
     }
 
-    /// `None` where nothing answers.
+    /// Returns `None` if the machine does not respond.
     fn listener(&self, from: usize, to: usize) -> Option<io::Result<&mpsc::UnboundedSender<Stream>>> {
         let answers = !self.is_off[to] && self.cut[from][to].max(self.cut[to][from]) <= self.tick;
         let listener = self.listeners[to].as_ref().filter(|listener| !listener.is_closed());
@@ -82,14 +82,14 @@ impl Network {
     }
 }
 
-/// A machine's plug. The address of a machine is its number.
-pub(super) struct Plug {
+/// A machine's network interface. A machine's address is its number.
+pub(super) struct Interface {
     network: Arc<Mutex<Network>>,
     machine: usize,
     calls: tokio::sync::Mutex<mpsc::UnboundedReceiver<Stream>>,
 }
 
-impl Plug {
+impl Interface {
     pub(super) fn new(network: &Arc<Mutex<Network>>, machine: usize) -> Self {
         let (listener, calls) = mpsc::unbounded_channel();
         let mut locked = network.lock();
@@ -107,7 +107,7 @@ impl Plug {
 }
 
 #[async_trait]
-impl Wires for Plug {
+impl Transport for Interface {
     async fn connect(&self, address: &str) -> io::Result<Stream> {
         let (from, to) = (self.machine, address.parse().unwrap());
         let listener = self.reach(to).await?;
@@ -125,7 +125,7 @@ impl Wires for Plug {
         Ok((SocketAddr::from(([0; 4], 0)), Box::pin(async { Ok(stream) })))
     }
 
-    async fn knock(&self, address: &str) -> io::Result<()> {
+    async fn probe_port(&self, address: &str) -> io::Result<()> {
         self.reach(address.parse().unwrap()).await.map(drop)
     }
 }

@@ -1,10 +1,10 @@
-//! Machines that take turns on one thread. Each process is a runtime of its own, with a clock that moves only
-//! when it is told to; a kill drops it.
+//! Simulated machines that take turns on one thread. Each process is a separate runtime whose clock is advanced
+//! manually. Killing a process drops its runtime.
 
-use super::chance::{below, one_in, within};
 use super::clients::{Clients, TTL};
 use super::disk::Disk;
-use super::network::{Network, Plug};
+use super::network::{Interface, Network};
+use super::random::{below, one_in, within};
 use crate::blocking::Blocking;
 use crate::identity::Identity;
 use crate::log::LogStore;
@@ -25,9 +25,9 @@ use tracing::Instrument;
 pub(super) const TICK: Duration = Duration::from_millis(10);
 /// Three members, and a spare one.
 pub(super) const MACHINES: usize = 4;
-/// Ticks in which things go wrong.
-const STORM: u64 = 300;
-/// Ticks within which all must be well again.
+/// The number of ticks during which faults are injected.
+const FAULT_TICKS: u64 = 300;
+/// The number of ticks within which the cluster must recover.
 const RECOVERY: u64 = 3000;
 
 pub(super) fn id(machine: usize) -> MemberId {
@@ -45,13 +45,13 @@ struct Process {
 pub(super) struct Machine {
     process: Option<Process>,
     pub(super) disk: Disk,
-    /// The tick at which a process starts where there is none.
+    /// The tick at which the process starts, if it is not running.
     start: u64,
-    /// Until which tick nothing runs, and whether the clock goes on.
+    /// The tick until which the process is paused, and whether its clock keeps running.
     pub(super) paused: (u64, bool),
-    /// What the clock gains before anything runs again.
+    /// How far the clock jumps before the process runs again.
     pub(super) jump: Duration,
-    /// What it makes of a tick.
+    /// How far the clock advances per tick.
     pace: Duration,
 }
 
@@ -62,7 +62,7 @@ pub(super) struct World {
     /// How far clocks may have run ahead during one lease.
     pub(super) slack: Duration,
     clock: Arc<AtomicU64>,
-    /// `None` while the cluster is founded.
+    /// `None` while the cluster is being created.
     clients: Option<Arc<Clients>>,
     directory: tempfile::TempDir,
 }
@@ -97,7 +97,7 @@ impl World {
                 }
             }
         });
-        // openraft would choose it by a chance that no seed decides.
+        // openraft would choose the timeout with randomness that the seed does not control.
         let timeout = within(config().election_timeout_min..config().election_timeout_max);
         let parts = Parts {
             me: Identity { cluster: ClusterId([0; 16]), member: id(at) },
@@ -108,7 +108,7 @@ impl World {
             },
             readers: Arc::new(Readers::start(0, published.clone(), &path).unwrap()),
             reclaimer: std::sync::mpsc::channel().0,
-            wires: Some(Arc::new(Plug::new(&self.network, at))),
+            transport: Some(Arc::new(Interface::new(&self.network, at))),
             blocking: Blocking::Simulated,
             path,
             log,
@@ -161,7 +161,7 @@ impl World {
             .find(|at| self.store(*at).is_some_and(|store| store.progress().status.role == Role::Leader))
     }
 
-    /// Does something in the process of a machine, where one runs.
+    /// Runs an operation in a machine's process, if it is running.
     pub(super) fn operate<F: Future<Output: Send> + Send + 'static>(
         &self,
         at: usize,
@@ -176,7 +176,7 @@ impl World {
         self.network.lock().step(self.tick);
         for at in 0..MACHINES {
             let _member = tracing::info_span!("at", tick = self.tick, member = id(at)).entered();
-            // As a master and its service manager do.
+            // Restart a failed member, as a master and its service manager would.
             let has_failed =
                 |store: &Arc<RaftStore>| store.failure().is_some_and(|why| !why.contains("removed"));
             if self.tick.is_multiple_of(50) && self.store(at).is_some_and(has_failed) {
@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// Does something on a machine until it gives something.
+    /// Repeats an operation on a machine until it returns a value.
     fn until<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
         &mut self,
         what: &str,
@@ -221,13 +221,13 @@ impl World {
                 return found;
             }
         }
-        panic!("member {} waits in vain for {what}", id(at));
+        panic!("member {} timed out waiting for {what}", id(at));
     }
 }
 
-/// Runs a schedule, and judges it. Returns a digest of its history.
+/// Runs a schedule and checks its invariants. Returns a digest of its history.
 pub(super) fn run(seed: u64) -> String {
-    // A panic of a task would only end that task.
+    // Without this hook, a panic in a task would only end that task.
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         tell(panic);
@@ -253,9 +253,9 @@ pub(super) fn run(seed: u64) -> String {
         world.operate(at, async move |store| clients.run(store).await);
     }
     let (strikes, purges) = (within(30..120) as usize, within(20..300) as usize);
-    for _ in 0..STORM {
+    for _ in 0..FAULT_TICKS {
         if one_in(strikes) {
-            world.strike();
+            world.inject_fault();
         }
         if one_in(purges) {
             world.purge(world.leader().unwrap_or_else(|| below(MACHINES)));
@@ -278,7 +278,7 @@ pub(super) fn run(seed: u64) -> String {
             }
         })
     };
-    // One schedule in four waits for leases to end, which takes as long as all else.
+    // Only one schedule in four waits for leases to expire, because that doubles its run time.
     if seed.is_multiple_of(4) {
         read(&mut world, "the end of all leases", 0, |leased| leased == 0);
     }

@@ -1,4 +1,4 @@
-//! The state on fjall: a keyspace for each table, and one for Raft's own records.
+//! The state machine's storage in fjall: one keyspace per table, and one for Raft's own records.
 
 use super::Engine;
 use crate::directory::{Directory, OpenError, corrupt, engine};
@@ -15,17 +15,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 const PROGRESS: &str = "progress";
-/// There while a snapshot is installed, with the name of its file. A member that is killed meanwhile installs again.
+/// Exists while a snapshot is being installed, and names its file. A member that is killed meanwhile repeats the
+/// installation.
 const INSTALLING: &str = "installing";
 
-/// Largest memtable of a keyspace, in bytes.
+/// Maximum memtable size of a keyspace, in bytes.
 pub(crate) const MEMTABLE_BYTES: u64 = 8 << 20;
-/// Flushed memtables that are merged at once.
+/// Number of flushed memtables that are merged at once.
 pub(crate) const L0_TABLES: u8 = 8;
-/// Size of a table of a lower level, in bytes; the first one holds [`L0_TABLES`] of them.
+/// Table size in the lower levels, in bytes. The first level holds [`L0_TABLES`] such tables.
 pub(crate) const TABLE_BYTES: u64 = 16 << 20;
 
-/// Bytes of records that are installed in one batch, and after which the size of the tables is looked at.
+/// Bytes of records per batch when installing a snapshot, and between measurements of the tables' size.
 const STEP: usize = 1 << 20;
 
 /// The tables' keyspaces.
@@ -49,8 +50,8 @@ impl Keyspaces {
     }
 }
 
-/// The tables at one moment.
-struct Moment {
+/// A point-in-time view of the tables.
+struct TablesView {
     snapshot: fjall::Snapshot,
     keyspaces: Arc<Keyspaces>,
 }
@@ -59,7 +60,7 @@ fn storage(error: fjall::Error) -> TableError {
     TableError::Storage(Box::new(error))
 }
 
-impl Tables for Moment {
+impl Tables for TablesView {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, TableError> {
         if key.is_empty() {
             return Ok(None);
@@ -89,18 +90,18 @@ impl Tables for Moment {
     }
 }
 
-/// The state of a folder.
+/// The state machine's storage in a data directory.
 pub(crate) struct Disk {
     db: Database,
     keyspaces: Arc<Keyspaces>,
     space: Arc<Space>,
-    /// Bytes since the tables were measured.
+    /// Bytes written since the tables were last measured.
     unmeasured: usize,
     _lock: std::fs::File,
 }
 
 impl Disk {
-    /// Opens the state, and says how far it has come.
+    /// Opens the storage and returns its progress.
     pub(crate) fn open(
         directory: &Directory,
         cache_bytes: u64,
@@ -112,14 +113,14 @@ impl Disk {
         let journaled = journal::check(&directory.path, "state")?;
         let db = Database::builder(&path)
             .cache_size(cache_bytes)
-            // Of two, one spins for as long as the other compacts.
+            // With two workers, one spins for as long as the other compacts.
             .worker_threads(1)
             .max_journaling_size(64 << 20)
             .manual_journal_persist(true)
             .open()
             .map_err(failed)?;
-        // A merge into the first level rewrites most of it, since keys come in no order: it is small, and what is
-        // merged at once is not.
+        // Keys arrive in random order, so a merge into the first level rewrites most of it. Keep that level small and
+        // the merged batches large.
         let levels = Leveled::default().with_l0_threshold(L0_TABLES).with_table_target_size(TABLE_BYTES);
         let levels = Arc::new(levels);
         let tables = || {
@@ -138,14 +139,14 @@ impl Disk {
         };
         let (keyspaces, space) = (Arc::new(keyspaces), space.clone());
         let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: directory.hold()? };
-        // The journal is synced before a table is written. Where it has less, each table is of another moment.
-        // Only a later journal than the first may be empty.
+        // The journal is synced before a table is written. If it is behind the tables, each table reflects a different
+        // point in time. The first journal must not be empty, though later ones may be.
         let newest =
             disk.all().iter().filter_map(|keyspace| keyspace.tree.get_highest_persisted_seqno()).max();
         if newest > journaled && (journaled.is_some() || path.join("0.jnl").exists()) {
             return Err(corrupt(
                 &directory.path,
-                "the journal of the state has lost writes that were on the disk",
+                "the state machine's journal has lost writes that had been synced to disk",
             ));
         }
         if let Some(name) = disk.keyspaces.raft.get(INSTALLING).map_err(failed)? {
@@ -167,7 +168,7 @@ impl Disk {
         Table::ALL.map(|table| self.keyspaces.table(table).clone())
     }
 
-    /// Writes what `keep` makes of the records of a snapshot. Returns the snapshot's progress.
+    /// Writes the records of a snapshot, as filtered and transformed by `keep`. Returns the snapshot's progress.
     pub(crate) fn fill(
         &mut self,
         file: &Path,
@@ -193,7 +194,7 @@ impl Disk {
 
 impl Engine for Disk {
     fn tables(&self) -> Box<dyn Tables + Send + Sync> {
-        Box::new(Moment { snapshot: self.db.snapshot(), keyspaces: self.keyspaces.clone() })
+        Box::new(TablesView { snapshot: self.db.snapshot(), keyspaces: self.keyspaces.clone() })
     }
 
     fn commit(&mut self, writes: Vec<Write>, progress: &Progress) -> Result<(), TableError> {
@@ -234,8 +235,8 @@ impl Engine for Disk {
         Ok(progress)
     }
 
-    /// The engine keeps a table that was replaced until no view can show it, and looks for such
-    /// tables whenever it writes out what it has in memory.
+    /// The engine keeps a replaced table until no view refers to it, and only looks for such tables when it flushes a
+    /// memtable.
     fn release(&mut self) -> Result<(), TableError> {
         self.keyspaces.raft.rotate_memtable().map(drop).map_err(storage)
     }

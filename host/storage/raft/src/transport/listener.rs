@@ -1,14 +1,15 @@
-//! The port for other members.
+//! The listener for connections from other members.
 
-use super::line::SILENCE;
+use super::connection::SILENCE;
 use super::snapshots::receive_snapshot;
-use super::{CONNECT, DialError, Stream, Wires, frames, read_first, write_first};
+use super::{CONNECT, DialError, Stream, Transport, frames, read_first, write_first};
 use crate::elections::Caller;
 use crate::replica::Replica;
 use crate::state::chain;
 use crate::types::MemberId;
 use crate::wire::{
-    Answer, Ask, Hello, MAX_FRAME, Purpose, Refusal, StoreFailure, Welcome, open_frame, put_frame,
+    Hello, MAX_FRAME, PeerRequest, PeerResponse, Purpose, Refusal, StoreFailure, Welcome, open_frame,
+    put_frame,
 };
 use bytes::BytesMut;
 use futures::StreamExt;
@@ -27,36 +28,36 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Connections at once. Each member has four.
+/// Maximum number of concurrent connections. Each member uses four.
 const CONNECTIONS: usize = 256;
-/// Answers that wait to be written.
-const ANSWERS: usize = 64;
-/// Pause after the system has refused a connection.
+/// Maximum number of responses waiting to be written.
+const MAX_QUEUED_RESPONSES: usize = 64;
+/// Delay after `accept` fails.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long the same trouble with the same stranger is not logged again.
-const SELDOM: Duration = Duration::from_secs(600);
-/// Strangers that are remembered.
-const STRANGERS: usize = 256;
+/// How long to suppress repeated log messages about the same error from the same address.
+const LOG_INTERVAL: Duration = Duration::from_secs(600);
+/// Maximum number of rejected addresses to remember.
+const MAX_REJECTED: usize = 256;
 
-/// Takes calls until `cancel`.
+/// Accepts connections until `cancel` fires.
 pub(crate) async fn listen(
-    wires: Arc<dyn Wires>,
+    transport: Arc<dyn Transport>,
     replica: Arc<Replica>,
     tracker: TaskTracker,
     cancel: CancellationToken,
 ) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
-    let strangers = Arc::new(Strangers::default());
+    let headroom = Arc::new(Semaphore::new(CONNECTIONS));
+    let strangers = Arc::new(RejectedPeers::default());
     loop {
         let accepted = tokio::select! {
             () = cancel.cancelled() => return,
-            accepted = wires.accept() => accepted,
+            accepted = transport.accept() => accepted,
         };
         let Ok((from, handshake)) = accepted else {
             tokio::time::sleep(PAUSE).await;
             continue;
         };
-        let Ok(permit) = room.clone().try_acquire_owned() else { continue };
+        let Ok(permit) = headroom.clone().try_acquire_owned() else { continue };
         let (replica, strangers) = (replica.clone(), strangers.clone());
         let (tracker_for_calls, cancel) = (tracker.clone(), cancel.clone());
         tracker.spawn(async move {
@@ -79,22 +80,22 @@ pub(crate) async fn listen(
     }
 }
 
-/// Calls that were refused, so that each is logged once and not each time.
+/// Remembers rejected connections, so that each is logged only once.
 #[derive(Default)]
-struct Strangers(Mutex<HashMap<(IpAddr, String), Instant>>);
+struct RejectedPeers(Mutex<HashMap<(IpAddr, String), Instant>>);
 
-impl Strangers {
+impl RejectedPeers {
     fn note(&self, from: SocketAddr, error: &DialError) {
-        // Somebody looked whether the port is open.
+        // This was only a check whether the port is open.
         if matches!(error, DialError::Io(error) if error.kind() == ErrorKind::UnexpectedEof) {
             return;
         }
         let error = chain(error);
         let mut known = self.0.lock();
-        known.retain(|_, at| at.elapsed() < SELDOM);
-        let room = known.len() < STRANGERS;
-        if room && known.insert((from.ip(), error.clone()), Instant::now()).is_none() {
-            tracing::warn!(%from, %error, "refused a call on the port for members");
+        known.retain(|_, at| at.elapsed() < LOG_INTERVAL);
+        let headroom = known.len() < MAX_REJECTED;
+        if headroom && known.insert((from.ip(), error.clone()), Instant::now()).is_none() {
+            tracing::warn!(%from, %error, "refused a connection on the peer port");
         }
     }
 }
@@ -124,10 +125,10 @@ async fn greet(
     Err(DialError::Refused(refusal))
 }
 
-/// Calls of one connection that are answered at once.
+/// Returns how many calls on one connection are handled concurrently.
 fn width(purpose: Purpose) -> usize {
     match purpose {
-        // One after the other, in order.
+        // These must be handled in order.
         Purpose::Log | Purpose::Snapshot => 1,
         Purpose::Control => 16,
         Purpose::Requests => 1024,
@@ -139,28 +140,28 @@ async fn serve(stream: Stream, hello: &Hello, replica: &Arc<Replica>, tracker: &
     let mut calls = frames(read, MAX_FRAME);
     if hello.purpose == Purpose::Snapshot {
         if let Err(error) = receive_snapshot(replica, &mut calls, &mut write).await {
-            tracing::warn!(member = hello.from, error = %chain(&error), "a snapshot was not received");
+            tracing::warn!(member = hello.from, error = %chain(&error), "could not receive a snapshot");
         }
         return;
     }
-    let room = Arc::new(Semaphore::new(width(hello.purpose)));
-    let (answers, mut outgoing) = mpsc::channel::<(u64, Vec<u8>)>(ANSWERS);
+    let headroom = Arc::new(Semaphore::new(width(hello.purpose)));
+    let (answers, mut outgoing) = mpsc::channel::<(u64, Vec<u8>)>(MAX_QUEUED_RESPONSES);
     let reading = async {
-        // The other side shows that it lives.
+        // The peer sends keepalives, so silence means that the connection is dead.
         while let Ok(Some(Ok(frame))) = tokio::time::timeout(SILENCE, calls.next()).await {
             let Ok((number, record)) = open_frame(&frame.freeze()) else { break };
             if number == 0 {
                 let _ = answers.send((0, Vec::new())).await;
                 continue;
             }
-            let ask = match Ask::decode(&record) {
+            let ask = match PeerRequest::decode(&record) {
                 Ok(ask) => ask,
                 Err(error) => {
-                    tracing::warn!(member = hello.from, %error, "the member sent what is no request");
+                    tracing::warn!(member = hello.from, %error, "the member sent an invalid request");
                     break;
                 }
             };
-            let Ok(permit) = room.clone().acquire_owned().await else { break };
+            let Ok(permit) = headroom.clone().acquire_owned().await else { break };
             let (replica, answers, from) = (replica.clone(), answers.clone(), hello.from);
             tracker.spawn(async move {
                 let answer = answer(&replica, from, ask, &answers).await;
@@ -173,7 +174,7 @@ async fn serve(stream: Stream, hello: &Hello, replica: &Arc<Replica>, tracker: &
     };
     let writing = async {
         let mut batch = Vec::new();
-        while outgoing.recv_many(&mut batch, ANSWERS).await > 0 {
+        while outgoing.recv_many(&mut batch, MAX_QUEUED_RESPONSES).await > 0 {
             let mut out = BytesMut::new();
             for (number, record) in batch.drain(..) {
                 put_frame(&mut out, number, &record);
@@ -189,11 +190,11 @@ async fn serve(stream: Stream, hello: &Hello, replica: &Arc<Replica>, tracker: &
     }
 }
 
-/// `None` where the connection ended meanwhile.
+/// Returns `None` if the connection closed meanwhile.
 async fn answer(
     replica: &Arc<Replica>,
     from: MemberId,
-    ask: Ask,
+    ask: PeerRequest,
     answers: &mpsc::Sender<(u64, Vec<u8>)>,
 ) -> Option<Vec<u8>> {
     let answer = tokio::select! {
@@ -203,6 +204,6 @@ async fn answer(
     if answer.len() <= MAX_FRAME - 16 {
         return Some(answer);
     }
-    // It happened, and that is all that can be said.
-    Some(Answer::Refused(StoreFailure::new(&StoreError::Unavailable)).encode())
+    // The response is too large to send, although the request was executed.
+    Some(PeerResponse::Refused(StoreFailure::new(&StoreError::Unavailable)).encode())
 }

@@ -1,15 +1,14 @@
-//! Snapshots on their way from one member to another: as a stream, in parts, of which only one is
-//! in memory.
+//! Snapshot transfer between members. A snapshot is streamed in chunks, with only one chunk in memory.
 
-use super::line::SIGN_OF_LIFE;
-use super::{DialError, Dialer, Place, frames};
+use super::connection::KEEPALIVE_INTERVAL;
+use super::{DialError, Dialer, PeerState, frames};
 use crate::blocking::Blocking;
 use crate::record::Progress;
 use crate::replica::Replica;
 use crate::snapshot::SnapshotError;
 use crate::state::meta_of;
 use crate::types::{MemberId, TypeConfig};
-use crate::wire::{Answer, Ask, MAX_FRAME, Purpose, open_frame, put_frame};
+use crate::wire::{MAX_FRAME, PeerRequest, PeerResponse, Purpose, open_frame, put_frame};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use openraft::{Snapshot, Vote};
@@ -18,10 +17,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-/// How long the other side may take for one part.
+/// How long the other side may take for one chunk.
 const STALL: Duration = Duration::from_secs(20);
 
-/// Why a snapshot did not arrive. It is tried again.
+/// A snapshot transfer failed. It is retried.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TransferError {
     #[error(transparent)]
@@ -32,15 +31,15 @@ pub(crate) enum TransferError {
     Snapshot(#[from] SnapshotError),
     #[error("the other member does not speak the protocol")]
     Garbage(#[from] DecodeError),
-    #[error("the other member stopped in the middle")]
+    #[error("the other member stalled during the transfer")]
     Stalled,
-    #[error("there is too little room on the disk for it")]
+    #[error("there is not enough disk space for the snapshot")]
     NoSpace,
     #[error("raft has stopped")]
     Stopped,
 }
 
-async fn send(write: &mut (impl AsyncWrite + Unpin), ask: &Ask) -> Result<(), TransferError> {
+async fn send(write: &mut (impl AsyncWrite + Unpin), ask: &PeerRequest) -> Result<(), TransferError> {
     let mut out = BytesMut::new();
     put_frame(&mut out, 1, &ask.encode());
     match tokio::time::timeout(STALL, write.write_all(&out)).await {
@@ -49,32 +48,29 @@ async fn send(write: &mut (impl AsyncWrite + Unpin), ask: &Ask) -> Result<(), Tr
     }
 }
 
-/// Sends a snapshot and waits until it is installed. Returns the vote that the member knows.
+/// Sends a snapshot and waits until it is installed. Returns the receiver's vote.
 pub(crate) async fn send_snapshot(
     dialer: &Dialer,
-    place: &Place,
+    place: &PeerState,
     vote: Vote<MemberId>,
     snapshot: Snapshot<TypeConfig>,
     blocking: &Blocking,
 ) -> Result<Vote<MemberId>, TransferError> {
     let Snapshot { meta, mut snapshot } = snapshot;
     let stream = dialer.dial(place, Purpose::Snapshot).await?;
-    tracing::info!(
-        member = place.member,
-        "sending a snapshot to the member, which lacks too much of the log"
-    );
+    tracing::info!(member = place.member, "sending a snapshot to a member that is too far behind");
     let (read, mut write) = tokio::io::split(stream);
     let progress = Progress { applied: meta.last_log_id, membership: meta.last_membership };
-    send(&mut write, &Ask::Snapshot { vote, progress }).await?;
+    send(&mut write, &PeerRequest::Snapshot { vote, progress }).await?;
     loop {
         let part;
         (snapshot, part) = blocking.with(snapshot, |snapshot| snapshot.next_part()).await?;
         let Some(part) = part? else { break };
         place.seen();
-        send(&mut write, &Ask::Part(part)).await?;
+        send(&mut write, &PeerRequest::Part(part)).await?;
     }
     drop(snapshot);
-    send(&mut write, &Ask::Part(Bytes::new())).await?;
+    send(&mut write, &PeerRequest::Part(Bytes::new())).await?;
     write.flush().await?;
     let mut answers = frames(read, MAX_FRAME);
     loop {
@@ -85,7 +81,7 @@ pub(crate) async fn send_snapshot(
         place.seen();
         let (number, record) = open_frame(&frame.freeze())?;
         if number != 0 {
-            let Answer::Installed(vote) = Answer::decode(&record)? else {
+            let PeerResponse::Installed(vote) = PeerResponse::decode(&record)? else {
                 return Err(TransferError::Stalled);
             };
             return Ok(vote);
@@ -99,11 +95,13 @@ pub(super) async fn receive_snapshot(
     calls: &mut FramedRead<impl AsyncRead + Unpin, LengthDelimitedCodec>,
     write: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), TransferError> {
-    let Ask::Snapshot { vote, progress } = next(calls).await? else { return Err(TransferError::Stalled) };
+    let PeerRequest::Snapshot { vote, progress } = next(calls).await? else {
+        return Err(TransferError::Stalled);
+    };
     let mut data = replica.raft.begin_receiving_snapshot().await.map_err(|_| TransferError::Stopped)?;
     let blocking = &replica.peers.blocking;
     loop {
-        let Ask::Part(part) = next(calls).await? else { return Err(TransferError::Stalled) };
+        let PeerRequest::Part(part) = next(calls).await? else { return Err(TransferError::Stalled) };
         if part.is_empty() {
             break;
         }
@@ -119,21 +117,21 @@ pub(super) async fn receive_snapshot(
     let installing = std::pin::pin!(replica.raft.install_full_snapshot(vote, snapshot));
     let installed = keep_alive(write, installing).await?.map_err(|_| TransferError::Stopped)?;
     let mut out = BytesMut::new();
-    put_frame(&mut out, 1, &Answer::Installed(installed.vote).encode());
+    put_frame(&mut out, 1, &PeerResponse::Installed(installed.vote).encode());
     write.write_all(&out).await?;
     Ok(write.flush().await?)
 }
 
 async fn next(
     calls: &mut FramedRead<impl AsyncRead + Unpin, LengthDelimitedCodec>,
-) -> Result<Ask, TransferError> {
+) -> Result<PeerRequest, TransferError> {
     match tokio::time::timeout(STALL, calls.next()).await {
-        Ok(Some(frame)) => Ok(Ask::decode(&open_frame(&frame?.freeze())?.1)?),
+        Ok(Some(frame)) => Ok(PeerRequest::decode(&open_frame(&frame?.freeze())?.1)?),
         _ => Err(TransferError::Stalled),
     }
 }
 
-/// Shows the other side that something is done while it takes long.
+/// Sends keepalives to the other side during long-running work.
 async fn keep_alive<T>(
     write: &mut (impl AsyncWrite + Unpin),
     mut work: impl Future<Output = T> + Unpin,
@@ -141,7 +139,7 @@ async fn keep_alive<T>(
     loop {
         tokio::select! {
             done = &mut work => return Ok(done),
-            () = tokio::time::sleep(SIGN_OF_LIFE) => {
+            () = tokio::time::sleep(KEEPALIVE_INTERVAL) => {
                 let mut out = BytesMut::new();
                 put_frame(&mut out, 0, &[]);
                 write.write_all(&out).await?;

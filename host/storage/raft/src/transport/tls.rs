@@ -1,6 +1,6 @@
 //! Mutual TLS over TCP.
 
-use super::{Stream, Wires};
+use super::{Stream, Transport};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use std::io;
@@ -14,11 +14,11 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// How members reach each other.
 #[derive(Clone)]
 pub struct PeerTransport {
-    /// Where the other members call; the port is for them alone.
+    /// The listener for other members. Nothing else may use this port.
     pub listener: Arc<TcpListener>,
-    /// Must let in members of this cluster only.
+    /// Must accept only members of this cluster.
     pub server: Arc<ServerConfig>,
-    /// Must accept members of this cluster only, and present this one's certificate.
+    /// Must accept only members of this cluster, and present this member's certificate.
     pub client: Arc<ClientConfig>,
     /// The name in the certificates of all members.
     pub server_name: ServerName<'static>,
@@ -31,7 +31,7 @@ impl std::fmt::Debug for PeerTransport {
 }
 
 #[async_trait]
-impl Wires for PeerTransport {
+impl Transport for PeerTransport {
     async fn connect(&self, address: &str) -> io::Result<Stream> {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
@@ -48,7 +48,7 @@ impl Wires for PeerTransport {
         Ok((from, Box::pin(handshake)))
     }
 
-    async fn knock(&self, address: &str) -> io::Result<()> {
+    async fn probe_port(&self, address: &str) -> io::Result<()> {
         TcpStream::connect(address).await.map(drop)
     }
 }

@@ -1,7 +1,6 @@
-//! The first words on a connection: who calls whom, of which cluster, and what for.
+//! The handshake: it identifies the cluster, both members and the connection's purpose.
 //!
-//! The magic and the version byte stay where they are for ever, so that members of different versions
-//! can tell each other.
+//! The positions of the magic bytes and the version byte never change, so that members can detect a version mismatch.
 
 use crate::identity::ClusterId;
 use crate::record::{get_log_id, get_optional, put_log_id, put_optional};
@@ -11,14 +10,14 @@ use orlop_store::codec::{DecodeError, Decoder, Encoder};
 const MAGIC: &[u8; 8] = b"ORLOPRFT";
 const VERSION: u8 = 1;
 
-/// What a connection is for. Each has its own, so that nothing large delays a heartbeat.
+/// The purpose of a connection. Each purpose has its own, so that large messages do not delay heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Votes, heartbeats, and whatever else is small and urgent.
+    /// Votes, heartbeats and other small, urgent messages.
     Control,
     /// Log entries.
     Log,
-    /// Requests of clients, which the leader answers.
+    /// Client requests forwarded to the leader.
     Requests,
     /// One snapshot.
     Snapshot,
@@ -28,35 +27,37 @@ impl Purpose {
     const ALL: [Self; 4] = [Self::Control, Self::Log, Self::Requests, Self::Snapshot];
 }
 
-/// Sent by whoever calls.
+/// Sent by the connecting member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) cluster: ClusterId,
     pub(crate) purpose: Purpose,
     pub(crate) from: MemberId,
-    /// Whom the caller expects at this address.
+    /// The member that the caller expects at this address.
     pub(crate) to: MemberId,
-    /// Where the caller can be called.
+    /// The caller's own peer address.
     pub(crate) address: String,
     /// The newest membership that the caller has applied.
     pub(crate) known: Option<LogId>,
 }
 
-/// Why a member does not talk to a caller.
+/// Why a member refuses a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("it speaks version {version} of the protocol between members, this program version {VERSION}")]
+    #[error(
+        "the peer speaks version {version} of the peer protocol, but this binary speaks version {VERSION}"
+    )]
     Version { version: u8 },
-    #[error("it belongs to another cluster ({cluster})")]
+    #[error("the peer belongs to another cluster ({cluster})")]
     Cluster { cluster: ClusterId },
-    #[error("it is member {member}")]
+    #[error("the peer at that address is member {member}")]
     Member { member: MemberId },
-    /// The caller was removed by a membership that is newer than the one that it knows.
+    /// The caller was removed by a membership newer than the one it knows.
     #[error("this member was removed from the cluster")]
     Removed { by: LogId },
 }
 
-/// The answer to a [`Hello`].
+/// The response to a [`Hello`].
 pub(crate) struct Welcome(pub(crate) Result<(), Refusal>);
 
 impl Hello {
@@ -118,7 +119,7 @@ impl Welcome {
     pub(crate) fn decode(record: &[u8]) -> Result<Self, DecodeError> {
         let mut d = Decoder::new(record);
         let (version, tag) = (d.u8()?, d.u8()?);
-        // Whatever another version says after that, it is not for us.
+        // Ignore the rest, whose layout may differ in another version.
         if tag == 1 || version != VERSION {
             return Ok(Self(Err(Refusal::Version { version })));
         }

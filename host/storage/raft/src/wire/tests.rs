@@ -2,7 +2,7 @@ use super::*;
 use proptest::prelude::*;
 
 #[test]
-fn every_record_is_written_as_it_was_read() {
+fn every_record_round_trips() {
     for frame in samples() {
         let (number, record) = open_frame(&Bytes::from(frame.clone())).unwrap();
         assert_eq!(number, 300);
@@ -10,8 +10,8 @@ fn every_record_is_written_as_it_was_read() {
         let mut check = |written: Option<Vec<u8>>| {
             readers += usize::from(written.is_some_and(|written| written == record));
         };
-        check(Ask::decode(&record).ok().map(|r| r.encode()));
-        check(Answer::decode(&record).ok().map(|r| r.encode()));
+        check(PeerRequest::decode(&record).ok().map(|r| r.encode()));
+        check(PeerResponse::decode(&record).ok().map(|r| r.encode()));
         check(Hello::decode(&record).ok().map(|r| r.encode()));
         check(Welcome::decode(&record).ok().map(|r| r.encode()));
         assert!(readers > 0, "{record:?}");
@@ -20,7 +20,7 @@ fn every_record_is_written_as_it_was_read() {
 }
 
 #[test]
-fn no_cut_and_no_flip_makes_a_reader_panic() {
+fn decoders_never_panic_on_truncated_or_flipped_input() {
     for frame in samples() {
         for at in 0..frame.len() {
             probe(&frame[..at]).unwrap();
@@ -35,7 +35,7 @@ fn no_cut_and_no_flip_makes_a_reader_panic() {
 
 proptest! {
     #[test]
-    fn readers_take_any_bytes(input in proptest::collection::vec(any::<u8>(), 0..80)) {
+    fn decoders_never_panic(input in proptest::collection::vec(any::<u8>(), 0..80)) {
         prop_assert_eq!(probe(&input), Ok(()));
     }
 }

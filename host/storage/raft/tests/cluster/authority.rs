@@ -1,5 +1,5 @@
-//! Certificates of a cluster. All members share one, which has a name for each of them: by the name that
-//! a member asks for when it calls, [`crate::links`] knows who calls.
+//! Test certificates. All members share one certificate, which has a DNS name for each. [`crate::links`] identifies the
+//! caller by the server name that it requests.
 
 use orlop_raft::PeerTransport;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-/// Callers that have a name.
+/// The number of callers that have a name.
 pub(crate) const CALLERS: usize = 9;
 
 /// PEM of the CA's certificate, the members' certificate and its key.
@@ -37,7 +37,7 @@ impl Authority {
         Self([certificate.pem(), leaf.pem(), key.serialize_pem()])
     }
 
-    /// For another process.
+    /// Saves the certificates for use by another process.
     pub(crate) fn save(&self, file: &Path) {
         std::fs::write(file, self.0.join("---8<---")).unwrap();
     }

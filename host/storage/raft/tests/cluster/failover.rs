@@ -1,5 +1,5 @@
-//! The leader dies under writes, as a process does: nothing that was acknowledged is lost, and writes go
-//! on soon. `ORLOP_FAILOVER_ROUNDS=200 ORLOP_CLUSTER_ON_DISK=1` measures it in earnest.
+//! Kills the leader's process under write load: no acknowledged write is lost, and writes resume quickly. For a real
+//! measurement, set `ORLOP_FAILOVER_ROUNDS=200 ORLOP_CLUSTER_ON_DISK=1`.
 
 use crate::authority::Authority;
 use crate::members::{Cluster, TIMEOUT, until};
@@ -20,7 +20,7 @@ const CHILD: &str = "ORLOP_FAILOVER_CHILD";
 const ROUNDS: &str = "ORLOP_FAILOVER_ROUNDS";
 const WRITERS: usize = 6;
 
-/// A member in a process of its own: does nothing unless the test below started it.
+/// Runs a member in a child process. Does nothing unless the test below started it.
 #[test]
 fn a_member_until_it_is_killed() {
     let Ok(text) = std::env::var(CHILD) else { return };
@@ -87,7 +87,7 @@ impl Drop for Victim {
     }
 }
 
-/// Counts in one key for as long as it is let, and checks each time that nothing is missing.
+/// Increments one key until stopped, checking each time that no write was lost.
 async fn count(
     store: Arc<RaftStore>,
     writer: usize,
@@ -110,7 +110,7 @@ async fn count(
                 success: vec![Op::Put { key: key.clone(), value: (n + 1).to_string().into() }],
                 failure: vec![],
             };
-            // Nobody knows what became of it.
+            // The outcome is unknown.
             let Ok(result) = store.txn(txn).await else { break };
             assert!(result.succeeded, "somebody else writes {writer}");
             (n, revision) = (n + 1, result.revision);
@@ -157,7 +157,7 @@ async fn no_acknowledged_write_dies_with_the_leader() {
         .await;
         victim.kill();
         let (killed, before) = (Instant::now(), acknowledged.load(Ordering::Relaxed));
-        // The first may have been on their way back already.
+        // The first acknowledgements may have been in flight before the kill.
         until("writes go on", || async {
             acknowledged.load(Ordering::Relaxed) > before + 2 * WRITERS as u64
         })

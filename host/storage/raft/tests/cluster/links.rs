@@ -1,4 +1,4 @@
-//! The network between members: each is called through a proxy that can cut the link from any other one.
+//! The test network: each member is reached through a proxy that can cut the link from any other member.
 
 use crate::authority::{CALLERS, caller};
 use std::collections::HashSet;
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Pairs of members, from the caller to the called one, that hear nothing of each other.
+/// Pairs of members (caller, callee) whose link is cut.
 type Cut = HashSet<(usize, usize)>;
 
 #[derive(Clone)]
@@ -24,7 +24,7 @@ impl Links {
         Self { cut: watch::Sender::new(Cut::new()), tracker, cancel }
     }
 
-    /// Members hear only of those in the same part.
+    /// Partitions the network so that members only reach those in the same part.
     pub(crate) fn split(&self, parts: &[&[usize]]) {
         let part = |member| parts.iter().position(|part| part.contains(&member));
         let pairs = (0..CALLERS).flat_map(|a| (0..CALLERS).map(move |b| (a, b)));
@@ -61,7 +61,7 @@ impl Links {
 }
 
 async fn relay(mut from: TcpStream, number: usize, to: SocketAddr, mut cut: watch::Receiver<Cut>) {
-    // The name that the caller asks for is in its first words, which are not encrypted.
+    // The requested server name is in the unencrypted TLS ClientHello.
     let mut hello = [0; 4096];
     let who = loop {
         let Ok(n) = from.peek(&mut hello).await else { return };
@@ -82,7 +82,7 @@ async fn relay(mut from: TcpStream, number: usize, to: SocketAddr, mut cut: watc
             _ = cut.wait_for(is_cut) => {}
         }
     }
-    // As when a cable is pulled out: the caller hears nothing, not even an end, until it is put in again.
+    // Like an unplugged cable: the caller receives nothing, not even a reset, until the link is restored.
     if is_cut(&cut.borrow()) {
         let _ = cut.wait_for(|cut| !is_cut(cut)).await;
     }

@@ -4,10 +4,10 @@
 
 mod authority;
 mod failover;
+mod invalid_peers;
 mod links;
 mod members;
 mod membership;
 mod partitions;
-mod room;
-mod strangers;
+mod space;
 mod suite;

@@ -1,4 +1,4 @@
-//! Members that come and go.
+//! A test cluster whose members can be started and stopped.
 
 use crate::authority::Authority;
 use crate::links::Links;
@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 const ON_DISK: &str = "ORLOP_CLUSTER_ON_DISK";
 
-/// A member that runs.
+/// A running member.
 pub(crate) struct Running {
     pub(crate) store: Arc<RaftStore>,
     pub(crate) address: String,
@@ -31,24 +31,24 @@ impl Running {
     }
 }
 
-/// In memory where there is room: three members on one disk wait for each other's syncs. On the disk where
+/// Uses memory if there is space, because three members on one disk wait for each other's syncs. Uses the disk if
 /// [`ON_DISK`] is set.
 fn directory() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
-    let room = nix::sys::statvfs::statvfs(memory).map_or(0, |s| s.blocks_available() * s.fragment_size());
-    if room > 2 << 30 && std::env::var_os(ON_DISK).is_none() {
+    let headroom = nix::sys::statvfs::statvfs(memory).map_or(0, |s| s.blocks_available() * s.fragment_size());
+    if headroom > 2 << 30 && std::env::var_os(ON_DISK).is_none() {
         return tempfile::tempdir_in(memory).unwrap();
     }
     tempfile::tempdir().unwrap()
 }
 
-/// Some members and what lies between them. Members are numbered from 0 on.
+/// Members, numbered from 0, and the network between them.
 pub(crate) struct Cluster {
     pub(crate) authority: Authority,
     pub(crate) links: Links,
     pub(crate) directory: tempfile::TempDir,
     pub(crate) members: Vec<Option<Running>>,
-    /// Of the members that start from now on.
+    /// The quota for members started from now on.
     pub(crate) quota_bytes: u64,
     _cancel: DropGuard,
 }
@@ -100,7 +100,7 @@ impl Cluster {
         }
     }
 
-    /// One more member. Returns its number.
+    /// Adds a member and returns its number.
     pub(crate) async fn grow(&mut self) -> usize {
         let number = self.members.len();
         let invitation = self.store(0).invite().await.unwrap();
@@ -112,7 +112,7 @@ impl Cluster {
         number
     }
 
-    /// Ends a member in an orderly way.
+    /// Shuts a member down gracefully.
     pub(crate) async fn stop(&mut self, number: usize) {
         self.members[number].take().unwrap().close().await;
     }
@@ -130,7 +130,7 @@ impl Cluster {
         self.members.iter().position(is).unwrap()
     }
 
-    /// Who leads, in the eyes of `number`.
+    /// Returns the leader according to member `number`.
     pub(crate) async fn leader(&self, number: usize) -> usize {
         let mut status = self.store(number).status();
         let found = tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.leader.is_some())).await;
@@ -154,7 +154,7 @@ pub(crate) async fn try_get(store: &RaftStore, key: &str) -> Result<Option<Bytes
     Ok(store.range(range).await?.kvs.pop().map(|kv| kv.value))
 }
 
-/// Waits until a future that is made again and again is true.
+/// Polls `holds` until it returns true.
 pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
     let begun = Instant::now();
     while !holds().await {

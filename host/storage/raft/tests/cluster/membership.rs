@@ -1,4 +1,4 @@
-//! Members come, go, move and come back.
+//! Adding, removing, moving and restarting members.
 
 use crate::members::{Cluster, TIMEOUT, get, put, until};
 use bytes::Bytes;
@@ -51,14 +51,14 @@ async fn a_member_returns_after_many_changes() {
     cluster.store(0).move_leadership(cluster.store(0).member()).await.unwrap();
     let store = cluster.store(0);
     store.txn(put("/a", "1")).await.unwrap();
-    // After a few changes, the log has what it lacks.
+    // After a few writes, the member can catch up from the log.
     cluster.stop(2).await;
     store.txn(put("/a", "2")).await.unwrap();
     cluster.restart(2).await;
     until("the log is enough", || async { get(&cluster.store(2), "/a").await == Some(Bytes::from("2")) })
         .await;
     cluster.stop(2).await;
-    // More than the log keeps.
+    // Write more than the log keeps.
     let large = Bytes::from(vec![b'x'; 1 << 20]);
     let mut writes = tokio::task::JoinSet::new();
     for n in 0..36 {
@@ -87,7 +87,7 @@ async fn removed_members_stop_for_good() {
     let ids: Vec<u64> = (0..3).map(|n| cluster.store(n).member()).collect();
     let leader = cluster.leader(0).await;
     let (stays, goes) = ((leader + 1) % 3, (leader + 2) % 3);
-    // The leader itself, asked through another member.
+    // Remove the leader itself, through another member.
     cluster.store(stays).remove_member(ids[leader]).await.unwrap();
     let removed = cluster.store(leader);
     let mut status = removed.status();
@@ -98,7 +98,7 @@ async fn removed_members_stop_for_good() {
     let Err(error) = cluster.start(leader, None).await else { panic!("it came back") };
     assert!(matches!(error, OpenError::Removed { .. }), "{error}");
     cluster.store(goes).txn(put("/a", "1")).await.unwrap();
-    // A dead one is missed by nobody, but the last two need each other.
+    // A dead member can be removed, but the last two need each other for a quorum.
     cluster.stop(goes).await;
     let store = cluster.store(stays);
     until("the dead member is known to be away", || async {
@@ -136,7 +136,7 @@ async fn changes_that_cannot_be_made() {
     assert_eq!(taken, Err(MembershipError::AddressTaken { address }));
     assert_eq!(store.remove_member(99).await, Err(MembershipError::Unknown { id: 99 }));
     assert_eq!(store.move_leadership(99).await, Err(MembershipError::Unknown { id: 99 }));
-    // The folder of a standing member joins nobody.
+    // The data directory of an existing member cannot be used to join.
     cluster.stop(1).await;
     let Err(error) = cluster.start(1, Some(invitation)).await else { panic!("it joined") };
     assert!(matches!(error, OpenError::Taken { .. }), "{error}");
@@ -170,7 +170,7 @@ async fn leadership_moves_without_a_refused_write() {
     writers.join_all().await;
 }
 
-/// A data folder of the first release, whose member had neither name nor address.
+/// A data directory from the first release, whose member had no name or address.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_of_the_first_release_grows() {
     let mut cluster = Cluster::new(1).await;

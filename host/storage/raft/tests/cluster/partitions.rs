@@ -1,12 +1,12 @@
-//! Members that cannot reach each other.
+//! Network partitions.
 
 use crate::members::{Cluster, get, put, try_get, until};
 use orlop_raft::RaftStore;
 use orlop_store::{Range, Store, StoreError};
 use std::time::{Duration, Instant};
 
-/// Nothing that needs a majority works, and nothing hangs; cached reads go on.
-async fn is_helpless(store: &RaftStore) {
+/// Checks that requests that need a quorum fail without hanging, and that serializable reads continue.
+async fn has_no_quorum(store: &RaftStore) {
     let begun = Instant::now();
     assert!(matches!(store.txn(put("/a", "lost")).await, Err(StoreError::Unavailable)));
     assert!(matches!(try_get(store, "/a").await, Err(StoreError::Unavailable)));
@@ -30,8 +30,8 @@ async fn the_majority_goes_on_without_the_leader() {
         .await;
     println!("writes went on after {:?}", begun.elapsed());
     assert_eq!(get(&cluster.store(others[1]), "/b").await.unwrap(), "2");
-    // What the old leader has must not pass for the newest.
-    is_helpless(&cluster.store(old)).await;
+    // The old leader must not serve its stale data as current.
+    has_no_quorum(&cluster.store(old)).await;
     cluster.links.heal();
     until("the old leader is back", || async {
         matches!(try_get(&cluster.store(old), "/b").await, Ok(Some(value)) if value == "2")
@@ -56,7 +56,7 @@ async fn no_half_of_six_goes_on_alone() {
     cluster.links.split(&[&[0, 1, 2], &[3, 4, 5]]);
     let (one, other) = (cluster.store(1), cluster.store(4));
     // The half that has the leader may need a moment to see that it lost the others.
-    tokio::join!(is_helpless(&one), is_helpless(&other));
+    tokio::join!(has_no_quorum(&one), has_no_quorum(&other));
     cluster.links.heal();
     until("writes work again", || async { one.txn(put("/a", "2")).await.is_ok() }).await;
     assert_eq!(get(&other, "/a").await.unwrap(), "2");

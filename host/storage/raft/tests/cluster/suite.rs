@@ -1,4 +1,4 @@
-//! The suite on a member that does not lead.
+//! Runs the store test suite against a follower.
 
 use crate::members::Cluster;
 use orlop_raft::Role;

@@ -1,47 +1,23 @@
 //! `kill -9` at any instant loses no acknowledged write: a child process writes and reports each
 //! acknowledgement, is killed in the middle, and the store is opened again and checked.
 
+use crate::running::open;
 use bytes::Bytes;
-use orlop_raft::{Options, RaftStore};
 use orlop_store::{Compare, Op, OpResult, Range, Store, Txn};
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 const FOLDER: &str = "ORLOP_CRASH_TEST_FOLDER";
 const WRITERS: u64 = 24;
 const ROUNDS: usize = 8;
 
-struct Running {
-    store: Arc<RaftStore>,
-    tracker: TaskTracker,
-    cancel: CancellationToken,
-}
-
-async fn open(directory: &Path) -> Running {
-    let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let store =
-        RaftStore::open(directory, Options::default(), tracker.clone(), cancel.clone()).await.unwrap();
-    Running { store, tracker, cancel }
-}
-
-impl Running {
-    async fn close(self) {
-        self.cancel.cancel();
-        self.tracker.close();
-        self.tracker.wait().await;
-    }
-}
-
 fn key(writer: u64) -> Bytes {
     Bytes::from(format!("/w/{writer}"))
 }
 
-/// One line, in one piece, out of this process for good.
+/// Writes one whole line to the parent and flushes it.
 fn report(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").unwrap();
@@ -52,7 +28,7 @@ fn report(line: &str) {
 #[test]
 fn writes_until_it_is_killed() {
     let Some(directory) = std::env::var_os(FOLDER) else { return };
-    // The test's runner leaves "test NAME ... " on the line that it began.
+    // The test runner leaves "test NAME ... " on the current line.
     report("");
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async move {
@@ -101,8 +77,8 @@ async fn no_acknowledged_write_is_lost() {
             .spawn()
             .unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        // The child dies after another number of acknowledgements each time: while it starts, in
-        // its first batch, in full flight.
+        // Kill the child after a different number of acknowledgements each round: during startup, in its first batch,
+        // or under full load.
         let until = [0, 1, 5, 40, 300, 900, 2500, 77][round % 8];
         let mut seen = 0;
         if until == 0 {
@@ -135,7 +111,7 @@ async fn no_acknowledged_write_is_lost() {
                 .pop();
             let found: u64 =
                 kv.as_ref().map_or(0, |kv| std::str::from_utf8(&kv.value).unwrap().parse().unwrap());
-            // One more may have been written whose acknowledgement did not come out.
+            // One more write may have been committed without its acknowledgement being reported.
             assert!(
                 found == n || found == n + 1,
                 "round {round}: writer {writer} has {found}, acknowledged {n}"

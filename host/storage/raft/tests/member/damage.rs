@@ -1,28 +1,20 @@
-//! Torn writes, flipped bits and cut files: a store has all that it acknowledged, or says that it has not. And
-//! snapshots, which help then.
+//! Torn writes, flipped bits and truncated files: a store either has every acknowledged write or reports the loss. Also
+//! tests recovery from snapshots.
 
+use crate::running::{copy, try_open};
 use orlop_raft::{OpenError, Options, RaftStore, SnapshotError, inspect, restore, save_directory};
 use orlop_store::{KeyValue, Op, Span, Store, StoreError, Txn};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 /// Opens a store, does something with it, and closes it.
 async fn with<T>(directory: &Path, work: impl AsyncFnOnce(Arc<RaftStore>) -> T) -> Result<T, OpenError> {
-    let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let options = Options { min_free_bytes: 0, ..Options::default() };
-    let done = match RaftStore::open(directory, options, tracker.clone(), cancel.clone()).await {
-        Ok(store) => Ok(work(store).await),
-        Err(error) => Err(error),
-    };
-    cancel.cancel();
-    tracker.close();
-    tracker.wait().await;
-    done
+    let running = try_open(directory, Options { min_free_bytes: 0, ..Options::default() }).await?;
+    let result = work(running.store.clone()).await;
+    running.close().await;
+    Ok(result)
 }
 
 async fn all(store: Arc<RaftStore>) -> Result<Vec<KeyValue>, StoreError> {
@@ -37,7 +29,7 @@ fn temporary() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-/// A folder that has tables and journals, and what it holds.
+/// Creates a data directory with both tables and journals, and returns its keys.
 async fn written(directory: &Path) -> Vec<KeyValue> {
     let write = async |store: Arc<RaftStore>| {
         for n in 0..60 {
@@ -58,7 +50,7 @@ fn files(directory: &Path) -> Vec<PathBuf> {
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }
 
-/// Without the zeros that a journal is made with.
+/// Reads a file, without the zeros that a journal is preallocated with.
 fn content(file: &Path) -> Vec<u8> {
     let mut bytes = Vec::new();
     std::io::Read::read_to_end(&mut std::io::Read::take(fs::File::open(file).unwrap(), 1 << 18), &mut bytes)
@@ -69,13 +61,8 @@ fn content(file: &Path) -> Vec<u8> {
     bytes
 }
 
-fn copy(from: &Path, to: &Path) {
-    let _ = fs::remove_dir_all(to);
-    assert!(Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_damage_is_taken_for_data() {
+async fn damage_is_never_returned_as_data() {
     let temp = temporary();
     let (sound, directory) = (temp.path().join("sound"), temp.path().join("damaged"));
     let expected = written(&sound).await;
@@ -109,13 +96,13 @@ async fn no_damage_is_taken_for_data() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_torn_write_is_dropped_and_a_lost_one_is_told() {
+async fn torn_write_is_dropped_and_lost_write_is_reported() {
     let temp = temporary();
     let (sound, directory, rescued) =
         (temp.path().join("sound"), temp.path().join("damaged"), temp.path().join("rescued"));
     let expected = written(&sound).await;
     let journal = content(&sound.join("log/0.jnl"));
-    // The beginning and the end of one more batch reached the disk, and not what lies between them.
+    // The start and end of one more batch reached the disk, but not its middle.
     let last = journal[..journal.len() - 1].windows(4).rposition(|part| part == b"FJL\x03").unwrap() + 4;
     let mut torn = journal[last..].to_vec();
     torn[36..44].fill(0xee);
@@ -123,7 +110,7 @@ async fn a_torn_write_is_dropped_and_a_lost_one_is_told() {
     fs::write(directory.join("log/0.jnl"), [&journal[..], &torn].concat()).unwrap();
     assert_eq!(with(&directory, all).await.unwrap().unwrap(), expected);
 
-    // The number that orders a batch is under no checksum.
+    // No checksum covers a batch's sequence number.
     let mut disordered = journal.clone();
     disordered[last + 5..last + 13].fill(0);
     for (damaged, said) in [(&disordered[..], "out of order"), (&journal[..last], "lost its last 1 entries")]
@@ -144,7 +131,7 @@ async fn a_snapshot_is_restored_whole_or_not_at_all() {
     let temp = temporary();
     let [source, file, restored] = ["source", "snapshot", "restored"].map(|name| temp.path().join(name));
     let expected = written(&source).await;
-    // Only the log has these writes, as after a loss of power.
+    // Only the log has these writes, as after a power loss.
     fs::remove_dir_all(source.join("state")).unwrap();
     assert_eq!(save_directory(&source, &mut fs::File::create(&file).unwrap()).unwrap(), None);
     let summary = inspect(&file).unwrap();
@@ -178,7 +165,7 @@ async fn a_snapshot_is_restored_whole_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_compaction_gives_its_room_back() {
+async fn compaction_reclaims_disk_space() {
     let temp = temporary();
     let tables = || {
         files(&temp.path().join("state/keyspaces"))

@@ -1,42 +1,14 @@
-//! The data folder: whose it is, full disks, starting again.
+//! The data directory: ownership, full disks and restarts.
 
+use crate::running::{open, try_open};
 use bytes::Bytes;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use orlop_raft::{OpenError, Options, RaftStore};
+use orlop_raft::{OpenError, Options};
 use orlop_store::{Op, Range, Store, StoreError, Txn};
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-struct Running {
-    store: Arc<RaftStore>,
-    tracker: TaskTracker,
-    cancel: CancellationToken,
-}
-
-async fn try_open(directory: &Path, options: Options) -> Result<Running, OpenError> {
-    let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let store = RaftStore::open(directory, options, tracker.clone(), cancel.clone()).await?;
-    Ok(Running { store, tracker, cancel })
-}
-
-async fn open(directory: &Path) -> Running {
-    try_open(directory, Options::default()).await.unwrap()
-}
-
-impl Running {
-    /// Ends everything, while somebody still has a handle to the store.
-    async fn close(self) -> Arc<RaftStore> {
-        self.cancel.cancel();
-        self.tracker.close();
-        self.tracker.wait().await;
-        self.store
-    }
-}
 
 fn put(key: &str, value: Bytes) -> Txn {
     Txn { success: vec![Op::Put { key: Bytes::copy_from_slice(key.as_bytes()), value }], ..Txn::default() }
@@ -93,7 +65,7 @@ async fn directories_that_cannot_be_used() {
     std::fs::write(directory.join("format"), "orlop store format 99\n").unwrap();
     let error = refusal(&directory).await;
     assert!(
-        error.to_string().contains("has format version 99, this program reads and writes version 1"),
+        error.to_string().contains("has format version 99, but this binary supports only version 1"),
         "{error}"
     );
 
@@ -178,7 +150,7 @@ async fn a_full_disk_refuses_writes_until_there_is_space() {
     };
     assert!(matches!(error, StoreError::NoSpace), "{error}");
     assert!(written > 4, "only {written} writes went through");
-    // Reads, deletions and urgent writes go on.
+    // Reads, deletions and urgent writes continue.
     let one = Range { start: "big0".into(), ..Range::default() };
     assert_eq!(
         running.store.range(one).await.unwrap().kvs.first().map(|kv| kv.value.clone()),
@@ -197,7 +169,7 @@ async fn a_full_disk_refuses_writes_until_there_is_space() {
     running.close().await;
 }
 
-/// Bytes that no engine can compress, other ones for each `seed`.
+/// Returns incompressible bytes that depend on `seed`.
 fn noise(seed: u64, length: usize) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
@@ -236,7 +208,7 @@ async fn a_disk_that_objects_have_filled_is_freed_by_deleting_them() {
         assert!(matches!(error, StoreError::NoSpace), "{error}");
         let written = objects.len() - before;
         println!("round {round}: {written} objects until the disk was full");
-        // The room of deleted objects comes back little by little: how much is there by now depends on the machine.
+        // The space of deleted objects is reclaimed gradually, so the amount so far depends on the host's speed.
         assert!(
             round > 0 || written > 60,
             "round {round}: only {written} objects of 200 KiB fit on the disk"
@@ -269,7 +241,7 @@ fn size_of(directory: &Path) -> u64 {
     files
         .map(|file| match file.file_type().unwrap().is_dir() {
             true => size_of(&file.path()),
-            // What is allocated: journals are made longer than they are.
+            // Count allocated blocks, because journals are sparse files.
             false => file.metadata().unwrap().blocks() * 512,
         })
         .sum()
@@ -291,15 +263,14 @@ async fn the_log_keeps_only_what_no_snapshot_has() {
     println!("the log took {} MiB at most for 117 MiB of writes", peak >> 20);
     assert!(peak < 100 << 20, "{peak} bytes");
     running.close().await;
-    // A process that was killed while it moved the log: the new files are whole, the old ones have
-    // another name already.
+    // Simulate a kill during a log rewrite: the new files are complete and the old ones are already renamed.
     std::fs::create_dir(directory.join("log.old")).unwrap();
     std::fs::rename(directory.join("log"), directory.join("log.new")).unwrap();
     let running = open(&directory).await;
     assert_eq!(running.store.revision(), 600);
     running.store.txn(put("more", Bytes::new())).await.unwrap();
     running.close().await;
-    // One that was killed before the new files were whole.
+    // Simulate a kill before the new files were complete.
     std::fs::create_dir(directory.join("log.new")).unwrap();
     std::fs::write(directory.join("log.new/version"), "half").unwrap();
     let running = open(&directory).await;
@@ -310,7 +281,7 @@ async fn the_log_keeps_only_what_no_snapshot_has() {
     assert!(!directory.join("log.new").exists() && !directory.join("log.old").exists());
 }
 
-/// Without a reserve the engine itself hits the end of the disk, in the middle of whatever it does.
+/// Without a reserve, the engine itself hits the full disk in the middle of an operation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_engine_that_ran_out_of_space_reads_on_and_loses_nothing() {
     let temp = tempfile::tempdir().unwrap();
@@ -336,7 +307,7 @@ async fn an_engine_that_ran_out_of_space_reads_on_and_loses_nothing() {
     assert_eq!(running.store.range(all()).await.unwrap().count, written);
     std::fs::remove_file(&filler).unwrap();
     let error = running.store.txn(put("small", Bytes::new())).await.unwrap_err();
-    assert!(error.to_string().contains("restart the program"), "{error}");
+    assert!(error.to_string().contains("restart Orlop"), "{error}");
     running.close().await;
     let running = try_open(&directory, options).await.unwrap();
     let after = running.store.range(all()).await.unwrap();
@@ -366,7 +337,7 @@ async fn ten_thousand_keys_open_soon() {
     let full = started.elapsed();
     println!("empty {empty:?}, 10,000 keys {full:?}");
     assert_eq!(running.store.revision(), 10_000);
-    // The goal is 100 ms in a release build; this only catches what is out of all proportion.
+    // The target is 100 ms in a release build. This only catches gross regressions.
     assert!(empty + full < Duration::from_secs(20), "empty {empty:?}, full {full:?}");
     running.close().await;
 }

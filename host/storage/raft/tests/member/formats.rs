@@ -1,16 +1,13 @@
-//! Data folders that earlier versions wrote open with everything in them.
+//! Data directories written by earlier versions still open with all their data.
 //!
-//! `fixtures/format-1` was written by `writes_a_fixture` below, from the first version on. A later
-//! format gets a folder of its own beside it, and the older ones stay.
+//! `fixtures/format-1` was written by `writes_a_fixture` below, using the first version. Add a directory for each new
+//! format and keep the older ones.
 
+use crate::running::{copy, open};
 use bytes::Bytes;
-use orlop_raft::{Options, RaftStore};
 use orlop_store::{EventKind, Op, Range, Store, StoreError, Txn};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 /// Where to write a new fixture; without it the writing test does nothing.
 const FIXTURE: &str = "ORLOP_STORE_FIXTURE";
@@ -20,27 +17,6 @@ const SMALL: u64 = 2300;
 /// Objects that the journals compress.
 const LARGE: u64 = 12;
 const COMPACTED: u64 = 1200;
-
-struct Running {
-    store: Arc<RaftStore>,
-    tracker: TaskTracker,
-    cancel: CancellationToken,
-}
-
-async fn open(directory: &Path) -> Running {
-    let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-    let store =
-        RaftStore::open(directory, Options::default(), tracker.clone(), cancel.clone()).await.unwrap();
-    Running { store, tracker, cancel }
-}
-
-impl Running {
-    async fn close(self) {
-        self.cancel.cancel();
-        self.tracker.close();
-        self.tracker.wait().await;
-    }
-}
 
 /// The transactions of a fixture, one revision each.
 fn history() -> Vec<Vec<Op>> {
@@ -60,7 +36,7 @@ fn history() -> Vec<Vec<Op>> {
     all
 }
 
-/// Lets the engine write out what it has in memory, as it does by itself with more of it.
+/// Flushes the engine's memtables, as it would by itself with more data.
 fn write_tables(directory: &Path) {
     for engine in ["log", "state"] {
         let db = fjall::Database::builder(directory.join(engine)).open().unwrap();
@@ -71,8 +47,7 @@ fn write_tables(directory: &Path) {
     }
 }
 
-/// Cuts what the engine has allocated beyond the end of its journals, as it does itself when it
-/// opens them.
+/// Truncates the preallocated space at the end of the journals, as the engine does when it opens them.
 fn trim_journals(directory: &Path) {
     for file in std::fs::read_dir(directory).unwrap().map(|f| f.unwrap().path()) {
         if file.is_dir() {
@@ -107,18 +82,6 @@ async fn writes_a_fixture() {
     std::fs::remove_file(directory.join("lock")).unwrap();
 }
 
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let to = to.join(file.file_name());
-        if file.file_type().unwrap().is_dir() {
-            copy(&file.path(), &to);
-        } else {
-            std::fs::copy(file.path(), to).unwrap();
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_first_format_opens_with_everything_in_it() {
     let temp = tempfile::tempdir().unwrap();
@@ -141,7 +104,7 @@ async fn the_first_format_opens_with_everything_in_it() {
     }
     let last = history.len() as u64;
     let everything = Range { start: "/".into(), end: "\0".into(), ..Range::default() };
-    // Twice: what this version writes when it opens an old folder must open again.
+    // Open twice: the files that this version writes into an old directory must open again.
     for _ in 0..2 {
         let running = open(&directory).await;
         assert_eq!(running.store.revision(), last);
@@ -154,7 +117,7 @@ async fn the_first_format_opens_with_everything_in_it() {
         running.close().await;
     }
     let running = open(&directory).await;
-    // The past is there as far as it was not compacted, and so are its changes.
+    // The history and its events are available back to the compacted revision.
     let past =
         |revision| Range { start: "/registry/leases/default/000".into(), revision, ..Range::default() };
     assert!(matches!(running.store.range(past(COMPACTED - 1)).await, Err(StoreError::Compacted { .. })));

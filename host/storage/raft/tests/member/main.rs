@@ -5,4 +5,5 @@ mod crash;
 mod damage;
 mod directory;
 mod formats;
+mod running;
 mod store;

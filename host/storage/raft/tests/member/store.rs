@@ -1,4 +1,4 @@
-//! The suite over the replicated store.
+//! Runs the store test suite against the replicated store.
 
 use orlop_raft::{Options, RaftStore};
 use orlop_store_suite::{Opened, store_suite};

@@ -1,6 +1,6 @@
-//! What members answer each other.
+//! Responses between members.
 
-use super::ask::{get_member, get_vote, put_member, put_vote};
+use super::request::{get_member, get_vote, put_member, put_vote};
 use crate::members::{Health, Member, MembershipError};
 use crate::record::{get_optional, put_optional};
 use crate::types::MemberId;
@@ -11,13 +11,13 @@ use orlop_store::codec::{DecodeError, Decoder, Encoder};
 use orlop_store::{Remaining, StoreError, get_error, put_error};
 use std::time::Duration;
 
-/// The answer to an [`Ask`](super::Ask).
+/// The response to an [`PeerRequest`](super::Ask).
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum PeerResponse {
     Append(AppendEntriesResponse<MemberId>),
     Vote(VoteResponse<MemberId>),
     Done,
-    /// The entry of a write, and its outcome ([`orlop_store::encode_outcome`]).
+    /// The log index of a write, and its outcome ([`orlop_store::encode_outcome`]).
     Written {
         index: u64,
         outcome: Bytes,
@@ -25,20 +25,20 @@ pub(crate) enum Answer {
     Index(u64),
     Members(Vec<Member>),
     Invited(MemberId),
-    /// The member installed the snapshot, or knows a later vote.
+    /// The member installed the snapshot, or has a later vote.
     Installed(Vote<MemberId>),
-    /// The member does not lead, and has done nothing.
+    /// The member is not the leader and did nothing.
     NotLeader,
-    /// The store refused.
+    /// The store rejected the request.
     Refused(StoreFailure),
-    /// The members stay as they are.
+    /// The membership change failed.
     Unchanged(MembershipError),
-    /// `None` where there is no such lease.
+    /// `None` if the lease does not exist.
     Lease(Option<Remaining>),
     Health(Health),
 }
 
-/// A [`StoreError`] that can be copied.
+/// An encoded [`StoreError`], which can be cloned.
 #[derive(Clone, Debug)]
 pub(crate) struct StoreFailure(Vec<u8>);
 
@@ -54,7 +54,7 @@ impl StoreFailure {
     }
 }
 
-impl Answer {
+impl PeerResponse {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut e = Encoder::with_capacity(64);
         match self {
@@ -135,7 +135,7 @@ impl Answer {
                 1 => AppendEntriesResponse::PartialSuccess(get_optional(&mut d)?),
                 2 => AppendEntriesResponse::Conflict,
                 3 => AppendEntriesResponse::HigherVote(get_vote(&mut d)?),
-                found => return Err(DecodeError::Tag { record: "answer to entries", found }),
+                found => return Err(DecodeError::Tag { record: "append response", found }),
             }),
             2 => {
                 let vote_granted = d.flag()?;
@@ -172,7 +172,7 @@ impl Answer {
             12 => Self::Lease(None),
             13 => Self::Lease(Some(Remaining { left: Duration::from_millis(d.varint()?), ttl: d.varint()? })),
             14 => Self::Health(Health { lacks_room: d.flag()?, client_url: d.text()?.to_owned() }),
-            found => return Err(DecodeError::Tag { record: "answer of a member", found }),
+            found => return Err(DecodeError::Tag { record: "peer response", found }),
         };
         d.finish()?;
         Ok(answer)
@@ -221,22 +221,22 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         lag: None,
     };
     let mut answers = vec![
-        Answer::Append(AppendEntriesResponse::Success),
-        Answer::Append(AppendEntriesResponse::PartialSuccess(None)),
-        Answer::Append(AppendEntriesResponse::Conflict),
-        Answer::Append(AppendEntriesResponse::HigherVote(vote)),
-        Answer::Vote(VoteResponse { vote, vote_granted: true, last_log_id: None }),
-        Answer::Done,
-        Answer::Written { index: 300, outcome: "outcome".into() },
-        Answer::Index(300),
-        Answer::Members(vec![member]),
-        Answer::Invited(17),
-        Answer::Installed(vote),
-        Answer::NotLeader,
-        Answer::Lease(None),
-        Answer::Lease(Some(Remaining { left: Duration::from_millis(1500), ttl: 2 })),
-        Answer::Health(Health { lacks_room: true, client_url: "https://127.0.0.1:2379".to_owned() }),
-        Answer::Refused(StoreFailure::new(&StoreError::NoSpace)),
+        PeerResponse::Append(AppendEntriesResponse::Success),
+        PeerResponse::Append(AppendEntriesResponse::PartialSuccess(None)),
+        PeerResponse::Append(AppendEntriesResponse::Conflict),
+        PeerResponse::Append(AppendEntriesResponse::HigherVote(vote)),
+        PeerResponse::Vote(VoteResponse { vote, vote_granted: true, last_log_id: None }),
+        PeerResponse::Done,
+        PeerResponse::Written { index: 300, outcome: "outcome".into() },
+        PeerResponse::Index(300),
+        PeerResponse::Members(vec![member]),
+        PeerResponse::Invited(17),
+        PeerResponse::Installed(vote),
+        PeerResponse::NotLeader,
+        PeerResponse::Lease(None),
+        PeerResponse::Lease(Some(Remaining { left: Duration::from_millis(1500), ttl: 2 })),
+        PeerResponse::Health(Health { lacks_room: true, client_url: "https://127.0.0.1:2379".to_owned() }),
+        PeerResponse::Refused(StoreFailure::new(&StoreError::NoSpace)),
     ];
     let errors = [
         MembershipError::Unavailable,
@@ -249,6 +249,6 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         MembershipError::NoMajority { id: 2 },
         MembershipError::CannotLead { id: 3 },
     ];
-    answers.extend(errors.into_iter().map(Answer::Unchanged));
-    answers.iter().map(Answer::encode).collect()
+    answers.extend(errors.into_iter().map(PeerResponse::Unchanged));
+    answers.iter().map(PeerResponse::encode).collect()
 }

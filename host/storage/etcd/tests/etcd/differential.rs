@@ -1,4 +1,4 @@
-//! The same random requests to etcd and to Orlop get the same answers.
+//! Differential test: etcd and Orlop return the same responses to the same random requests.
 
 use crate::servers::{Etcd, TIMEOUT, call, orlop};
 use bytes::Bytes;
@@ -41,7 +41,7 @@ impl Requests {
     }
 
     fn range(&mut self) -> RangeRequest {
-        // Without an order etcd sorts only the first keys.
+        // Without a sort order, etcd sorts only the first keys.
         let (sort_order, sort_target) =
             self.seldom(|this| (this.of(&[1, 2]), this.chance.random_range(0..5)));
         RangeRequest {
@@ -64,7 +64,7 @@ impl Requests {
     fn put(&mut self) -> PutRequest {
         let (ignore_value, ignore_lease) = (self.flag(), self.flag());
         let value = if ignore_value { self.seldom(Self::key) } else { self.key() };
-        // Of two faults etcd names another one first within a transaction than without.
+        // When a request has two errors, which one etcd reports depends on whether it is inside a transaction.
         let lease = if ignore_value { 0 } else { self.seldom(|this| this.of(&[1, 2])) };
         PutRequest { key: self.key(), value, lease, prev_kv: self.flag(), ignore_value, ignore_lease }
     }
@@ -87,7 +87,7 @@ impl Requests {
         }
     }
 
-    /// Of steps within each other etcd misses some that write the same key; they only read here.
+    /// etcd misses some duplicate writes in nested transactions, so nested transactions only read here.
     fn txn(&mut self, is_outermost: bool) -> TxnRequest {
         let op = |this: &mut Self| match this.chance.random_range(0..if is_outermost { 7 } else { 1 }) {
             0 | 1 => RequestOp {
@@ -114,7 +114,7 @@ impl Requests {
     }
 }
 
-/// An answer or a refusal in words, without what tells clusters apart.
+/// Formats a response or an error, without the fields that differ between clusters.
 async fn said<A: Message + Default + std::fmt::Debug>(
     client: &Client,
     method: &str,
@@ -139,7 +139,7 @@ async fn same<A: Message + Default + std::fmt::Debug>(
     assert_eq!(theirs, ours, "{request:?}");
 }
 
-/// All events of a watch up to the last write, which is of the key `last`.
+/// Returns all events of a watch up to the final write, which is to the key `last`.
 async fn events(client: &Client, create: WatchCreateRequest) -> Vec<Event> {
     let requests =
         stream::iter([WatchRequest { create: Some(create), ..Default::default() }]).chain(stream::pending());
@@ -148,13 +148,13 @@ async fn events(client: &Client, create: WatchCreateRequest) -> Vec<Event> {
     while all.last().is_none_or(|event| event.kv.as_ref().unwrap().key != "last") {
         all.extend(tokio::time::timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap().events);
     }
-    // The keys of a lease are in no order in etcd.
+    // etcd deletes the keys of a lease in no particular order.
     all.sort_by_key(|event| event.kv.clone().map(|kv| (kv.mod_revision, kv.key)));
     all
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_are_those_of_etcd() {
+async fn responses_match_etcd() {
     let (etcd, ours) = (Etcd::start(1).await, orlop(Default::default()).await);
     let both = [etcd.site.client(), ours.client()];
     let mut requests = Requests { chance: SmallRng::seed_from_u64(1), revision: 1 };

@@ -1,5 +1,5 @@
-//! What a client may do. Its certificate says it: the group `system:masters` may do everything, and a group such as
-//! `orlop:store:read=/a/,write=/b/` gives roles on the keys with these prefixes.
+//! Client permissions, taken from the groups in its certificate. The group `system:masters` may do everything. A group
+//! such as `orlop:store:read=/a/,write=/b/` grants roles on the keys with those prefixes.
 
 use crate::errors::denied;
 use bytes::Bytes;
@@ -7,16 +7,16 @@ use orlop_grpc::Status;
 use orlop_store::{Compare, Op, Span, Txn};
 use std::fmt;
 
-/// What groups with roles begin with.
+/// The prefix of groups that grant roles.
 pub const GROUP: &str = orlop_pki::STORE_GROUP;
 const MASTERS: &str = "system:masters";
 
-/// The right to read the keys with a prefix, and maybe to write them, too.
+/// Permission to read, and optionally write, the keys with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// Without a comma.
+    /// The key prefix. It cannot contain a comma.
     pub prefix: String,
-    /// Whether they may be written.
+    /// Whether the keys may be written.
     pub writes: bool,
 }
 
@@ -37,8 +37,8 @@ impl fmt::Display for Role {
     }
 }
 
-/// Of one client.
-pub(crate) struct Rights {
+/// The permissions of one client.
+pub(crate) struct Permissions {
     pub(crate) user: String,
     is_root: bool,
     roles: Vec<(Role, Span)>,
@@ -48,8 +48,8 @@ fn allow(is_allowed: bool) -> Result<(), Status> {
     is_allowed.then_some(()).ok_or_else(denied)
 }
 
-impl Rights {
-    /// `None` where the groups give none.
+impl Permissions {
+    /// Returns `None` if the groups grant no permissions.
     pub(crate) fn of(user: &str, groups: &[String]) -> Option<Self> {
         let roles =
             groups.iter().filter_map(|group| group.strip_prefix(GROUP)).flat_map(|roles| roles.split(','));
@@ -67,7 +67,7 @@ impl Rights {
         allow(self.is_root)
     }
 
-    /// For what is about no key: leases and compactions.
+    /// Authorizes requests that name no key: leases and compactions.
     pub(crate) fn writer(&self) -> Result<(), Status> {
         allow(self.is_root || self.roles.iter().any(|(role, _)| role.writes))
     }
@@ -84,7 +84,7 @@ impl Rights {
         self.has(span, true)
     }
 
-    /// Of both branches.
+    /// Authorizes both branches of a transaction.
     pub(crate) fn txn(&self, txn: &Txn) -> Result<(), Status> {
         if self.is_root {
             return Ok(());
@@ -109,9 +109,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_role_ends_with_its_prefix() {
-        assert!(Rights::of("node", &["system:nodes".into(), format!("{GROUP}all=/")]).is_none());
-        let rights = Rights::of("app", &[format!("{GROUP}read=/a/,write=/b/")]).unwrap();
+    fn role_applies_only_to_its_prefix() {
+        assert!(Permissions::of("node", &["system:nodes".into(), format!("{GROUP}all=/")]).is_none());
+        let permissions = Permissions::of("app", &[format!("{GROUP}read=/a/,write=/b/")]).unwrap();
         for (start, end, reads, writes) in [
             ("/a/1", "", true, false),
             ("/a/", "/a0", true, false),
@@ -124,13 +124,13 @@ mod tests {
         ] {
             let span = Span { start: start.into(), end: end.into() };
             assert_eq!(
-                (rights.read(&span).is_ok(), rights.write(&span).is_ok()),
+                (permissions.read(&span).is_ok(), permissions.write(&span).is_ok()),
                 (reads, writes),
                 "{span:?}"
             );
         }
         let hidden =
             Txn { failure: vec![Op::Txn(Txn::of([Op::Delete { key: "/a/1".into() }]))], ..Txn::default() };
-        assert!(rights.txn(&hidden).is_err() && rights.root().is_err());
+        assert!(permissions.txn(&hidden).is_err() && permissions.root().is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! All chance follows from the seed: the simulation's own, and that of hash maps and of tokio, which ask the system.
+//! Derives all randomness from the seed, including that of hash maps and tokio, which ask the operating system.
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -9,7 +9,7 @@ thread_local! {
     static CHANCE: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// Runs `work` on a thread that has not yet asked for anything random.
+/// Runs `work` on a new thread, which has not used any randomness yet.
 pub(super) fn seeded<T: Send + 'static>(seed: u64, work: impl FnOnce() -> T + Send + 'static) -> T {
     let thread = std::thread::Builder::new().stack_size(16 << 20).spawn(move || {
         CHANCE.set(Some(SmallRng::seed_from_u64(seed)));
@@ -30,7 +30,7 @@ pub(super) fn one_in(count: usize) -> bool {
     below(count) == 0
 }
 
-/// Takes the place of the C library's function, which the standard library allows for this purpose.
+/// Replaces the C library's function, which the standard library allows for this purpose.
 #[expect(
     unsafe_code,
     reason = "the caller gives a buffer of that length, as to the function that this replaces"

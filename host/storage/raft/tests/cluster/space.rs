@@ -1,10 +1,10 @@
-//! One member's lack of room is that of all.
+//! One member's lack of disk space stops writes on all.
 
 use crate::members::{Cluster, get, put, until};
 use orlop_store::{Op, Store, StoreError, Txn};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_without_room_stops_writes_until_it_has_some() {
+async fn follower_without_space_stops_writes_until_space_is_freed() {
     let mut cluster = Cluster::new(2).await;
     let leader = cluster.store(0);
     for key in ["a", "b", "c"] {

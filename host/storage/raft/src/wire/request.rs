@@ -1,4 +1,4 @@
-//! What members ask of each other.
+//! Requests between members.
 
 use crate::members::Member;
 use crate::record::{
@@ -13,51 +13,51 @@ use orlop_store::codec::{DecodeError, Decoder, Encoder};
 use orlop_store::{Compare, LeaseId, Op, Request, Txn, decode_batch, encode_batch};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the candidate says of the leader's lease, in which nobody else gets a vote.
+/// The candidate's claim about the leader's lease, during which members normally refuse to vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lease {
-    /// Nothing.
+    /// No claim: the lease applies.
     Holds,
-    /// The leader itself wants the candidate to lead.
+    /// The leader is transferring leadership to the candidate.
     HandedOver,
-    /// The leader's process has died. Each voter looks for itself.
+    /// The leader's process has died. Each voter verifies this itself.
     LeaderDied,
 }
 
-/// What one member asks of another.
+/// A request from one member to another.
 #[derive(Clone, Debug)]
-pub(crate) enum Ask {
-    /// Raft's, and its heartbeat where there are no entries.
+pub(crate) enum PeerRequest {
+    /// Raft's `AppendEntries`. Without entries it is a heartbeat.
     Append(AppendEntriesRequest<TypeConfig>),
-    /// Raft's.
+    /// Raft's `RequestVote`.
     Vote { request: VoteRequest<MemberId>, lease: Lease },
-    /// The leader asks the member to lead in its place.
+    /// The leader asks the member to take over leadership.
     Lead { vote: Vote<MemberId> },
-    /// The leader tells a member that it is none any more.
+    /// The leader tells a member that it has been removed.
     Removed { by: LogId },
-    /// A write, for the leader.
+    /// Forwards a write to the leader.
     Write { urgent: bool, request: Request },
-    /// Which entry a read must see, for the leader.
+    /// Asks the leader for the read index.
     ReadIndex,
-    /// The members, for the leader.
+    /// Asks the leader for the list of members.
     Members,
-    /// An id for a new member, for the leader.
+    /// Asks the leader for a new member ID.
     Invite,
-    /// A new member, for the leader. Only id, name and address count.
+    /// Asks the leader to add a member. Only the ID, name and address are used.
     Add(Member),
-    /// A member to remove, for the leader.
+    /// Asks the leader to remove a member.
     Remove(MemberId),
-    /// A member that shall lead, for the leader.
+    /// Asks the leader to transfer leadership to a member.
     Move(MemberId),
-    /// A member has another name or address, for the leader.
+    /// Tells the leader a member's new name or address.
     Announce(Member),
-    /// A snapshot begins, whose progress this is. Parts follow, and an empty part.
+    /// Starts a snapshot transfer. Chunks follow, ending with an empty one.
     Snapshot { vote: Vote<MemberId>, progress: Progress },
-    /// Part of a snapshot.
+    /// A chunk of a snapshot.
     Part(Bytes),
-    /// How long a lease lasts, after it was renewed where that is wanted; for the leader.
+    /// Asks the leader for a lease's remaining lifetime, optionally renewing it first.
     Lease { id: LeaseId, renew: bool },
-    /// How the member is.
+    /// Asks for the member's health.
     Health,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn get_member(d: &mut Decoder<'_>) -> Result<Member, DecodeError> {
     })
 }
 
-impl Ask {
+impl PeerRequest {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut e = Encoder::with_capacity(64);
         match self {
@@ -171,7 +171,7 @@ impl Ask {
                 for _ in 0..count {
                     entries.push(decode_entry(d.bytes()?)?);
                 }
-                // openraft takes it for granted that they follow on each other.
+                // openraft assumes that the entries are consecutive.
                 let next = prev_log_id.map_or(0, |id| id.index.saturating_add(1));
                 if !(next..).zip(&entries).all(|(index, entry)| entry.log_id.index == index) {
                     return Err(DecodeError::Integer);
@@ -210,7 +210,7 @@ impl Ask {
             14 => return Ok(Self::Part(record.slice_ref(d.rest()))),
             15 => Self::Lease { id: d.signed()?, renew: d.flag()? },
             16 => Self::Health,
-            found => return Err(DecodeError::Tag { record: "request of a member", found }),
+            found => return Err(DecodeError::Tag { record: "peer request", found }),
         };
         d.finish()?;
         Ok(ask)
@@ -244,27 +244,27 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         lag: Some(3),
     };
     let asks = [
-        Ask::Append(AppendEntriesRequest {
+        PeerRequest::Append(AppendEntriesRequest {
             vote,
             prev_log_id: Some(log_id(4)),
             entries,
             leader_commit: Some(log_id(3)),
         }),
-        Ask::Vote { request: VoteRequest { vote, last_log_id: None }, lease: Lease::LeaderDied },
-        Ask::Lead { vote },
-        Ask::Removed { by: log_id(9) },
-        Ask::Write { urgent: false, request },
-        Ask::ReadIndex,
-        Ask::Members,
-        Ask::Invite,
-        Ask::Add(member.clone()),
-        Ask::Remove(2),
-        Ask::Move(2),
-        Ask::Announce(member),
-        Ask::Snapshot { vote, progress },
-        Ask::Part("part".into()),
-        Ask::Lease { id: 7, renew: true },
-        Ask::Health,
+        PeerRequest::Vote { request: VoteRequest { vote, last_log_id: None }, lease: Lease::LeaderDied },
+        PeerRequest::Lead { vote },
+        PeerRequest::Removed { by: log_id(9) },
+        PeerRequest::Write { urgent: false, request },
+        PeerRequest::ReadIndex,
+        PeerRequest::Members,
+        PeerRequest::Invite,
+        PeerRequest::Add(member.clone()),
+        PeerRequest::Remove(2),
+        PeerRequest::Move(2),
+        PeerRequest::Announce(member),
+        PeerRequest::Snapshot { vote, progress },
+        PeerRequest::Part("part".into()),
+        PeerRequest::Lease { id: 7, renew: true },
+        PeerRequest::Health,
     ];
-    asks.iter().map(Ask::encode).collect()
+    asks.iter().map(PeerRequest::encode).collect()
 }

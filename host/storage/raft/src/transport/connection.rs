@@ -1,9 +1,8 @@
-//! A connection to one member for one purpose, made when somebody calls, and again when it broke.
+//! A connection to one member for one purpose. It is opened on first use and reopened after a failure.
 //!
-//! Many calls may be under way at once. A call whose caller has given up is not sent; the answer to
-//! one that was sent is dropped.
+//! Many calls can be in flight at once. A cancelled call is not sent; if it was already sent, its response is dropped.
 
-use super::{Dialer, Place, Stream, frames};
+use super::{Dialer, PeerState, Stream, frames};
 use crate::wire::{MAX_FRAME, Purpose, open_frame, put_frame};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
@@ -16,21 +15,21 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Calls that wait for the connection.
+/// Maximum number of calls queued for the connection.
 const QUEUE: usize = 1024;
-/// Calls that are written at once.
+/// Maximum number of calls written at once.
 const BATCH: usize = 64;
-/// How often each side shows that it lives.
-pub(super) const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
-/// A connection on which nothing comes for so long is dead.
+/// How often each side sends a keepalive.
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// A connection that is silent for this long is considered dead.
 pub(super) const SILENCE: Duration = Duration::from_secs(4);
 
-/// Why a call has no answer.
+/// Why a call got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallError {
-    /// The member has not seen the call and never will.
+    /// The member has not received the call and never will.
     NotSent,
-    /// It may have seen it.
+    /// The member may have received the call.
     Lost,
 }
 
@@ -47,15 +46,15 @@ impl Call {
     }
 }
 
-/// A handle to the connection; it ends with it.
-pub(crate) struct Line {
+/// A handle to the connection. Dropping it closes the connection.
+pub(crate) struct Connection {
     calls: mpsc::Sender<Call>,
 }
 
-impl Line {
+impl Connection {
     pub(crate) fn start(
         dialer: &Arc<Dialer>,
-        place: &Arc<Place>,
+        place: &Arc<PeerState>,
         purpose: Purpose,
         tracker: &TaskTracker,
         cancel: &CancellationToken,
@@ -71,13 +70,13 @@ impl Line {
         Self { calls }
     }
 
-    /// Sends a record and waits for the answer. Dropping the future leaves everything in order.
+    /// Sends a record and waits for the response. Cancel-safe.
     pub(crate) async fn call(&self, record: Vec<u8>) -> Result<Bytes, CallError> {
         let answer = self.begin(record).await?;
         answer.await.map_err(|_| CallError::Lost)?
     }
 
-    /// Sends a record; the answer is waited for later.
+    /// Sends a record and returns without waiting for the response.
     pub(crate) async fn begin(
         &self,
         record: Vec<u8>,
@@ -88,16 +87,16 @@ impl Line {
     }
 }
 
-async fn run(dialer: &Dialer, place: &Place, purpose: Purpose, mut calls: mpsc::Receiver<Call>) {
+async fn run(dialer: &Dialer, place: &PeerState, purpose: Purpose, mut calls: mpsc::Receiver<Call>) {
     while let Some(call) = calls.recv().await {
-        if place.is_resting() {
+        if place.is_backing_off() {
             call.fail();
             continue;
         }
         match dialer.dial(place, purpose).await {
             Ok(stream) => {
                 place.reached();
-                converse(stream, call, &mut calls, place).await;
+                exchange(stream, call, &mut calls, place).await;
             }
             Err(error) => {
                 place.missed(&error);
@@ -110,9 +109,9 @@ async fn run(dialer: &Dialer, place: &Place, purpose: Purpose, mut calls: mpsc::
     }
 }
 
-/// Returns when the connection is broken or not needed any more. Callers without an answer learn it
-/// as their end of the channel is dropped.
-async fn converse(stream: Stream, first: Call, calls: &mut mpsc::Receiver<Call>, place: &Place) {
+/// Runs until the connection breaks or is no longer needed. Pending callers notice because their reply channels are
+/// dropped.
+async fn exchange(stream: Stream, first: Call, calls: &mut mpsc::Receiver<Call>, place: &PeerState) {
     let (read, mut write) = tokio::io::split(stream);
     let mut answers = frames(read, MAX_FRAME);
     let waiting: Mutex<HashMap<u64, Reply>> = Mutex::default();
@@ -139,7 +138,7 @@ async fn converse(stream: Stream, first: Call, calls: &mut mpsc::Receiver<Call>,
             if write.write_all(&out).await.is_err() || write.flush().await.is_err() {
                 return;
             }
-            // What one large record needed is not kept.
+            // Do not keep the buffer that one large record needed.
             out = BytesMut::new();
             tokio::select! {
                 received = calls.recv_many(&mut batch, BATCH) => {
@@ -147,7 +146,7 @@ async fn converse(stream: Stream, first: Call, calls: &mut mpsc::Receiver<Call>,
                         return;
                     }
                 }
-                () = tokio::time::sleep(SIGN_OF_LIFE) => put_frame(&mut out, 0, &[]),
+                () = tokio::time::sleep(KEEPALIVE_INTERVAL) => put_frame(&mut out, 0, &[]),
             }
         }
     };

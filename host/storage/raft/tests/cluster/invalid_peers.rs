@@ -1,4 +1,4 @@
-//! What else may call on the port for members.
+//! Invalid connections to the peer port.
 
 use crate::authority::{Authority, caller};
 use crate::members::{Cluster, get, put};
@@ -17,7 +17,7 @@ async fn call(authority: &Authority, address: &str) -> TlsStream<TcpStream> {
     TlsConnector::from(client).connect(ServerName::try_from(caller(8)).unwrap(), tcp).await.unwrap()
 }
 
-/// Sends and returns what comes back until the member hangs up.
+/// Sends `words` and returns the response, up to the end of the connection.
 async fn say(stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin), words: &[u8]) -> Vec<u8> {
     let mut answer = Vec::new();
     let talk = async {
@@ -34,31 +34,31 @@ fn frame(record: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn garbage_is_refused_and_harms_nobody() {
+async fn garbage_is_refused_without_harming_the_member() {
     let cluster = Cluster::new(2).await;
     let address = cluster.members[1].as_ref().unwrap().address.clone();
     let address = address.as_str();
-    // No TLS at all. The proxy in front of the member wants to know who calls.
+    // No TLS at all. The test proxy still needs the caller's name.
     let name = caller(8);
     say(
         &mut TcpStream::connect(address).await.unwrap(),
         format!("GET / HTTP/1.1\r\nhost: {name}\r\n\r\n").as_bytes(),
     )
     .await;
-    // A stranger's certificate.
+    // A certificate from another CA.
     let stranger = Authority::new();
     let unused = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = stranger.transport(unused, 8).client;
     let tcp = TcpStream::connect(address).await.unwrap();
     let refused = TlsConnector::from(client).connect(ServerName::try_from(name).unwrap(), tcp).await;
     assert!(refused.is_err(), "a stranger was let in");
-    // Frames that are none, too large, or too early.
+    // Frames that are invalid, too large or sent too early.
     let hello = orlop_raft::samples().into_iter().find(|s| s.windows(8).any(|w| w == b"ORLOPRFT")).unwrap();
     let hello = &hello[hello.windows(8).position(|w| w == b"ORLOPRFT").unwrap()..];
     for words in [vec![0xff; 4000], frame(b""), frame(b"ORLOPRFT"), frame(&vec![0; 1025]), frame(&[7; 300])] {
         assert_eq!(say(&mut call(&cluster.authority, address).await, &words).await, b"");
     }
-    // A member of another cluster, and one of another version, are told so.
+    // Members of another cluster or protocol version are told why they are refused.
     let answer = say(&mut call(&cluster.authority, address).await, &frame(hello)).await;
     assert_eq!(answer[4..6], [1, 2], "another cluster: {answer:?}");
     let mut later = hello.to_vec();
@@ -70,7 +70,7 @@ async fn garbage_is_refused_and_harms_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_of_other_clusters_are_not_taken() {
+async fn members_of_other_clusters_are_refused() {
     let (ours, mut theirs) = (Cluster::new(1).await, Cluster::new(1).await);
     // With the same certificates, only the cluster's id tells them apart.
     theirs.stop(0).await;

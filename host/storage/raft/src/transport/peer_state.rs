@@ -1,4 +1,4 @@
-//! What this member knows of where another one is, and whether it is there.
+//! Tracks another member's address and reachability.
 
 use super::DialError;
 use crate::state::chain;
@@ -7,43 +7,43 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long nobody calls a member that could not be reached; doubled with each failure.
-const FIRST_REST: Duration = Duration::from_millis(50);
-const MAX_REST: Duration = Duration::from_millis(500);
+/// Initial backoff after a failure to reach a member. It doubles with each failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 struct State {
-    /// What the membership says.
+    /// The address in the membership.
     listed: String,
-    /// What the member itself said when it called, where that is something else.
+    /// The address that the member announced when it connected, if different.
     heard: Option<String>,
-    /// Which of the two is tried next: the one heard first, and the other one after each failure.
+    /// Which address to try next: the announced one first, then alternating after each failure.
     try_listed: bool,
     rest: Duration,
     until: Option<Instant>,
-    /// When something last came from the member.
+    /// When data was last received from the member.
     seen: Option<Instant>,
     /// Why the member cannot be reached.
-    trouble: Option<String>,
-    /// Whether it was there and refused.
+    last_error: Option<String>,
+    /// Whether the member responded but refused the connection.
     refused: bool,
 }
 
-/// Another member's place.
-pub(crate) struct Place {
+/// The address and reachability of another member.
+pub(crate) struct PeerState {
     pub(crate) member: MemberId,
     state: Mutex<State>,
 }
 
-impl Place {
+impl PeerState {
     pub(crate) fn new(member: MemberId, address: &str) -> Self {
         let state = State {
             listed: address.to_owned(),
             heard: None,
             try_listed: false,
-            rest: FIRST_REST,
+            rest: INITIAL_BACKOFF,
             until: None,
             seen: None,
-            trouble: None,
+            last_error: None,
             refused: false,
         };
         Self { member, state: Mutex::new(state) }
@@ -54,7 +54,7 @@ impl Place {
         state.heard.as_ref().filter(|_| !state.try_listed).unwrap_or(&state.listed).clone()
     }
 
-    /// The membership gives another address.
+    /// Updates the address from the membership.
     pub(crate) fn list(&self, address: &str) {
         let mut state = self.state.lock();
         if state.listed != address {
@@ -64,60 +64,60 @@ impl Place {
         }
     }
 
-    /// The member called, and said where it is.
+    /// Records the address that the member announced when it connected.
     pub(crate) fn called(&self, address: &str) {
         let mut state = self.state.lock();
         state.heard = Some(address).filter(|a| !a.is_empty() && *a != state.listed).map(str::to_owned);
         state.try_listed = false;
         state.until = None;
-        state.rest = FIRST_REST;
+        state.rest = INITIAL_BACKOFF;
         state.seen = Some(Instant::now());
     }
 
-    /// Something came from the member.
+    /// Records that data was received from the member.
     pub(crate) fn seen(&self) {
         self.state.lock().seen = Some(Instant::now());
     }
 
-    /// Whether something came from the member not longer ago than this.
-    pub(crate) fn is_there(&self, within: Duration) -> bool {
+    /// Returns whether data was received from the member within the given time.
+    pub(crate) fn is_reachable(&self, within: Duration) -> bool {
         self.state.lock().seen.is_some_and(|at| at.elapsed() < within)
     }
 
-    /// Whether the member could not be reached just now, and need not be tried.
-    pub(crate) fn is_resting(&self) -> bool {
+    /// Returns whether the backoff after a failed connection is still running.
+    pub(crate) fn is_backing_off(&self) -> bool {
         self.state.lock().until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// The member was reached.
+    /// Records a successful connection.
     pub(crate) fn reached(&self) {
         let mut state = self.state.lock();
         state.until = None;
-        state.rest = FIRST_REST;
+        state.rest = INITIAL_BACKOFF;
         state.seen = Some(Instant::now());
         state.refused = false;
-        if state.trouble.take().is_some() {
+        if state.last_error.take().is_some() {
             tracing::info!(member = self.member, "the member can be reached again");
         }
     }
 
-    /// The member was not reached. Logged once, until it is.
+    /// Records a failed connection. Logs only the first failure until the member is reached again.
     pub(crate) fn missed(&self, error: &DialError) {
         let mut state = self.state.lock();
         state.until = Some(Instant::now() + state.rest);
-        state.rest = (state.rest * 2).min(MAX_REST);
+        state.rest = (state.rest * 2).min(MAX_BACKOFF);
         state.try_listed = !state.try_listed;
         state.refused = matches!(error, DialError::Refused(_));
         let error = chain(error);
-        if state.trouble.is_none() {
+        if state.last_error.is_none() {
             tracing::warn!(member = self.member, address = state.listed, %error, "the member cannot be reached");
         }
-        state.trouble = Some(error);
+        state.last_error = Some(error);
     }
 
-    /// Why the member cannot be reached, and whether it will stay so because it refuses.
-    pub(crate) fn trouble(&self) -> (Option<String>, bool) {
+    /// Returns why the member is unreachable, and whether it actively refuses connections.
+    pub(crate) fn last_error(&self) -> (Option<String>, bool) {
         let state = self.state.lock();
-        (state.trouble.clone(), state.refused)
+        (state.last_error.clone(), state.refused)
     }
 }
