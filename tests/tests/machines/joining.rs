@@ -26,18 +26,18 @@ fn whoever_may_not_join_is_told_why() -> Result<()> {
     };
     let says = |role: &str, args: &[&str], words: &str| called("worker-1", role, args, words);
     says("agent", &[], "orlop token create")?;
-    says("agent", &["--server", &url, "--token", "nonsense"], "this is no token")?;
+    says("agent", &["--server", &url, "--token", "nonsense"], "invalid token")?;
     let hash = worker.rsplit('.').next().unwrap_or_default();
     let unknown = format!("abcdef.0123456789abcdef.{hash}");
     says("agent", &["--server", &url, "--token", &unknown], "does not know this token")?;
     let foreign = format!("{}{}", &worker[..worker.len() - hash.len()], "0".repeat(64));
     says("agent", &["--server", &url, "--token", &foreign], "another cluster")?;
     let nobody = format!("https://{}:6444", machines.address(0));
-    says("agent", &["--server", &nobody, "--token", &worker], "gives no answer")?;
+    says("agent", &["--server", &nobody, "--token", &worker], "is not responding")?;
     called("master-1", "agent", &["--server", &url, "--token", &worker], "a node called master-1 exists")?;
     says("server", &["--join", &url, "--token", &worker], "this token is for workers")?;
     let ended = machines.token(&["--ttl", "0s"])?;
-    says("agent", &["--server", &url, "--token", &ended], "its time is over")?;
+    says("agent", &["--server", &url, "--token", &ended], "it has expired")?;
     says(
         "server",
         &["--join", &url, "--token", &machines.token(&["--master"])?, "--service-cidr", "10.9.0.0/16"],

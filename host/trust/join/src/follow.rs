@@ -1,7 +1,7 @@
-//! How a machine that is no master follows the cluster's keys, and says which certificates it has.
+//! Keeps a worker's trusted CAs up to date, and reports which certificates it has.
 //!
-//! The ConfigMap `kube-public/cluster-info` only says *that* something has changed, since more people may write it than may
-//! choose a CA. What has changed, the masters say themselves.
+//! The ConfigMap `kube-public/cluster-info` only signals that something has changed, because more users may write it
+//! than may choose a CA. The new CAs are fetched from the masters.
 
 use crate::trust::{NAME, NAMESPACE};
 use bytes::Bytes;
@@ -18,26 +18,26 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Where masters give a [`Trust`].
+/// The path at which masters serve the [`Trust`].
 pub const TRUST_PATH: &str = "/orlop/v1/trust";
-/// Of a Node: its [`Report`].
+/// The Node annotation that holds its [`Report`].
 const ANNOTATION: &str = "orlop.dev/certificates";
-/// The masters are asked that often without a sign.
+/// How often the masters are polled when no change is signalled.
 const PERIOD: Duration = Duration::from_secs(3600);
-/// How often a master that does not know of a change yet is asked again; the pause doubles from a tenth of a second.
-const TRIES: u32 = 10;
+/// Number of retries while a master has not seen a change yet. The delay starts at 100 ms and doubles.
+const MAX_RETRIES: u32 = 10;
 
-/// The certificates of one machine.
+/// The certificates of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// The generation of the keyring that all of them agree with.
+    /// The keyring generation that all the certificates are consistent with.
     pub generation: u64,
-    /// By the names of their files.
+    /// The certificates, by file name.
     pub certificates: BTreeMap<String, Description>,
 }
 
 impl Report {
-    /// Of these certificates.
+    /// Creates a report for these certificates.
     #[must_use]
     pub fn new(generation: u64, certificates: Vec<(&str, Description)>) -> Self {
         Self {
@@ -46,13 +46,13 @@ impl Report {
         }
     }
 
-    /// What a Node says.
+    /// Reads the report from a Node's annotation.
     #[must_use]
     pub fn of(node: &Object) -> Option<Self> {
         serde_json::from_str(node.to_value()["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
     }
 
-    pub(crate) async fn tell(&self, client: &dyn ApiClient, node: &str) -> Result<(), ApiError> {
+    pub(crate) async fn publish(&self, client: &dyn ApiClient, node: &str) -> Result<(), ApiError> {
         let patch = json!({"metadata": {"annotations": {ANNOTATION: json!(self).to_string()}}});
         let nodes = Gvr::new("", "v1", "nodes");
         let at = ResourceRef::new(&nodes, "", node);
@@ -60,14 +60,16 @@ impl Report {
     }
 }
 
-/// Asks the masters. `None` where they give no answer, or are of a release that has none.
+/// Fetches the trusted CAs. Returns `None` if the masters do not respond or their release lacks the endpoint.
 pub async fn ask(client: &HttpsClient) -> Option<Trust> {
     let answer = client.raw(Method::GET, TRUST_PATH, Bytes::new()).await;
-    serde_json::from_slice(&answer.inspect_err(|error| tracing::debug!(%error, "no word of the keys")).ok()?)
-        .ok()
+    serde_json::from_slice(
+        &answer.inspect_err(|error| tracing::debug!(%error, "could not fetch the trusted CAs")).ok()?,
+    )
+    .ok()
 }
 
-/// Keeps what a node trusts as the masters say, until `cancel`.
+/// Keeps a node's trusted CAs in sync with the masters until `cancel` fires.
 pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: CancellationToken) {
     let (sign, mut signs) = watch::channel(0);
     let options = ListOptions {
@@ -86,18 +88,18 @@ pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: Cancellati
     let work = async {
         loop {
             let is_signed = matches!(tokio::time::timeout(PERIOD, signs.changed()).await, Ok(Ok(())));
-            for attempt in 0..TRIES {
+            for attempt in 0..MAX_RETRIES {
                 let (said, own) = (*signs.borrow_and_update(), keys.trust().generation);
                 if is_signed && said == own {
                     break;
                 }
-                // An older one counts where the cluster was restored, and not where a master lags.
+                // Accept an older generation if the cluster was restored, but not if a master is merely lagging.
                 if let Some(trust) =
                     ask(&client).await.filter(|it| it.generation == said || it.generation > own)
                 {
                     let is_last = trust.generation >= said;
                     if let Err(error) = keys.follow(trust) {
-                        tracing::error!(%error, "this node cannot follow the keys of the cluster");
+                        tracing::error!(%error, "could not update this node's trusted CAs");
                     } else if is_last {
                         break;
                     }

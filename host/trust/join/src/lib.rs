@@ -1,10 +1,10 @@
-//! How machines come into a cluster.
+//! Joining nodes to a cluster.
 //!
-//! Whoever joins has the address of one master and a [`JoinToken`], which somebody made on a master. The token proves both
-//! sides to each other: its hash names the cluster's CA, its secret lets the machine ask for certificates ([`node`]) or, for a
-//! master, for the keys of the cluster ([`master`]). After that the token is of no use to the machine.
+//! A joining host has the address of one master and a [`JoinToken`] created on a master. The token authenticates both
+//! sides: its hash identifies the cluster's CA, and its secret lets the host request certificates ([`node`]) or, for a
+//! master, the cluster's keys ([`master`]). The host does not need the token after that.
 //!
-//! On the masters, [`signer`] signs what the controller for certificate requests approved.
+//! On the masters, [`signer`] signs the CertificateSigningRequests that the controller has approved.
 #![forbid(unsafe_code)]
 
 pub mod follow;

@@ -1,7 +1,8 @@
-//! How a master comes to a cluster that has some: it gets the cluster's keys, opens its store beside the others', and is let
-//! in when it has caught up.
+//! Joining a master to an existing cluster: it fetches the cluster's keys, opens its store, and is added as a member
+//! once it has caught up.
 //!
-//! Two calls to any master: [`apply`] gives the keys and an id, [`admit`] lets the store in. Both may be repeated.
+//! This takes two calls to any master: [`apply`] returns the keys and a member ID, and [`admit`] adds the store. Both
+//! may be retried.
 
 use bytes::Bytes;
 use http::Method;
@@ -14,47 +15,46 @@ use std::fmt;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Where masters are listed, applied for and removed.
+/// The path for listing, adding and removing masters.
 pub const PATH: &str = "/orlop/v1/masters";
-/// Where another master is made to lead.
+/// The path for transferring leadership.
 pub const LEADER_PATH: &str = "/orlop/v1/leader";
-/// Where it is told how objects are encrypted, and where they are written again.
+/// The path for reporting how objects are encrypted, and for re-encrypting them.
 pub const ENCRYPTION_PATH: &str = "/orlop/v1/encryption";
-/// How long the cluster may give no answer at all.
+/// How long the cluster may be unresponsive.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Pause before a call that may help now is made again.
-const PAUSE: Duration = Duration::from_millis(500);
+/// Delay before a retry.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// What a machine says that wants to be a master.
+/// A host's request to join as a master.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Application {
     /// Name of the node.
     pub name: String,
-    /// Where the other masters reach its store: `ip:port`. Somebody listens there already. Empty where it
-    /// is to use an etcd.
+    /// The peer address of its store, as `ip:port`, on which it already listens. Empty if it uses an external etcd.
     pub address: String,
-    /// Its version of the program.
+    /// Its Orlop version.
     pub version: String,
-    /// Its clock, in seconds since 1970.
+    /// Its clock, in seconds since the Unix epoch.
     pub time: i64,
 }
 
-/// What it gets. Whoever has it is the cluster.
+/// The response to an [`Application`]. It grants full control of the cluster.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Welcome {
-    /// Id of the cluster.
+    /// The cluster's ID.
     pub cluster: String,
-    /// Id of the new member.
+    /// The new member's ID.
     pub member: u64,
     /// Keys and certificates that all masters share, by file name.
     pub keys: BTreeMap<String, String>,
-    /// Addresses of Services.
+    /// The Service CIDR.
     pub service_cidr: String,
-    /// Addresses of pods, of all nodes.
+    /// The pod CIDR of the whole cluster.
     pub cluster_cidr: String,
-    /// How pods reach those of other nodes.
+    /// The pod network mode.
     pub network: String,
 }
 
@@ -71,9 +71,9 @@ impl fmt::Debug for Welcome {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Master {
-    /// Id of the member.
+    /// The member ID.
     pub id: u64,
-    /// Name of its node; empty where it was never told.
+    /// The node name, or empty if it was never recorded.
     #[serde(default)]
     pub name: String,
     /// Where the other masters reach it.
@@ -81,7 +81,7 @@ pub struct Master {
     pub address: String,
     /// `leader`, `follower` or `learner`.
     pub role: String,
-    /// Log entries that it lacks, where the leader knows.
+    /// How many log entries it is behind, if the leader knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<u64>,
 }
@@ -89,30 +89,29 @@ pub struct Master {
 /// A list of masters.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Masters {
-    /// In the order of their ids.
+    /// Ordered by ID.
     pub items: Vec<Master>,
 }
 
-/// Why a machine is no master now. Whoever typed the command must act.
+/// A host could not join as a master. The operator must act.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterError {
-    /// The token has no secret that the cluster knows.
+    /// The token is unknown or expired.
     #[error(
-        "the cluster does not know this token, or its time is over; make a new one on a master: \
-         orlop token create --master"
+        "the cluster does not know this token, or it has expired; create a new one on a master: orlop token create --master"
     )]
     Token,
-    /// A worker's token.
-    #[error("this token is for workers; a master needs one of its own: orlop token create --master")]
+    /// The token is only valid for workers.
+    #[error("this token is for workers; create one for a master: orlop token create --master")]
     WorkersToken,
-    /// The cluster said no, and why.
+    /// The cluster rejected the request.
     #[error("{}", .0.message)]
     Refused(Box<Status>),
-    /// No answer.
-    #[error("the cluster gives no answer")]
+    /// The cluster did not respond.
+    #[error("the cluster is not responding")]
     Api(#[source] Box<ApiError>),
-    /// An answer that is none.
-    #[error("the cluster's answer cannot be read; is it of the same version?")]
+    /// The response is invalid.
+    #[error("cannot parse the cluster's response; check that it runs the same version")]
     Answer(#[source] serde_json::Error),
 }
 
@@ -127,7 +126,7 @@ impl From<ApiError> for MasterError {
     }
 }
 
-/// Asks for the keys and an id.
+/// Requests the cluster's keys and a member ID.
 ///
 /// # Errors
 /// [`MasterError`]
@@ -137,17 +136,17 @@ pub async fn apply(client: &HttpsClient, application: &Application) -> Result<We
     serde_json::from_slice(&answer).map_err(MasterError::Answer)
 }
 
-/// Lets the store of member `id` in, which is open; returns when it votes, however long it takes to catch up.
+/// Adds the open store of member `id` to the cluster. Returns once it is a voter, however long it takes to catch up.
 ///
 /// # Errors
-/// [`MasterError`]; the cluster is as it was.
+/// [`MasterError`]. The cluster is then unchanged.
 pub async fn admit(client: &HttpsClient, id: u64, application: &Application) -> Result<(), MasterError> {
     let body = Bytes::from(serde_json::to_vec(application).map_err(MasterError::Answer)?);
     let mut answered = Instant::now();
     loop {
         match client.raw(Method::PUT, &format!("{PATH}/{id}"), body.clone()).await {
             Ok(_) => return Ok(()),
-            // It catches up, or another change goes first.
+            // The member is still catching up, or another membership change is in progress.
             Err(ApiError::Status(status))
                 if [Reason::ServiceUnavailable, Reason::Timeout, Reason::TooManyRequests]
                     .into_iter()
@@ -158,6 +157,6 @@ pub async fn admit(client: &HttpsClient, id: u64, application: &Application) -> 
             Err(ApiError::Transport { .. }) if answered.elapsed() < SILENCE => {}
             Err(error) => return Err(error.into()),
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }

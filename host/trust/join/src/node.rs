@@ -1,6 +1,6 @@
-//! Certificates of a node that is no master: asked for by CertificateSigningRequests, renewed while the node runs.
+//! A worker's certificates, which it requests with CertificateSigningRequests and renews while it runs.
 //!
-//! The first client certificate is asked for with a token, all others with the certificate before.
+//! The first client certificate is requested with a token. All later requests use the current client certificate.
 
 use crate::follow::Report;
 use crate::trust::TrustError;
@@ -23,63 +23,62 @@ pub mod metrics;
 
 const BOTH: [NodeCertificate; 2] = [NodeCertificate::Serving, NodeCertificate::Client];
 
-/// How long a request waits for its certificate. Controllers take milliseconds once they run; a human takes longer.
+/// How long to wait for a certificate. Automatic approval takes milliseconds; manual approval takes longer.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// After so long a request says what it waits for.
+/// How long to wait before logging what a request is waiting for.
 const SILENCE: Duration = Duration::from_secs(10);
-/// How long a cluster may take to begin: the first time it compiles its plugins.
-const BEGINNING: Duration = Duration::from_secs(300);
-/// How often a request is looked at.
-const LOOK: Duration = Duration::from_millis(100);
-/// Pause after a certificate was not given.
+/// How long a cluster may take to start. It compiles its plugins on the first start.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
+/// How often a request is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Retry delay after a failed request.
 const RETRY: Duration = Duration::from_secs(10);
-/// Clocks may differ by so much: tokens of service accounts and Leases count in seconds.
-const CLOCKS: i64 = 60;
+/// Maximum clock skew in seconds. Service account tokens and Leases depend on synchronized clocks.
+const MAX_CLOCK_SKEW: i64 = 60;
 
-/// Why a node has no certificate.
+/// A node could not obtain a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    /// The server is not trusted, or does not answer.
+    /// The server is not trusted or does not respond.
     #[error(transparent)]
     Trust(#[from] TrustError),
-    /// The token has no secret that the cluster knows.
+    /// The token is unknown or expired.
     #[error(
-        "the cluster does not know this token, or its time is over; make a new one on a master: orlop token create"
+        "the cluster does not know this token, or it has expired; create a new one on a master: orlop token create"
     )]
     Token,
-    /// The cluster said no, and why.
+    /// The request was denied.
     #[error("the cluster refuses the node `{node}`: {why}")]
     Denied {
         /// Name of the node.
         node: String,
-        /// The words of whoever refused.
+        /// The message of the request's condition.
         why: String,
         /// The `reason` of the request's condition, such as `NodeExists`.
         reason: String,
     },
-    /// Nobody approved the request, or nobody signed it.
+    /// The request was not approved or not signed in time.
     #[error(
-        "the request {request} for a certificate waits for its approval; approve it by \
-         `kubectl certificate approve {request}`, then try again"
+        "the certificate request {request} is waiting for approval; run `kubectl certificate approve {request}`, then try again"
     )]
     Waiting {
         /// Name of the CertificateSigningRequest.
         request: String,
     },
-    /// The clocks differ.
+    /// The clock skew is too large.
     #[error(
-        "this machine's clock is {seconds} s {direction} the cluster's; set it (NTP does), then try again"
+        "this host's clock is {seconds} s {direction} the cluster's; synchronize it with NTP, then try again"
     )]
     Clock {
-        /// By how much.
+        /// The size of the skew.
         seconds: i64,
         /// `ahead of` or `behind`.
         direction: &'static str,
     },
-    /// The API.
-    #[error("the cluster gave no certificate")]
+    /// An API request failed.
+    #[error("could not obtain a certificate from the cluster")]
     Api(#[source] Box<ApiError>),
-    /// Keys and files.
+    /// A key or its file is unusable.
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
@@ -93,19 +92,19 @@ impl From<ApiError> for CertificateError {
 fn checked_clock(created: &Object) -> Result<(), CertificateError> {
     let Ok(theirs) = created.meta().creation_timestamp.parse::<jiff::Timestamp>() else { return Ok(()) };
     let ahead = jiff::Timestamp::now().as_second() - theirs.as_second();
-    if ahead.abs() <= CLOCKS {
+    if ahead.abs() <= MAX_CLOCK_SKEW {
         return Ok(());
     }
     let direction = if ahead > 0 { "ahead of" } else { "behind" };
     Err(CertificateError::Clock { seconds: ahead.abs(), direction })
 }
 
-/// What a request has come to: its certificate, a refusal, or nothing yet.
+/// Returns a request's certificate, an error if it was denied, or `None` if it is pending.
 fn outcome(request: &Value, node: &str) -> Result<Option<String>, CertificateError> {
     let conditions = request.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
     for condition in conditions {
         if matches!(condition["type"].as_str(), Some("Denied" | "Failed")) {
-            let why = condition["message"].as_str().unwrap_or("it gives no reason").to_owned();
+            let why = condition["message"].as_str().unwrap_or("no reason was given").to_owned();
             let reason = condition["reason"].as_str().unwrap_or_default().to_owned();
             return Err(CertificateError::Denied { node: node.to_owned(), why, reason });
         }
@@ -115,13 +114,13 @@ fn outcome(request: &Value, node: &str) -> Result<Option<String>, CertificateErr
     Ok(decoded.and_then(|bytes| String::from_utf8(bytes).ok()).filter(|pem| !pem.is_empty()))
 }
 
-/// Creates an object, and waits for a cluster that has begun a moment ago: it lets nothing in before its plugins are there.
+/// Creates an object. Retries while the cluster is starting, because it rejects writes until its plugins are loaded.
 async fn create(
     client: &dyn ApiClient,
     at: ResourceRef<'_>,
     body: Bytes,
 ) -> Result<Arc<Object>, CertificateError> {
-    let until = Instant::now() + BEGINNING;
+    let until = Instant::now() + STARTUP_TIMEOUT;
     let mut said = false;
     loop {
         match client.create(at, body.clone(), &WriteOptions::default()).await {
@@ -130,15 +129,14 @@ async fn create(
                     tracing::info!(%error, "waiting for the cluster");
                     said = true;
                 }
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             other => return Ok(other?),
         }
     }
 }
 
-/// Asks the cluster for a certificate and waits for it. Cancel-safe: a request that nobody waits for is cleaned up by the
-/// cluster.
+/// Requests a certificate and waits for it. Cancel-safe: the cluster cleans up abandoned requests.
 ///
 /// # Errors
 /// [`CertificateError`]
@@ -177,7 +175,7 @@ pub async fn obtain(
                 }
             }
             Err(error @ ApiError::Status(_)) => return Err(error.into()),
-            // The master went; another one knows the request, too.
+            // This master is unreachable, but another one can serve the request.
             Err(ApiError::Transport { .. }) => {}
         }
         let waiting = || CertificateError::Waiting { request: created.name().to_owned() };
@@ -188,11 +186,11 @@ pub async fn obtain(
             tracing::warn!("{}", waiting());
             said = true;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Whether the cluster knows the node with the addresses that a serving certificate names.
+/// Returns whether the Node is registered with the addresses that a serving certificate would name.
 async fn registered(client: &dyn ApiClient, node: &str, addresses: &[IpAddr]) -> bool {
     let Ok(object) = client.get(ResourceRef::new(&NODES, "", node)).await else { return false };
     let object = object.to_value();
@@ -206,9 +204,9 @@ async fn registered(client: &dyn ApiClient, node: &str, addresses: &[IpAddr]) ->
     addresses.iter().all(|address| known.contains(address))
 }
 
-/// Keeps both certificates of a node good until `cancel`: the serving one as soon as the node is registered, and each anew
-/// before it ends, when the cluster's keys say so, or when the node has another address. Its Node tells which they are.
-/// `renewed` is called after each change of the client certificate.
+/// Keeps both certificates of a node valid until `cancel` fires. The serving certificate is requested once the node is
+/// registered. Certificates are renewed before they expire, when the cluster's keys change, and when the node's address
+/// changes, and are reported on the Node. `renewed` is called after each change of the client certificate.
 pub async fn keep(
     client: &dyn ApiClient,
     keys: &NodeKeys,
@@ -241,7 +239,7 @@ pub async fn keep(
                 continue;
             }
             if which == NodeCertificate::Serving && !registered(client, node, addresses).await {
-                wait = LOOK;
+                wait = POLL_INTERVAL;
                 continue;
             }
             let obtained = tokio::select! {
@@ -250,24 +248,24 @@ pub async fn keep(
             };
             match obtained {
                 Ok(()) if which == NodeCertificate::Client => renewed(),
-                Ok(()) => tracing::info!("this node has a certificate for its own port"),
+                Ok(()) => tracing::info!("obtained this node's serving certificate"),
                 Err(error) => {
                     wait = RETRY;
                     metrics::count_failed_renewal(which);
                     let error = error.to_string();
                     if error != said {
-                        tracing::warn!(error, "a certificate of this node was not renewed, trying again");
+                        tracing::warn!(error, "could not renew a certificate of this node; retrying");
                         said = error;
                     }
                 }
             }
         }
-        // A master that lags may have signed with the former CA.
+        // A lagging master may have signed with the former CA.
         let is_done = BOTH.into_iter().all(|which| keys.is_outdated(which).is_ok_and(|is| !is));
         let report = Report::new(generation, keys.listing());
         let is_told = is_done
             && report.certificates.len() == BOTH.len()
-            && matches!(cancel.run_until_cancelled(report.tell(client, node)).await, Some(Ok(())));
+            && matches!(cancel.run_until_cancelled(report.publish(client, node)).await, Some(Ok(())));
         if !is_told {
             wait = wait.min(RETRY);
         }
@@ -284,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_told_in_its_own_words() {
+    fn denial_reports_the_reason_of_the_condition() {
         assert!(matches!(outcome(&json!({}), "n"), Ok(None)));
         let signed = json!({"status": {"certificate": "cGVt", "conditions": [{"type": "Approved"}]}});
         assert_eq!(outcome(&signed, "n").unwrap().as_deref(), Some("pem"));

@@ -1,7 +1,7 @@
-//! Signs approved CertificateSigningRequests with the cluster's CA. Runs on every master: they see the same requests, and the
-//! first answer counts.
+//! Signs approved CertificateSigningRequests with the cluster's CA. It runs on every master: all see the same requests,
+//! and the first update wins.
 //!
-//! Whether a request is approved is decided elsewhere, by a controller or a human.
+//! Approval is decided elsewhere, by a controller or an administrator.
 //!
 //! Source: `pkg/controller/certificates/signer/signer.go`.
 
@@ -18,10 +18,11 @@ use tokio_util::sync::CancellationToken;
 
 static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
 
-/// Requests that wait to be signed. What does not fit is seen again by the next change or start.
+/// Maximum number of queued requests. A dropped request is seen again on its next change or after a restart.
 const QUEUE: usize = 4096;
 
-/// Signs: signer, request (PEM), usages, lifetime. Returns the certificate as PEM.
+/// The signing function. Takes the signer, the request (PEM), the usages and the lifetime; returns the certificate
+/// (PEM).
 pub type Sign = dyn Fn(Signer, &str, &[String], Option<Duration>) -> Result<String, SignError> + Send + Sync;
 
 /// Whether a request is approved and has neither a certificate nor a failure.
@@ -35,7 +36,7 @@ fn is_waiting(request: &Value) -> bool {
     has("Approved") && !has("Denied") && !has("Failed") && !signed
 }
 
-/// The status that answers a request; `None` where it is not for us.
+/// Returns the status to set on a request, or `None` if this signer does not handle it.
 fn answer(request: &Value, sign: &Sign, now: &str) -> Option<Value> {
     let spec = request.get("spec")?;
     let signer = Signer::named(spec["signerName"].as_str()?)?;
@@ -69,7 +70,7 @@ fn answer(request: &Value, sign: &Sign, now: &str) -> Option<Value> {
     Some(json!({"conditions": conditions}))
 }
 
-/// Signs until `cancel`.
+/// Signs requests until `cancel` fires.
 pub async fn run(client: Arc<dyn ApiClient>, sign: Box<Sign>, cancel: CancellationToken) {
     let (queue, mut waiting) = mpsc::channel::<Arc<Object>>(QUEUE);
     let informer = Informer::new(client.clone(), REQUESTS.clone(), ListOptions::default()).with_handler(
@@ -94,10 +95,10 @@ pub async fn run(client: Arc<dyn ApiClient>, sign: Box<Sign>, cancel: Cancellati
             let body = Bytes::from(patch.to_string());
             match client.patch(at, PatchType::Merge, body, &WriteOptions::default()).await {
                 Ok(_) => tracing::info!(name = object.name(), "answered a certificate request"),
-                // Another master was quicker, or the request changed and comes again.
+                // Another master was first, or the request changed and will be queued again.
                 Err(error) if error.is_conflict() || error.is_not_found() => {}
                 Err(error) => {
-                    tracing::warn!(name = object.name(), %error, "a certificate request is not answered yet");
+                    tracing::warn!(name = object.name(), %error, "could not update a certificate request yet");
                     if matches!(error, ApiError::Transport { .. }) {
                         tokio::time::sleep(Duration::from_secs(1)).await;
                     }
@@ -133,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_asked_for_reaches_the_ca_and_refusals_are_told() {
+    fn requested_values_reach_the_ca_and_failures_are_reported() {
         let good = |signer: Signer, pem: &str, usages: &[String], life: Option<Duration>| {
             assert_eq!((signer, pem, usages.len()), (Signer::KubeletServing, "pem", 1));
             assert_eq!(life, Some(Duration::from_secs(3600)));

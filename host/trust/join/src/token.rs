@@ -1,7 +1,7 @@
-//! Tokens with which machines join: `ID.SECRET.HASH`.
+//! Join tokens, of the form `ID.SECRET.HASH`.
 //!
-//! `ID.SECRET` is a bootstrap token of Kubernetes, a Secret in `kube-system`. The hash is that of the CA's public key, as
-//! `kubeadm` has it.
+//! `ID.SECRET` is a Kubernetes bootstrap token, stored as a Secret in `kube-system`. `HASH` is the hash of the CA's
+//! public key, as in `kubeadm`.
 
 use base64::Engine;
 use orlop_pki::{pinned, public_key_hash};
@@ -12,31 +12,31 @@ use std::time::Duration;
 
 /// Namespace of the Secrets.
 pub const NAMESPACE: &str = "kube-system";
-/// Before the id in the Secret's name.
+/// The prefix of the Secret's name, followed by the token's ID.
 pub const SECRET_PREFIX: &str = "bootstrap-token-";
-/// Group of those who may add masters.
+/// The group of tokens that may add masters.
 pub const MASTERS_GROUP: &str = "system:bootstrappers:orlop:masters";
-/// Group of those who may add workers.
+/// The group of tokens that may add workers.
 const WORKERS_GROUP: &str = "system:bootstrappers:orlop:workers";
 
 const ID: usize = 6;
 const SECRET: usize = 16;
 const HASH: usize = 64;
 
-/// A token that is none.
+/// A token is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
-    /// Not of the form of a token.
-    #[error("this is no token: take the whole line that `orlop token create` printed on a master")]
+    /// The text is not a token.
+    #[error("invalid token: use the whole line that `orlop token create` printed on a master")]
     Form,
     /// A bootstrap token without the hash of a CA.
     #[error(
-        "the token does not say which cluster it is for: take the whole line that `orlop token create` printed on a master"
+        "the token does not say which cluster it is for: use the whole line that `orlop token create` printed on a master"
     )]
     NoHash,
 }
 
-/// See the module. Shows its secret to [`fmt::Display`] alone.
+/// A join token. Only [`fmt::Display`] reveals its secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
     id: String,
@@ -78,7 +78,7 @@ impl FromStr for JoinToken {
     }
 }
 
-/// What a machine may become by a token.
+/// The role that a token lets a host join with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// A node that runs pods.
@@ -88,7 +88,7 @@ pub enum Role {
 }
 
 impl JoinToken {
-    /// A new token for the cluster of this CA (PEM); `None` where it is no certificate.
+    /// Generates a token for the cluster with this CA (PEM). Returns `None` if `ca` is not a certificate.
     #[must_use]
     pub fn new(ca: &str) -> Option<Self> {
         let random = |length: usize| -> String {
@@ -98,7 +98,7 @@ impl JoinToken {
         Some(Self { id: random(ID), secret: random(SECRET), ca_hash: public_key_hash(ca)? })
     }
 
-    /// What the token is called where its secret must not be seen.
+    /// Returns the token's public ID, which is safe to log.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
@@ -110,13 +110,13 @@ impl JoinToken {
         format!("{}.{}", self.id, self.secret)
     }
 
-    /// Whether the CA of the token's cluster is among these (PEM).
+    /// Returns whether the token's CA is among `authorities` (PEM).
     #[must_use]
     pub fn trusts(&self, authorities: &str) -> bool {
         self.authority(authorities).is_some()
     }
 
-    /// That one alone.
+    /// Returns only the token's CA from `authorities`.
     #[must_use]
     pub fn authority(&self, authorities: &str) -> Option<String> {
         pinned(authorities, &self.ca_hash)
@@ -148,20 +148,20 @@ impl JoinToken {
     }
 }
 
-/// A token as lists show it.
+/// A token's public fields, for listings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// The part before the first point.
+    /// The part before the first dot.
     pub id: String,
-    /// What it makes of a machine.
+    /// The role that it grants.
     pub role: Role,
-    /// RFC 3339; empty for ever.
+    /// The expiry time in RFC 3339, or empty if it never expires.
     pub until: String,
-    /// What it is for.
+    /// The token's description.
     pub description: String,
 }
 
-/// The token that a Secret is.
+/// Reads a token's public fields from its Secret.
 #[must_use]
 pub fn from_secret(secret: &Value) -> Option<Listed> {
     let data = |key: &str| {
@@ -184,7 +184,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_token_says_what_it_lacks() {
+    fn token_errors_name_the_missing_part() {
         let hash = "0".repeat(64);
         let whole = format!("abcdef.0123456789abcdef.{hash}");
         assert_eq!(whole.parse::<JoinToken>().unwrap().to_string(), whole);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_listed_as_it_was_made() {
+    fn listed_token_matches_its_secret() {
         let token: JoinToken = format!("abcdef.0123456789abcdef.{}", "0".repeat(64)).parse().unwrap();
         let now = "2026-01-01T00:00:00Z".parse().unwrap();
         let listed = from_secret(&token.secret(Role::Master, Duration::from_secs(60), "for x", now)).unwrap();
@@ -212,7 +212,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_is_a_token_is_written_as_it_was_read(text in "[a-z0-9.]{0,100}") {
+        fn valid_tokens_round_trip(text in "[a-z0-9.]{0,100}") {
             if let Ok(token) = text.parse::<JoinToken>() {
                 prop_assert_eq!(token.to_string(), text);
             }

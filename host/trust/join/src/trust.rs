@@ -1,7 +1,7 @@
-//! Makes sure that a server is of the cluster that a token is for, before the token's secret is shown to it.
+//! Verifies that a server belongs to the token's cluster before sending it the token's secret.
 //!
-//! Every cluster tells everybody its CA, in the ConfigMap `kube-public/cluster-info`. That it is the right one is said by the
-//! hash in the token; that the server is of it, by the handshake of the next connection.
+//! Every cluster publishes its CA in the ConfigMap `kube-public/cluster-info`. The hash in the token verifies that CA,
+//! and the TLS handshake of the next connection verifies the server against it.
 
 use crate::token::JoinToken;
 use base64::Engine;
@@ -13,43 +13,43 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::time::Duration;
 
-/// Where the CA is told.
+/// The namespace of the ConfigMap that publishes the CA.
 pub const NAMESPACE: &str = "kube-public";
-/// Its ConfigMap.
+/// The name of that ConfigMap.
 pub const NAME: &str = "cluster-info";
-/// How long a server that does not answer is tried.
+/// How long to retry a server that does not respond.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why a server is not trusted. Whoever typed address and token must act.
+/// A server could not be verified. The operator must check the address and the token.
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
-    /// Nobody answers as an API server does.
+    /// No API server responds.
     #[error(
-        "{server} gives no answer; see whether the address is right, the master runs and its port is open"
+        "{server} is not responding; check that the address is right, the master is running and its port is open"
     )]
     Unreachable {
         /// The address.
         server: ServerAddress,
-        /// What happened.
+        /// The cause.
         #[source]
         source: Box<ApiError>,
     },
-    /// An API server that does not tell its CA.
-    #[error("{server} is no master of Orlop that machines can join: it does not say which CA it has")]
+    /// The API server does not publish its CA.
+    #[error("{server} is not an Orlop master that nodes can join: it does not publish its CA")]
     NoClusterInfo {
         /// The address.
         server: ServerAddress,
     },
-    /// Another cluster.
-    #[error("{server} belongs to another cluster than the token; take a token from a master of that cluster")]
+    /// The server belongs to another cluster.
+    #[error("{server} belongs to another cluster than the token; use a token from a master of that cluster")]
     OtherCluster {
         /// The address.
         server: ServerAddress,
     },
-    /// TLS.
+    /// The TLS configuration is invalid.
     #[error(transparent)]
     Pki(#[from] PkiError),
-    /// The settings make no client.
+    /// The client configuration is invalid.
     #[error(transparent)]
     Config(#[from] orlop_client::https::ConfigError),
 }
@@ -79,13 +79,13 @@ pub fn ca_of(info: &Value) -> Option<String> {
     String::from_utf8(base64::engine::general_purpose::STANDARD.decode(encoded).ok()?).ok()
 }
 
-/// The CA (PEM) of the cluster that `token` is for, as `server` tells it.
+/// Fetches the CA (PEM) from `server` and verifies it against `token`.
 ///
 /// # Errors
 /// [`TrustError`]
 pub async fn authority(server: &ServerAddress, token: &JoinToken, agent: &str) -> Result<String, TrustError> {
     let mut config = HttpsConfig::new(vec![server.clone()], trust_anyone()?, agent);
-    config.patience = TIMEOUT;
+    config.retry_timeout = TIMEOUT;
     let cancel = config.cancel.clone();
     let maps = Gvr::new("", "v1", "configmaps");
     let answer = HttpsClient::new(config)?.get(ResourceRef::new(&maps, NAMESPACE, NAME)).await;
@@ -98,11 +98,11 @@ pub async fn authority(server: &ServerAddress, token: &JoinToken, agent: &str) -
         }
     };
     let ca = ca_of(&info).ok_or_else(|| TrustError::NoClusterInfo { server: server.clone() })?;
-    // Whoever answered may have put a CA of his own beside the right one.
+    // Keep only the token's CA: an unverified server may have added its own next to it.
     token.authority(&ca).ok_or_else(|| TrustError::OtherCluster { server: server.clone() })
 }
 
-/// A client that shows the token, to a server of this CA alone.
+/// Creates a client that authenticates with the token and trusts only this CA.
 ///
 /// # Errors
 /// [`TrustError`]
@@ -113,7 +113,7 @@ pub fn client(
     agent: &str,
 ) -> Result<HttpsClient, TrustError> {
     let mut config = HttpsConfig::new(vec![server.clone()], trusting(ca)?, agent);
-    config.patience = TIMEOUT;
+    config.retry_timeout = TIMEOUT;
     config.token = Some(TokenSource::fixed(&token.bearer()));
     Ok(HttpsClient::new(config)?)
 }
@@ -125,7 +125,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_ca_is_read_as_it_is_told() {
+    fn ca_is_read_from_cluster_info() {
         let info = json!({"data": {"kubeconfig": cluster_info("https://10.0.0.1:6443", "the CA")}});
         assert_eq!(ca_of(&info).as_deref(), Some("the CA"));
         for wrong in

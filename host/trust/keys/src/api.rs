@@ -1,7 +1,9 @@
-//! Answers the requests of [`crate::wire`].
+//! Handles the requests of [`crate::wire`].
 
-use crate::keeper::{Keys, KeysError, NODES};
-use crate::wire::{CREDENTIALS_PATH, Change, Listing, Machine, PATH, Shared, State, Wish, names};
+use crate::manager::{Keys, KeysError, NODES};
+use crate::wire::{
+    CREDENTIALS_PATH, Change, CredentialsRequest, Listing, Machine, PATH, Shared, State, names,
+};
 use http::Method;
 use orlop_apimachinery::{ErrorChain, Reason, Status};
 use orlop_client::ListOptions;
@@ -12,9 +14,9 @@ use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 
 /// Nodes replace the tokens of their pods within this many seconds.
-const TOKENS: i64 = 24 * 3600;
-/// Most groups or hosts of a certificate, and most bytes of a name.
-const MOST: usize = 253;
+const TOKEN_REFRESH_SECONDS: i64 = 24 * 3600;
+/// Maximum number of groups or hosts in a certificate, and maximum length of a name.
+const MAX_NAMES: usize = 253;
 
 fn refusal(error: KeysError) -> Status {
     let reason = match &error {
@@ -28,14 +30,10 @@ fn refusal(error: KeysError) -> Status {
     Status::failure(reason, ErrorChain(&error).to_string())
 }
 
-/// Says where, and not what: the body may have a key.
+/// Parses a request. The error gives only a position, because the body may contain a private key.
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Status> {
     serde_json::from_slice(body).map_err(|error| {
-        Status::bad_request(format!(
-            "the request is not understood at line {}, column {}",
-            error.line(),
-            error.column()
-        ))
+        Status::bad_request(format!("invalid request at line {}, column {}", error.line(), error.column()))
     })
 }
 
@@ -55,12 +53,14 @@ fn shared(keyring: &Keyring) -> Vec<Shared> {
 }
 
 impl Keys {
-    /// Answers a request that is authorized; `None` where it is for something else.
+    /// Handles an authorized request. Returns `None` if the path or method is not handled here.
     pub async fn answer(&self, method: &Method, path: &str, body: &[u8]) -> Option<Result<Value, Status>> {
         Some(match (method.as_str(), path) {
             ("GET", TRUST_PATH) => Ok(json!(self.pki.lock().await.keyring().trust())),
             ("GET", PATH) => self.listing().await.map(|listing| json!(listing)),
-            ("POST", PATH) => async { self.by_hand(parse(body)?).await }.await.map(|listing| json!(listing)),
+            ("POST", PATH) => {
+                async { self.apply_change(parse(body)?).await }.await.map(|listing| json!(listing))
+            }
             ("POST", CREDENTIALS_PATH) => {
                 async { self.issue(&parse(body)?).await }.await.map(|pair| json!(pair))
             }
@@ -90,7 +90,7 @@ impl Keys {
         })
     }
 
-    async fn by_hand(&self, change: Change) -> Result<Listing, Status> {
+    async fn apply_change(&self, change: Change) -> Result<Listing, Status> {
         let now = SystemTime::now();
         let mut judged = None;
         match &change {
@@ -99,9 +99,9 @@ impl Keys {
                 let is_id = |id: &str| {
                     id.len() == ID_LENGTH && id.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
                 };
-                if !is_id(&revoked.id) || revoked.subject.len() > MOST {
+                if !is_id(&revoked.id) || revoked.subject.len() > MAX_NAMES {
                     return Err(Status::bad_request(format!(
-                        "an id of a key has {ID_LENGTH} hexadecimal digits"
+                        "a key ID must have {ID_LENGTH} hexadecimal digits"
                     )));
                 }
             }
@@ -122,18 +122,18 @@ impl Keys {
             Ok(())
         };
         self.change(how).await.map_err(refusal)?;
-        tracing::info!(?change, "the keys were changed by hand");
+        tracing::info!(?change, "the keys were changed by an administrator");
         self.listing().await
     }
 
-    /// The id of the key that signs, where nothing that the cluster knows of depends on the former ones.
+    /// Checks that nothing known to the cluster depends on the former keys. Returns the ID of the signing key.
     async fn may_retire(&self, kind: Kind) -> Result<String, Status> {
         let keyring = self.current().await.map_err(refusal)?;
         let slot = keyring.slot(kind);
         let refuse = |why: String| Err(Status::failure(Reason::Conflict, why));
         let Some(former) = slot.former.first() else {
             return refuse(format!(
-                "there is no former {0}; `orlop certs rotate {0}` comes first",
+                "there is no former {0}; run `orlop certs rotate {0}` first",
                 kind.name()
             ));
         };
@@ -141,31 +141,31 @@ impl Keys {
         let behind = names(listing.behind(former.generation).filter(|it| it.master || kind == Kind::Ca));
         if !behind.is_empty() {
             return refuse(format!(
-                "{behind} may still depend on the former {}; wait, remove them, or lock them out by --force",
+                "{behind} may still depend on the former {}; wait, remove them, or pass --force to lock them out",
                 kind.name()
             ));
         }
-        let left = former.since + TOKENS - jiff::Timestamp::now().as_second();
+        let left = former.since + TOKEN_REFRESH_SECONDS - jiff::Timestamp::now().as_second();
         if kind == Kind::TokenKey && left > 0 {
             return refuse(format!(
-                "pods may have tokens of the former key for {} more hours; wait, or say --force and restart those that use the API",
+                "pods may have tokens of the former key for {} more hours; wait, or pass --force and restart the pods that use the API",
                 (left + 3599) / 3600
             ));
         }
         Ok(slot.signing.id())
     }
 
-    /// A new key with its certificate.
+    /// Issues a new key and its certificate.
     ///
     /// # Errors
-    /// 400 for names that no certificate can have.
-    pub async fn issue(&self, wish: &Wish) -> Result<Pair, Status> {
+    /// Status 400 if the names are not valid in a certificate.
+    pub async fn issue(&self, wish: &CredentialsRequest) -> Result<Pair, Status> {
         let mut texts = [&wish.name].into_iter().chain(&wish.groups).chain(&wish.hosts);
-        if wish.groups.len() + wish.hosts.len() > MOST
-            || texts.any(|text| text.is_empty() || text.len() > MOST)
+        if wish.groups.len() + wish.hosts.len() > MAX_NAMES
+            || texts.any(|text| text.is_empty() || text.len() > MAX_NAMES)
         {
             return Err(Status::bad_request(format!(
-                "a certificate has at most {MOST} names, of 1 to {MOST} bytes"
+                "a certificate can have at most {MAX_NAMES} names, each of 1 to {MAX_NAMES} bytes"
             )));
         }
         let (signing, life) = (self.pki.lock().await.signing(), Duration::from_secs(wish.seconds));

@@ -1,15 +1,15 @@
-//! One keyring for all masters.
+//! Shares one keyring among all masters.
 //!
-//! Each master keeps the [`orlop_pki::Keyring`] in its folder, since it needs it before it has a store. A change is written to
-//! the store, sealed, from where all take it; each says there which generation it has. Any master takes the next step of a
-//! rotation once all have said so.
+//! Each master keeps the [`orlop_pki::Keyring`] in its data directory, because it needs the keys before it can open the
+//! store. A change is encrypted and written to the store. Every master picks it up from there and reports which
+//! generation it has. Once all have reported, any master takes the next step of a rotation.
 #![forbid(unsafe_code)]
 
 mod api;
-mod keeper;
+mod manager;
 mod record;
 #[cfg(test)]
 mod tests;
 pub mod wire;
 
-pub use keeper::{Keys, KeysError, Members, catch_up};
+pub use manager::{Keys, KeysError, Members, catch_up};

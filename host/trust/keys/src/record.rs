@@ -1,5 +1,5 @@
-//! The keyring in the store. It is sealed by a key that only masters have, so that snapshots and clients of etcd's API get
-//! nothing of it.
+//! The keyring's record in the store. It is encrypted with a key that only masters have, so that snapshots and etcd
+//! clients cannot read it.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use serde::{Deserialize, Serialize};
 
-/// A format on disk.
+/// The stored format.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) lineage: String,
@@ -31,7 +31,7 @@ impl Record {
         Some(Self { lineage: keyring.lineage.clone(), generation: keyring.generation, sealed })
     }
 
-    /// `None` where no secret of `own` fits, or the record says of itself what is not so.
+    /// Returns `None` if no secret of `own` decrypts the record, or if its metadata does not match its contents.
     pub(crate) fn open(&self, own: &Keyring) -> Option<Keyring> {
         let bytes = STANDARD.decode(&self.sealed).ok()?;
         let (nonce, sealed) = bytes.split_first_chunk::<NONCE_LEN>()?;

@@ -46,19 +46,19 @@ fn masters(directory: &Path, store: &Arc<MemoryStore>) -> [Arc<Keys>; 2] {
     })
 }
 
-async fn ask(keys: &Keys, change: Change) -> Result<(), String> {
+async fn ask(keys: &Keys, change: Change) -> Result<(), orlop_apimachinery::Status> {
     let answer = keys.answer(&Method::POST, PATH, &serde_json::to_vec(&change).unwrap()).await.unwrap();
-    answer.map(drop).map_err(|status| status.message)
+    answer.map(drop)
 }
 
 async fn turns(all: &[&Arc<Keys>]) {
     for keys in all.iter().cycle().take(all.len() * 5) {
-        keys.turn(SystemTime::now()).await.unwrap();
+        keys.reconcile(SystemTime::now()).await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_rotation_waits_for_each_master_and_the_store_learns_no_key() {
+async fn rotation_waits_for_each_master_and_the_store_holds_no_plaintext_key() {
     let (dir, store) = (tempfile::tempdir().unwrap(), empty());
     let [a, b] = masters(dir.path(), &store);
     let mut asleep = pki(dir.path(), "a");
@@ -67,7 +67,9 @@ async fn a_rotation_waits_for_each_master_and_the_store_learns_no_key() {
         ask(&a, Change::Rotate { kind, key: None }).await.unwrap();
     }
     turns(&[&a]).await;
-    assert!(ask(&a, Change::Rotate { kind: Kind::Ca, key: None }).await.unwrap_err().contains("waits"));
+    assert!(
+        ask(&a, Change::Rotate { kind: Kind::Ca, key: None }).await.unwrap_err().message.contains("waits")
+    );
     let waiting = a.current().await.unwrap();
     assert!(Kind::ALL.iter().all(|kind| waiting.slot(*kind).signing == first.slot(*kind).signing));
 
@@ -83,14 +85,14 @@ async fn a_rotation_waits_for_each_master_and_the_store_learns_no_key() {
     assert!(matches!(catch_up(&mut asleep, &*store).await, Err(KeysError::Sealed(_))));
 
     let retire = |kind, force| ask(&b, Change::Retire { kind, force });
-    assert!(retire(Kind::TokenKey, false).await.unwrap_err().contains("24 more hours"));
+    assert!(retire(Kind::TokenKey, false).await.unwrap_err().message.contains("24 more hours"));
     retire(Kind::TokenKey, true).await.unwrap();
     retire(Kind::Ca, false).await.unwrap();
-    assert!(retire(Kind::Ca, false).await.unwrap_err().contains("no former ca"));
+    assert!(retire(Kind::Ca, false).await.unwrap_err().message.contains("no former ca"));
 }
 
 #[tokio::test]
-async fn a_restored_store_takes_nothing_back() {
+async fn restored_store_does_not_roll_back_the_keys() {
     let (dir, store) = (tempfile::tempdir().unwrap(), empty());
     let [a, _] = masters(dir.path(), &store);
     let leaked = pki(dir.path(), "a").listing().remove(1).1;
@@ -107,7 +109,7 @@ async fn a_restored_store_takes_nothing_back() {
 }
 
 #[test]
-fn no_record_is_opened_that_was_changed() {
+fn modified_record_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let own = pki(dir.path(), "a").keyring().clone();
     let text = serde_json::to_vec(&crate::record::Record::seal(&own).unwrap()).unwrap();

@@ -1,21 +1,21 @@
-//! What commands ask masters about keys, and what they answer.
+//! The requests and responses of the keys API.
 
 use orlop_join::follow::Report;
 use orlop_pki::{Key, Kind, Revoked};
 use serde::{Deserialize, Serialize};
 
-/// GET gives a [`Listing`]; POST takes a [`Change`] and gives the listing after it.
+/// GET returns a [`Listing`]. POST takes a [`Change`] and returns the resulting listing.
 pub const PATH: &str = "/orlop/v1/keys";
-/// POST takes a [`Wish`] and gives an [`orlop_pki::Pair`].
+/// POST takes a [`CredentialsRequest`] and returns an [`orlop_pki::Pair`].
 pub const CREDENTIALS_PATH: &str = "/orlop/v1/keys/credentials";
 
-/// Where a shared key is in its life.
+/// The lifecycle state of a shared key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum State {
-    /// Trusted; it signs once all masters know it.
+    /// Trusted. It starts signing once all masters have it.
     Next,
-    /// It signs.
+    /// In use for signing.
     Signing,
     /// Trusted until it is retired.
     Former,
@@ -24,52 +24,52 @@ pub enum State {
 /// A key that all masters share, without its secret.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Shared {
-    /// What it is for.
+    /// The key's purpose.
     pub kind: Kind,
-    /// Where it is in its life.
+    /// The key's lifecycle state.
     pub state: State,
     /// As in [`orlop_pki::Description`].
     pub id: String,
-    /// The same.
+    /// As in [`orlop_pki::Description`].
     pub subject: String,
-    /// The same.
+    /// As in [`orlop_pki::Description`].
     pub until: i64,
-    /// Id of the CA above it, whose key no master has.
+    /// The ID of the parent CA, whose key no master has.
     pub root: Option<String>,
 }
 
 /// A master or a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Machine {
-    /// Of its node.
+    /// The node name.
     pub name: String,
     /// Whether it is a master.
     pub master: bool,
-    /// `None` where it never said anything: an earlier release, or Kubernetes' kubelet.
+    /// `None` if the node has never reported, because it runs an earlier release or Kubernetes' kubelet.
     pub report: Option<Report>,
 }
 
 /// All keys of a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Listing {
-    /// Of the keyring.
+    /// The keyring's generation.
     pub generation: u64,
-    /// By kind.
+    /// The shared keys, ordered by kind.
     pub shared: Vec<Shared>,
-    /// Masters first.
+    /// All nodes, masters first.
     pub machines: Vec<Machine>,
-    /// The oldest first.
+    /// Revocations, oldest first.
     pub revoked: Vec<Revoked>,
 }
 
 impl Listing {
-    /// The machines that have not come to a generation.
+    /// Returns the nodes that have not reached `generation`.
     pub fn behind(&self, generation: u64) -> impl Iterator<Item = &Machine> {
         self.machines.iter().filter(move |it| it.report.as_ref().map_or(0, |it| it.generation) < generation)
     }
 }
 
-/// The first of some machines' names, for a message.
+/// Formats the first few node names for a message.
 pub fn names<'a>(machines: impl Iterator<Item = &'a Machine>) -> String {
     let all: Vec<&str> = machines.map(|machine| machine.name.as_str()).collect();
     match all.split_at_checked(5) {
@@ -78,7 +78,7 @@ pub fn names<'a>(machines: impl Iterator<Item = &'a Machine>) -> String {
     }
 }
 
-/// What is done to the keyring by hand.
+/// A manual change to the keyring.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Change {
@@ -86,14 +86,14 @@ pub enum Change {
     Rotate {
         /// Which key.
         kind: Kind,
-        /// A CA that the masters do not make themselves.
+        /// An externally created CA to use instead of generating one.
         key: Option<Key>,
     },
     /// See [`orlop_pki::Keyring::retire`].
     Retire {
         /// Which keys.
         kind: Kind,
-        /// Also where something still depends on them.
+        /// Retire the keys even if something still depends on them.
         force: bool,
     },
     /// See [`orlop_pki::Keyring::revoke`].
@@ -102,15 +102,15 @@ pub enum Change {
     Renew,
 }
 
-/// A certificate that is asked for, with a key that the master makes.
+/// A request for a certificate, whose key the master generates.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Wish {
+pub struct CredentialsRequest {
     /// The user.
     pub name: String,
-    /// His groups.
+    /// The user's groups.
     pub groups: Vec<String>,
-    /// Names and addresses of a server; none for a user.
+    /// The DNS names and addresses of a server. Empty for a user.
     pub hosts: Vec<String>,
-    /// Its life: between ten minutes and a year.
+    /// The lifetime, between ten minutes and a year.
     pub seconds: u64,
 }

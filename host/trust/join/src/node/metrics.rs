@@ -1,4 +1,4 @@
-//! The kubelet's metrics of a worker's certificates, which the usual alerts watch.
+//! The kubelet's certificate metrics for a worker, which standard alerts use.
 
 use super::BOTH;
 use orlop_pki::{NodeCertificate, NodeKeys};

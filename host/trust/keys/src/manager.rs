@@ -1,4 +1,4 @@
-//! Keeps one master's keys as the store says, and the store as the rotations need it.
+//! Keeps one master's keyring in sync with the store, and advances key rotations.
 
 use crate::record::Record;
 use crate::wire::Machine;
@@ -20,39 +20,42 @@ pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 const ALL: &str = "/orlop/keys/";
 const KEYRING: &str = "/orlop/keys/keyring";
-/// Before the name of a master.
+/// The store key prefix of each master's report, followed by its name.
 const REPORTS: &str = "/orlop/keys/masters/";
-/// How often ends are looked at. Everything is renewed months before.
+/// How often expiry dates are checked. Certificates are renewed months before they expire.
 const PERIOD: Duration = Duration::from_secs(3600);
-/// Pause while a rotation waits for a master, which may be removed meanwhile, and after a failure.
-const SOON: Duration = Duration::from_secs(3);
+/// Retry delay after a failure, and while a rotation waits for a master, which may be removed meanwhile.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// Why keys stay as they are.
+/// The keyring could not be read or updated.
 #[derive(Debug, thiserror::Error)]
 pub enum KeysError {
-    /// This master was not there for a whole rotation of the masters' CA, or somebody wrote to the store.
+    /// The stored keyring cannot be decrypted: this master missed a whole rotation of the masters' CA, or the record
+    /// was modified.
     #[error(
-        "this master cannot open generation {0} of the cluster's keys; copy pki/keyring.json from another master, and start it again"
+        "this master cannot decrypt generation {0} of the cluster's keys; copy pki/keyring.json from \
+         another master, and restart this one"
     )]
     Sealed(u64),
-    /// The wish.
+    /// The requested change is not allowed.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// Files and keys.
+    /// A key or its file is unusable.
     #[error(transparent)]
     Pki(#[from] PkiError),
-    /// The store.
+    /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The API.
+    /// An API request failed.
     #[error(transparent)]
     Api(#[from] Box<ApiError>),
 }
 
-/// Knows the masters, living or not.
+/// Lists the masters, whether or not they are running.
 #[async_trait]
 pub trait Members: Send + Sync {
-    /// Their names. `None` where they are no members of anything: then each counts that has reported and whose Node exists.
+    /// Returns their names, or `None` if there is no Raft membership. Then every master that has reported and still has
+    /// a Node counts.
     async fn names(&self) -> Option<Vec<String>>;
 }
 
@@ -63,11 +66,11 @@ pub struct Keys {
     store: Arc<dyn Store>,
     members: Box<dyn Members>,
     name: String,
-    /// The administrator's, and the address in it.
+    /// The path of the administrator's kubeconfig, and the server address in it.
     kubeconfig: (PathBuf, String),
 }
 
-/// Writes a keyring where the record is still that of `revision`.
+/// Writes a keyring if the stored record is still at `revision`.
 async fn put(store: &dyn Store, keyring: &Keyring, revision: u64) -> Result<bool, KeysError> {
     let record = Record::seal(keyring).and_then(|record| serde_json::to_vec(&record).ok());
     let value = record.ok_or(KeysError::Sealed(keyring.generation))?.into();
@@ -78,8 +81,8 @@ async fn put(store: &dyn Store, keyring: &Keyring, revision: u64) -> Result<bool
         .succeeded)
 }
 
-/// Gives a master and the store the newer of their two keyrings: a store that was restored may have an older one, or that of
-/// another cluster. Returns the revision of the record.
+/// Brings a master and the store to the newer of their two keyrings. A restored store may have an older keyring, or
+/// that of another cluster. Returns the revision of the stored record.
 ///
 /// # Errors
 /// [`KeysError`]
@@ -104,7 +107,8 @@ pub async fn catch_up(pki: &mut Pki, store: &dyn Store) -> Result<u64, KeysError
 }
 
 impl Keys {
-    /// For the master called `name`. `kubeconfig` is the administrator's file and the address of the API in it.
+    /// Creates the key manager of the master `name`. `kubeconfig` is the administrator's file and the server address in
+    /// it.
     #[must_use]
     pub fn new(
         pki: Pki,
@@ -117,7 +121,7 @@ impl Keys {
         Arc::new(Self { pki: Mutex::new(pki), client, store, members, name: name.to_owned(), kubeconfig })
     }
 
-    /// Changes the keyring of the cluster. `how` is asked again where another master was quicker.
+    /// Changes the cluster's keyring. `how` is called again after a conflict with another master.
     pub(crate) async fn change(
         &self,
         how: impl Fn(&mut Keyring) -> Result<(), ChangeError>,
@@ -129,20 +133,21 @@ impl Keys {
             how(&mut keyring)?;
             if keyring == *pki.keyring() || put(&*self.store, &keyring, revision).await? {
                 catch_up(&mut pki, &*self.store).await?;
-                // Before whoever asked is answered: his own certificate may be the one that was revoked.
+                // Rewrite the kubeconfig before responding, because the caller's own certificate may have been
+                // revoked.
                 return Ok(pki.write_kubeconfig(&self.kubeconfig.0, &self.kubeconfig.1)?);
             }
         }
     }
 
-    /// The keyring as the cluster has it now.
+    /// Returns the cluster's current keyring.
     pub(crate) async fn current(&self) -> Result<Keyring, KeysError> {
         let mut pki = self.pki.lock().await;
         catch_up(&mut pki, &*self.store).await?;
         Ok(pki.keyring().clone())
     }
 
-    /// What the masters have said.
+    /// Returns the masters' reports.
     async fn reports(&self) -> Result<BTreeMap<String, Report>, KeysError> {
         let all = self.store.range(Span::below(REPORTS.into()).into()).await?.kvs;
         let one = |kv: &orlop_store::KeyValue| {
@@ -174,11 +179,11 @@ impl Keys {
             .collect())
     }
 
-    /// Does what is due. Returns whether something waits for other masters.
-    pub(crate) async fn turn(&self, now: SystemTime) -> Result<bool, KeysError> {
+    /// Does the work that is due. Returns whether a rotation is waiting for other masters.
+    pub(crate) async fn reconcile(&self, now: SystemTime) -> Result<bool, KeysError> {
         let report = {
             let mut pki = self.pki.lock().await;
-            // Also without a store.
+            // Renewal must work even while the store is unavailable.
             if pki.renew(now)? {
                 tracing::info!("certificates renewed");
             }
@@ -199,27 +204,24 @@ impl Keys {
         Ok(self.pki.lock().await.keyring().waits_for_masters())
     }
 
-    /// Until `cancel`.
+    /// Runs until `cancel` fires.
     pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
         let mut said = String::new();
         let work = async {
             loop {
                 let (span, revision) = (Span::below(ALL.into()), self.store.revision());
-                let pause = match self.turn(SystemTime::now()).await {
+                let pause = match self.reconcile(SystemTime::now()).await {
                     Ok(waits) => {
                         said.clear();
-                        if waits { SOON } else { PERIOD }
+                        if waits { RETRY_DELAY } else { PERIOD }
                     }
                     Err(error) => {
                         let error = ErrorChain(&error).to_string();
                         if error != said {
-                            tracing::warn!(
-                                error,
-                                "the keys of this master are not looked after; trying again"
-                            );
+                            tracing::warn!(error, "could not update this master's keys; retrying");
                         }
                         said = error;
-                        SOON
+                        RETRY_DELAY
                     }
                 };
                 let changed = async {
@@ -230,7 +232,7 @@ impl Keys {
                             }
                         }
                     }
-                    tokio::time::sleep(SOON).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 };
                 let _ = tokio::time::timeout(pause, changed).await;
             }
