@@ -54,8 +54,11 @@ impl Site {
     /// `orlop login`, as the log shows it.
     fn login(&self, more: &str) -> Result<String> {
         let log = self.read("log");
-        let line =
-            log.lines().find_map(|line| line.split_once("by: orlop ")).context("the log does not say how")?.1;
+        let line = log
+            .lines()
+            .find_map(|line| line.split_once("with: orlop "))
+            .context("the log does not say how")?
+            .1;
         Ok(format!("{line} {more}"))
     }
 
@@ -151,7 +154,7 @@ fn by_password(site: &Site) -> Result<()> {
     let code = succeed(Command::new("oathtool").args(["--totp", "--base32", seed]))?;
     let login = || site.orlop(&site.login("--user ada --output ada")?, &format!("{PASSWORD}\n{code}"));
     passed(login()?)?;
-    refused(login()?, "a code counts once")?;
+    refused(login()?, "each code works only once")?;
     refused(site.orlop(&format!("login {} --ca-hash {}", site.url, "0".repeat(64)), "")?, "another cluster")?;
     let ada = site.machines.dir().join("ada");
     passed(kubectl_with(&site.machines, &ada, "create secret generic by-ada")?)?;
@@ -181,18 +184,18 @@ fn by_issuer(site: &Site) -> Result<()> {
         let mut claims = eve.clone();
         claims[claim] = wrong;
         is(claims)?;
-        ensure!(site.browse(&begin)?.contains("not let in"), "{claim}\n{}", site.read("log"));
+        ensure!(site.browse(&begin)?.contains("access denied"), "{claim}\n{}", site.read("log"));
     }
     is(eve)?;
     // A browser that did not begin this login.
     ensure!(
         succeed(&mut site.command("curl", &format!("-sSL --cacert trusted {begin}")))?
-            .contains("begin again")
+            .contains("log in again")
     );
-    ensure!(site.browse(&format!("-d x {}/kubeconfig", site.url))?.contains("begin again"));
+    ensure!(site.browse(&format!("-d x {}/kubeconfig", site.url))?.contains("log in again"));
     let page = site.browse(&begin)?;
     ensure!(
-        ["You are oidc:eve@example.com", "<td>ada</td>", "none of the administrators"]
+        ["Logged in as oidc:eve@example.com", "<td>ada</td>", "not an administrator"]
             .iter()
             .all(|it| page.contains(it)),
         "{page}"

@@ -1,12 +1,13 @@
-//! What the API tells, and why it does not.
+//! Checks that use the API, and diagnosis of an API that is unavailable.
 
-use crate::nodes::{self, Standpoint};
-use crate::probe::{Knock, clock};
+use crate::nodes::{self, VantagePoint};
+use crate::probe::{ProbeResult, clock};
 use crate::{Report, masters, objects};
 use bytes::Bytes;
 use http::Method;
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::json::{items, pointer::text};
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress};
 use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
 use orlop_join::master::{Masters, PATH};
@@ -16,52 +17,47 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A master without a majority says so within this time; one that was started without one says nothing.
-const FIRST_ANSWER: Duration = Duration::from_secs(6);
-static MAPS: Gvr = Gvr::new("", "v1", "configmaps");
+/// A master that lost its quorum reports that within this time. One that started without a quorum never responds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
+static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 
-pub(crate) fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
-    object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// `null` where the object has none of this type.
+/// Returns the object's condition of type `kind`, or `null`.
 pub(crate) fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
-    object["status"]["conditions"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .find(|it| it["type"] == kind)
-        .unwrap_or(&Value::Null)
+    items(&object["status"]["conditions"]).find(|it| it["type"] == kind).unwrap_or(&Value::Null)
 }
 
-/// A client of a cluster that serves. Otherwise code, cause and remedy.
+/// Connects to a cluster that is serving. Otherwise returns the code, cause and remedy of a finding.
 pub(crate) async fn connect(
     kubeconfig: &Path,
+    provided: Option<&Result<HttpsClient, Box<dyn std::error::Error + Send + Sync>>>,
     own_master: Option<String>,
 ) -> Result<HttpsClient, (&'static str, String, &'static str)> {
     let renew = "get a new kubeconfig: `orlop kubeconfig` on a master";
-    let unusable = |error: &dyn std::error::Error| {
-        ("kubeconfig-unusable", orlop_apimachinery::ErrorChain(error).to_string(), renew)
+    let unusable =
+        |error: &dyn std::error::Error| ("kubeconfig-unusable", ErrorChain(error).to_string(), renew);
+    let client = if let Some(provided) = provided {
+        provided.as_ref().map_err(|error| unusable(&**error))?.clone()
+    } else {
+        let mut config = HttpsConfig::from_kubeconfig(kubeconfig, None, "orlop-doctor")
+            .map_err(|error| unusable(&error))?;
+        config.retry_timeout = Duration::from_secs(1);
+        // Also try this host's own master, in case the cluster's address is the problem.
+        config.servers.extend(own_master.and_then(|own| own.parse().ok()));
+        HttpsClient::new(config).map_err(|error| unusable(&error))?
     };
-    let mut config =
-        HttpsConfig::from_kubeconfig(kubeconfig, None, "orlop-doctor").map_err(|error| unusable(&error))?;
-    config.patience = Duration::from_secs(1);
-    // The cluster's address may be what is wrong.
-    config.servers.extend(own_master.and_then(|own| own.parse().ok()));
-    let client = HttpsClient::new(config).map_err(|error| unusable(&error))?;
     let look = "run `orlop doctor` on a master, or with --machines on all of them";
     let read = client.raw(Method::GET, "/api/v1/namespaces/default", Bytes::new());
-    match tokio::time::timeout(FIRST_ANSWER, read).await {
+    match tokio::time::timeout(RESPONSE_TIMEOUT, read).await {
         Ok(Ok(_)) => Ok(client),
         Ok(Err(ApiError::Status(status))) => match status.code {
             401 => Err((
                 "credentials-refused",
-                "the kubeconfig's credentials have ended, or were revoked".to_owned(),
+                "the kubeconfig's credentials have expired or were revoked".to_owned(),
                 renew,
             )),
             500.. => Err((
                 "store-unavailable",
-                format!("the API answers, and its store does not: {}", status.message),
+                format!("the API server responds, but its store does not: {}", status.message),
                 look,
             )),
             _ => Ok(client),
@@ -74,74 +70,76 @@ pub(crate) async fn connect(
         Ok(Err(ApiError::Transport { message })) => Err(("api-unreachable", message, look)),
         Err(_) => Err((
             "api-unreachable",
-            "it gives no answer; a master that starts waits for a majority".to_owned(),
+            "the API server is not responding; a starting master waits for a majority".to_owned(),
             look,
         )),
     }
 }
 
-/// A client of the master at `address` alone.
+/// Creates a client for only the master at `address`.
 pub(crate) fn direct(kubeconfig: &Path, address: SocketAddr) -> Option<HttpsClient> {
     let mut config = HttpsConfig::from_kubeconfig(kubeconfig, None, "orlop-doctor").ok()?;
-    config.patience = Duration::from_secs(1);
+    config.retry_timeout = Duration::from_secs(1);
     config.servers = vec![ServerAddress::new(address.ip(), address.port())];
     HttpsClient::new(config).ok()
 }
 
-/// Asks for the health of the store, through the first client that gets an answer.
+/// Fetches the store's health through the first client that responds.
 pub(crate) async fn store(clients: impl Iterator<Item = &HttpsClient>, report: &mut Report) {
     for client in clients {
         let answer =
-            tokio::time::timeout(FIRST_ANSWER, client.raw(Method::GET, crate::store::PATH, Bytes::new()));
+            tokio::time::timeout(RESPONSE_TIMEOUT, client.raw(Method::GET, crate::store::PATH, Bytes::new()));
         if let Ok(Ok(answer)) = answer.await
             && let Ok(health) = serde_json::from_slice(&answer)
         {
-            return crate::store::judge(&health, Timestamp::now(), report);
+            return crate::store::check(&health, Timestamp::now(), report);
         }
     }
-    report
-        .not_examined
-        .push("writes to the store, which takes an administrator and a master of 0.2 or later".to_owned());
+    report.not_examined.push(
+        "writes to the store; this check needs an administrator and a master of version 0.2 or later"
+            .to_owned(),
+    );
 }
 
-/// A worker has no way to read the cluster, but knows where its masters are.
-/// The `former` ones among them matter only if none responds.
+/// Probes the masters from a worker, which cannot read the cluster but knows their addresses. The `former` masters are
+/// reported only if no master responds.
 pub(crate) async fn masters_of_worker(urls: &[&str], former: &[&str], report: &mut Report) {
     let addresses: Vec<&str> = urls.iter().filter_map(|url| url.strip_prefix("https://")).collect();
     let seen = futures::future::join_all(addresses.iter().map(|address| clock(address))).await;
-    let is_cut_off = seen.iter().all(|(knock, _)| *knock != Knock::Open);
-    for (address, (knock, ahead)) in addresses.iter().zip(seen) {
-        let (cause, remedy) = match knock {
-            Knock::Open => {
-                ahead.inspect(|ahead| masters::judge_clock(address, *ahead, report));
+    let is_cut_off = seen.iter().all(|(probe, _)| *probe != ProbeResult::Open);
+    for (address, (probe, ahead)) in addresses.iter().zip(seen) {
+        let (cause, remedy) = match probe {
+            ProbeResult::Open => {
+                ahead.inspect(|ahead| masters::check_clock(address, *ahead, report));
                 continue;
             }
             _ if !is_cut_off && former.iter().any(|url| url.strip_prefix("https://") == Some(address)) => {
                 continue;
             }
-            Knock::Unresponsive => (
+            ProbeResult::Unresponsive => (
                 "it accepts connections and does not respond: it is paused, or waits for a majority of the masters",
                 "run `orlop doctor` on that master",
             ),
-            Knock::Refused => {
-                ("nobody listens there, or a firewall rejects the port", "run `orlop doctor` on that master")
-            }
-            Knock::Silent => (
-                "no answer: the machine is off, or a firewall drops the port",
-                "open that TCP port for all nodes, or switch the master on",
+            ProbeResult::Refused => (
+                "nothing is listening there, or a firewall rejects the port",
+                "run `orlop doctor` on that master",
+            ),
+            ProbeResult::Silent => (
+                "no response: the host is down, or a firewall drops the port",
+                "open that TCP port for all nodes, or start the master's host",
             ),
         };
         let severity = if is_cut_off { crate::Severity::Error } else { crate::Severity::Warning };
         report.add(severity, "api-unreachable", &format!("master at {address}"), cause, remedy);
     }
-    report.looked_at("the ways from a worker to the masters");
+    report.mark_examined("connectivity from this worker to the masters");
 }
 
-/// All of a resource; where they cannot be read, that is said.
+/// Lists a resource. A failure is reported as not examined.
 async fn list(client: &HttpsClient, gvr: Gvr, options: ListOptions, report: &mut Report) -> Vec<Arc<Object>> {
     match client.list(&gvr, &options).await {
         Ok(list) => {
-            report.looked_at(&gvr.resource);
+            report.mark_examined(&gvr.resource);
             list.items
         }
         Err(error) => {
@@ -151,18 +149,18 @@ async fn list(client: &HttpsClient, gvr: Gvr, options: ListOptions, report: &mut
     }
 }
 
-/// Tries a write that is not stored.
+/// Tests admission with a dry-run write.
 async fn admission(client: &HttpsClient, report: &mut Report) {
     let body =
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "orlop-doctor-"}});
     let dry = WriteOptions { dry_run: true, ..WriteOptions::default() };
-    match client.create(ResourceRef::new(&MAPS, "default", ""), body.to_string().into(), &dry).await {
+    match client.create(ResourceRef::new(&CONFIG_MAPS, "default", ""), body.to_string().into(), &dry).await {
         Err(ApiError::Status(status)) if status.code >= 500 || status.message.contains("failed calling") => {
             let remedy =
-                "mend the plugin or webhook that it names, switch it off, or set its failurePolicy to Ignore";
+                "fix or disable the plugin or webhook named in the cause, or set its failurePolicy to Ignore";
             report.error("writes-refused", "the API", &status.message, remedy);
         }
-        _ => report.looked_at("admission"),
+        _ => report.mark_examined("admission"),
     }
 }
 
@@ -170,10 +168,14 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     if let Ok(Ok(Masters { items })) =
         client.raw(Method::GET, PATH, Bytes::new()).await.map(|answer| serde_json::from_slice(&answer))
     {
-        masters::judge(&items, report);
+        masters::check(&items, report);
     }
     let map = async |namespace, name| {
-        client.get(ResourceRef::new(&MAPS, namespace, name)).await.map(|it| it.to_value()).unwrap_or_default()
+        client
+            .get(ResourceRef::new(&CONFIG_MAPS, namespace, name))
+            .await
+            .map(|it| it.to_value())
+            .unwrap_or_default()
     };
     let values = async |gvr, options, report: &mut Report| -> Vec<Value> {
         list(client, gvr, options, report).await.iter().map(|it| it.to_value()).collect()
@@ -184,8 +186,8 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let network =
         ["vxlan", "host-gw"].into_iter().find(|mode| is_node && text(&info, "/data/network") == *mode);
     let nodes = values(Gvr::new("", "v1", "nodes"), all(), report).await;
-    nodes::examine(&nodes, Standpoint { is_master, network }, report).await;
-    nodes::judge(&nodes, report);
+    nodes::examine(&nodes, VantagePoint { is_master, network }, report).await;
+    nodes::check(&nodes, report);
 
     let plugins = values(ours("plugins"), all(), report).await;
     objects::plugins(&plugins, report);
@@ -207,22 +209,31 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let events = values(Gvr::new("", "v1", "events"), selected("type=Warning"), report).await;
     objects::events(&events, Timestamp::now(), report);
     let mut pods = objects::Pods::new(&events, Timestamp::now());
-    match each_pod(client, |pod| pods.see(pod)).await {
-        Ok(()) => report.looked_at("pods"),
-        Err(error) => report.not_examined.push(format!("pods: {error}")),
+    match each_pod(client, |pod| pods.observe(pod)).await {
+        Ok(()) => report.mark_examined("pods"),
+        Err(error) => report.not_examined.push(format!("pods: {}", ErrorChain(&error))),
     }
-    pods.tell(report);
+    pods.add_findings(report);
 }
 
-/// Page by page: those of a large cluster are more than one answer may be.
-async fn each_pod(client: &HttpsClient, mut see: impl FnMut(&Value)) -> Result<(), String> {
+/// A page of pods could not be fetched.
+#[derive(Debug, thiserror::Error)]
+enum ListError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+}
+
+/// Visits the pods page by page, because a large cluster's pods do not fit in one response.
+async fn each_pod(client: &HttpsClient, mut observe: impl FnMut(&Value)) -> Result<(), ListError> {
     let mut token = String::new();
     loop {
         let path =
             format!("/api/v1/pods?fieldSelector=status.phase!%3DSucceeded&limit=1000&continue={token}");
-        let page = client.raw(Method::GET, &path, Bytes::new()).await.map_err(|e| e.to_string())?;
-        let page: Value = serde_json::from_slice(&page).map_err(|e| e.to_string())?;
-        page["items"].as_array().into_iter().flatten().for_each(&mut see);
+        let page = client.raw(Method::GET, &path, Bytes::new()).await?;
+        let page: Value = serde_json::from_slice(&page)?;
+        items(&page["items"]).for_each(&mut observe);
         match text(&page, "/metadata/continue") {
             "" => return Ok(()),
             next => token = next.to_owned(),

@@ -1,54 +1,54 @@
-//! What the doctor says.
+//! The doctor's findings and report.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Something does not work.
     Error,
-    /// It works, but not as it should, or not for long.
+    /// Something works, but is degraded or will fail soon.
     Warning,
 }
 
-/// One trouble.
+/// One problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// How bad it is.
+    /// How serious the problem is.
     pub severity: Severity,
-    /// Names the kind of trouble for scripts; it stays from release to release.
+    /// Identifies the kind of problem for scripts. Stable across releases.
     pub code: String,
-    /// What has it.
+    /// The affected component or object.
     pub subject: String,
-    /// What was seen.
+    /// What was observed.
     pub cause: String,
-    /// What to do.
+    /// How to fix it.
     pub remedy: String,
-    /// The machines that have seen it, where several were asked.
+    /// The machines that reported it, if several were examined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub machines: Vec<String>,
 }
 
-/// All that was found.
+/// The result of an examination.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
     /// Errors first, and among them causes before their effects.
     pub findings: Vec<Finding>,
-    /// What was looked at.
+    /// What was checked.
     pub examined: Vec<String>,
-    /// What could not be looked at, and why.
+    /// What could not be checked, and why.
     pub not_examined: Vec<String>,
 }
 
-/// Characters of a cause that are kept.
-const LONGEST: usize = 600;
+/// Maximum length of a finding's text, in characters.
+const MAX_TEXT_CHARS: usize = 600;
 
-/// Words of others, on one line and without what would steer a terminal.
+/// Truncates untrusted text and replaces control characters with spaces.
 fn plain(text: &str) -> String {
-    text.chars().take(LONGEST).map(|c| if c.is_control() { ' ' } else { c }).collect()
+    text.chars().take(MAX_TEXT_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 impl Report {
@@ -64,7 +64,7 @@ impl Report {
         });
     }
 
-    /// Adds something that does not work.
+    /// Adds an error.
     pub fn error(&mut self, code: &str, subject: &str, cause: &str, remedy: &str) {
         self.add(Severity::Error, code, subject, cause, remedy);
     }
@@ -77,19 +77,19 @@ impl Report {
         self.findings.iter().any(|finding| finding.code == code)
     }
 
-    pub(crate) fn looked_at(&mut self, what: &str) {
+    pub(crate) fn mark_examined(&mut self, what: &str) {
         if !self.examined.iter().any(|known| known == what) {
             self.examined.push(what.to_owned());
         }
     }
 
-    /// Whether something does not work.
+    /// Returns whether the report has any error.
     #[must_use]
-    pub fn is_sick(&self) -> bool {
+    pub fn has_errors(&self) -> bool {
         self.findings.iter().any(|finding| finding.severity == Severity::Error)
     }
 
-    /// Adds what was found on a machine. What several have found is said once.
+    /// Adds the report of one machine. Findings that several machines share are merged.
     pub fn merge(&mut self, machine: &str, other: Self) {
         for mut finding in other.findings {
             if finding.subject == crate::HERE {
@@ -105,7 +105,7 @@ impl Report {
             }
         }
         self.findings.sort_by_key(|finding| finding.severity);
-        other.examined.iter().for_each(|what| self.looked_at(what));
+        other.examined.iter().for_each(|what| self.mark_examined(what));
         self.not_examined.extend(other.not_examined.iter().map(|what| format!("on {machine}: {what}")));
     }
 }
@@ -120,13 +120,13 @@ impl fmt::Display for Report {
             }
             writeln!(f)?;
         }
-        writeln!(f, "Looked at: {}.", self.examined.join(", "))?;
+        writeln!(f, "Checked: {}.", self.examined.join(", "))?;
         for what in &self.not_examined {
-            writeln!(f, "Not looked at: {what}.")?;
+            writeln!(f, "Not checked: {what}.")?;
         }
         let errors = self.findings.iter().filter(|finding| finding.severity == Severity::Error).count();
         match self.findings.len() {
-            0 => write!(f, "Nothing is wrong there."),
+            0 => write!(f, "No problems found."),
             all => write!(f, "Errors: {errors}. Warnings: {}.", all - errors),
         }
     }

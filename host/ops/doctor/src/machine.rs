@@ -1,18 +1,18 @@
-//! What can be seen on one machine without any API.
+//! Checks of one host that need no API.
 
 use crate::notes::Run;
-use crate::{HERE, Patient, Report};
+use crate::{HERE, Report, Target};
 use jiff::Timestamp;
 use std::path::Path;
 
-/// The store refuses ordinary writes below this, and sooner where its tables are large.
+/// The store refuses ordinary writes below this much free space, and sooner if its tables are large.
 const STORE_RESERVE: u64 = 64 << 20;
-/// Certificates are renewed with a larger part of their life left.
-const LAST_PART: i64 = 20;
+/// Warn when less than one part in this many of a certificate's lifetime is left. Renewal is due earlier.
+const EXPIRY_WARNING_DIVISOR: i64 = 20;
 
-pub(crate) fn examine(patient: &Patient, run: &Run, report: &mut Report) {
-    disk(&patient.data, report);
-    certificates(&patient.data.join("pki"), Timestamp::now(), report);
+pub(crate) fn examine(target: &Target, run: &Run, report: &mut Report) {
+    disk(&target.data, report);
+    certificates(&target.data.join("pki"), Timestamp::now(), report);
     for (program, package) in
         run.programs.iter().filter(|(program, _)| orlop_preflight::which(program).is_none())
     {
@@ -23,13 +23,13 @@ pub(crate) fn examine(patient: &Patient, run: &Run, report: &mut Report) {
             &orlop_preflight::install(&[package]),
         );
     }
-    if patient.runs {
+    if target.runs {
         kernel(report);
     } else {
         ports(run, report);
-        crate::endings::explain(run, report);
+        crate::exits::explain(run, report);
     }
-    report.looked_at("process, programs, disk and certificates of the machine");
+    report.mark_examined("process, programs, disk and certificates of the machine");
 }
 
 fn disk(data: &Path, report: &mut Report) {
@@ -40,10 +40,11 @@ fn disk(data: &Path, report: &mut Report) {
         free >> 20,
         (disk.blocks() * disk.fragment_size()) >> 20
     );
-    let remedy =
-        format!("free some space: `du -xsh {place}/*` shows what has it; `orlop image list` what images do");
+    let remedy = format!(
+        "free some space: `du -xsh {place}/*` shows what uses it, and `orlop image list` shows the images"
+    );
     if disk.flags().contains(nix::sys::statvfs::FsFlags::ST_RDONLY) {
-        let remedy = "see `dmesg` for errors of the disk; mend it, and mount it for writing";
+        let remedy = "check `dmesg` for disk errors; repair the disk and remount it read-write";
         report.error("disk-failing", HERE, &format!("the disk of {place} cannot be written"), remedy);
     } else if free < STORE_RESERVE {
         report.error("disk-full", HERE, &room, &remedy);
@@ -56,7 +57,7 @@ fn disk(data: &Path, report: &mut Report) {
             &format!("remove small files: `du -xs --inodes {place}/*` shows where they are"),
         );
     } else if disk.blocks_available() < disk.blocks() / 10 {
-        report.warning("disk-low", HERE, &format!("{room}; below a tenth, pods are evicted"), &remedy);
+        report.warning("disk-low", HERE, &format!("{room}; pods are evicted below 10%"), &remedy);
     }
 }
 
@@ -71,19 +72,20 @@ fn certificates(directory: &Path, now: Timestamp, report: &mut Report) {
             Some(it) => certificate(&subject, &it, now, report),
             None => {
                 let remedy = "restart the node, which issues it again; restore a CA from a backup, and run `orlop rejoin` on a worker that has lost its client certificate";
-                report.error("certificate-damaged", &subject, "the file holds no certificate", remedy);
+                report.error("certificate-damaged", &subject, "the file contains no certificate", remedy);
             }
         }
     }
 }
 
-/// Judges the time of one.
+/// Checks a certificate's validity period.
 pub(crate) fn certificate(subject: &str, it: &orlop_pki::Description, now: Timestamp, report: &mut Report) {
     let date = |second| Timestamp::from_second(second).unwrap_or_default();
     let remedy = match it.is_ca {
-        true => "make a new CA: `orlop certs rotate KIND`; `orlop certs` lists them",
+        true => "create a new CA: `orlop certs rotate KIND`; `orlop certs` lists them",
         false => {
-            "check the clock; then `orlop certs renew`, or restart the node; a worker whose certificate has ended needs a new token"
+            "check the clock; then run `orlop certs renew`, or restart the node; a worker whose certificate \
+             has expired needs a new token"
         }
     };
     let left = it.until.saturating_sub(now.as_second());
@@ -91,17 +93,17 @@ pub(crate) fn certificate(subject: &str, it: &orlop_pki::Description, now: Times
         report.error(
             "certificate-expired",
             subject,
-            &format!("it has ended at {}; it is {now:.0}", date(it.until)),
+            &format!("it expired at {}; the time is now {now:.0}", date(it.until)),
             remedy,
         );
     } else if it.from > now.as_second() {
-        let cause = format!("it begins at {}, and the clock says {now:.0}", date(it.from));
+        let cause = format!("it is not valid before {}, and the time is now {now:.0}", date(it.from));
         report.error("clock-skew", subject, &cause, "set the clock: `timedatectl set-ntp true`");
-    } else if left < it.until.saturating_sub(it.from) / LAST_PART {
+    } else if left < it.until.saturating_sub(it.from) / EXPIRY_WARNING_DIVISOR {
         report.warning(
             "certificate-expiring",
             subject,
-            &format!("it ends at {}, and was not renewed", date(it.until)),
+            &format!("it expires at {}, and has not been renewed", date(it.until)),
             remedy,
         );
     }
@@ -109,19 +111,21 @@ pub(crate) fn certificate(subject: &str, it: &orlop_pki::Description, now: Times
 
 fn kernel(report: &mut Report) {
     for (setting, loss) in [
-        ("net.ipv4.ip_forward", "pods reach nothing outside their node"),
+        ("net.ipv4.ip_forward", "pods cannot reach anything outside their node"),
         ("net.bridge.bridge-nf-call-iptables", "Services do not work between pods of this node"),
     ] {
         let remedy = match std::fs::read_to_string(Path::new("/proc/sys").join(setting.replace('.', "/"))) {
             Ok(value) if value.trim() != "0" => continue,
-            Ok(_) => format!("`sysctl -w {setting}=1`, and take out of /etc/sysctl.d what switches it off"),
+            Ok(_) => format!(
+                "run `sysctl -w {setting}=1`, and remove the setting in /etc/sysctl.d that turns it off"
+            ),
             Err(_) => "`modprobe br_netfilter`, and restart the node".to_owned(),
         };
         report.error("kernel-setting", HERE, &format!("{setting} is off: {loss}"), &remedy);
     }
 }
 
-/// Of a node that does not run: whoever listens on its ports is somebody else.
+/// Checks the ports of a stopped node. Any listener on them is another process.
 fn ports(run: &Run, report: &mut Report) {
     let address = run.api.map_or([0, 0, 0, 0].into(), |api| api.ip());
     for (flag, port) in &run.ports {
@@ -129,7 +133,7 @@ fn ports(run: &Run, report: &mut Report) {
             .is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
         {
             let remedy =
-                format!("stop it (`ss -ltnp sport = {port}` names it), or choose another port by {flag}");
+                format!("stop it (`ss -ltnp sport = {port}` shows it), or choose another port with {flag}");
             report.error("port-taken", HERE, &format!("another process listens on port {port}"), &remedy);
         }
     }
@@ -140,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_are_judged_by_their_time() {
+    fn certificates_are_checked_against_the_time() {
         let directory = tempfile::tempdir().unwrap();
         let mut wish = rcgen::CertificateParams::default();
         (wish.not_before, wish.not_after) =

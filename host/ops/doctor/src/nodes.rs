@@ -1,27 +1,28 @@
-//! The nodes: what they say of themselves, and whether they can be reached.
+//! Checks the status and reachability of the nodes.
 
 use crate::Report;
-use crate::cluster::{condition, text};
-use crate::masters::judge_clock;
-use crate::probe::{Knock, clock, knock};
+use crate::cluster::condition;
+use crate::masters::check_clock;
+use crate::probe::{ProbeResult, clock, probe};
 use futures::StreamExt;
+use orlop_apimachinery::json::pointer::text;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-/// Nodes that are knocked at, and how many at a time.
-const PROBED: usize = 512;
-const AT_A_TIME: usize = 128;
+/// Maximum number of nodes to probe, and how many to probe at a time.
+const MAX_PROBED: usize = 512;
+const CONCURRENT_PROBES: usize = 128;
 
-/// From where the doctor looks, which says what must be reachable.
+/// Where the doctor runs, which determines what must be reachable.
 #[derive(Clone, Copy)]
-pub(crate) struct Standpoint {
+pub(crate) struct VantagePoint {
     pub(crate) is_master: bool,
-    /// The network between pods, where a node runs here and Orlop sees to it.
+    /// The pod network mode, if a node runs here and Orlop manages its network.
     pub(crate) network: Option<&'static str>,
 }
 
-pub(crate) fn judge(nodes: &[Value], report: &mut Report) {
+pub(crate) fn check(nodes: &[Value], report: &mut Report) {
     for node in nodes {
         let name = text(node, "/metadata/name");
         let subject = format!("node {name}");
@@ -31,20 +32,20 @@ pub(crate) fn judge(nodes: &[Value], report: &mut Report) {
         } else if ready["status"] != "True" {
             let remedy =
                 format!("run `orlop doctor` there; if the machine is gone, `kubectl delete node {name}`");
-            report.error("node-not-ready", &subject, "the masters do not hear of it", &remedy);
+            report.error("node-not-ready", &subject, "it has stopped reporting to the masters", &remedy);
             continue;
         }
         for (kind, what) in
-            [("DiskPressure", "disk"), ("MemoryPressure", "memory"), ("PIDPressure", "process ids")]
+            [("DiskPressure", "disk"), ("MemoryPressure", "memory"), ("PIDPressure", "process IDs")]
         {
             if condition(node, kind)["status"] == "True" {
                 let remedy = format!(
-                    "free some, give its pods limits, or add nodes; `kubectl describe node {name}` shows what runs there"
+                    "free some, set limits on its pods, or add nodes; `kubectl describe node {name}` shows what runs there"
                 );
                 report.error(
                     "node-pressure",
                     &subject,
-                    &format!("it is short of {what}, evicts pods and takes no new ones"),
+                    &format!("it is low on {what}, so it evicts pods and accepts no new ones"),
                     &remedy,
                 );
             }
@@ -89,7 +90,7 @@ pub(crate) fn judge(nodes: &[Value], report: &mut Report) {
     }
 }
 
-/// The node's own port at its address, and at its address among its pods.
+/// Returns the agent's port at the node's address, and at its address in the pod network.
 fn ports(node: &Value) -> Option<(SocketAddr, Option<SocketAddr>)> {
     let addresses = node["status"]["addresses"].as_array()?;
     let address: IpAddr =
@@ -100,22 +101,23 @@ fn ports(node: &Value) -> Option<(SocketAddr, Option<SocketAddr>)> {
     Some(((address, port).into(), base.map(|base| (Ipv4Addr::from_bits(base.to_bits() | 1), port).into())))
 }
 
-/// Knocks at the nodes that count as ready.
-pub(crate) async fn examine(nodes: &[Value], from: Standpoint, report: &mut Report) {
+/// Probes the nodes that are reported as ready.
+pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Report) {
     let ready = nodes.iter().filter(|node| condition(node, "Ready")["status"] == "True");
     let all: Vec<_> = ready.filter_map(|node| Some((text(node, "/metadata/name"), ports(node)?))).collect();
-    if all.len() > PROBED {
-        report.not_examined.push(format!("ports and clocks of more than {PROBED} nodes"));
+    if all.len() > MAX_PROBED {
+        report.not_examined.push(format!("ports and clocks of more than {MAX_PROBED} nodes"));
     }
     let look = async |(name, (own, among_pods)): (_, (SocketAddr, Option<SocketAddr>))| {
         let (knocked, ahead) = clock(&own.to_string()).await;
-        let inner = match among_pods.filter(|_| from.network.is_some() && knocked == Knock::Open) {
-            Some(address) => Some(knock(&address.to_string()).await),
+        let inner = match among_pods.filter(|_| from.network.is_some() && knocked == ProbeResult::Open) {
+            Some(address) => Some(probe(&address.to_string()).await),
             None => None,
         };
         (name, own, knocked, ahead, inner)
     };
-    let seen: Vec<_> = futures::stream::iter(all).take(PROBED).map(look).buffered(AT_A_TIME).collect().await;
+    let seen: Vec<_> =
+        futures::stream::iter(all).take(MAX_PROBED).map(look).buffered(CONCURRENT_PROBES).collect().await;
     let mut unread = 0;
     for (name, address, knocked, ahead, inner) in seen {
         let subject = format!("node {name}");
@@ -124,12 +126,12 @@ pub(crate) async fn examine(nodes: &[Value], from: Standpoint, report: &mut Repo
                 && it.subject == format!("master {name}")
         });
         match ahead {
-            Some(ahead) => judge_clock(name, ahead, report),
+            Some(ahead) => check_clock(name, ahead, report),
             None => unread += 1,
         }
         match knocked {
             _ if is_known => {}
-            Knock::Unresponsive => {
+            ProbeResult::Unresponsive => {
                 let cause = format!(
                     "{address} accepts connections and does not respond: its process is paused or hangs"
                 );
@@ -141,39 +143,42 @@ pub(crate) async fn examine(nodes: &[Value], from: Standpoint, report: &mut Repo
                 );
             }
             _ if !from.is_master => {}
-            Knock::Open => {}
-            Knock::Refused => {
+            ProbeResult::Open => {}
+            ProbeResult::Refused => {
                 let cause = format!(
-                    "nobody listens at {address}: its agent has stopped, or a firewall rejects the port"
+                    "nothing is listening at {address}: its agent has stopped, or a firewall rejects the port"
                 );
                 report.error("node-down", &subject, &cause, "run `orlop doctor` there");
             }
-            Knock::Silent => {
-                let cause =
-                    format!("{address} gives no answer, though the node counts as ready: logs and exec fail");
+            ProbeResult::Silent => {
+                let cause = format!(
+                    "{address} does not respond, although the node is reported as ready: logs and exec fail"
+                );
                 let remedy = format!(
-                    "open TCP {} of all nodes for the masters, unless the machine has just gone off",
+                    "open TCP {} on all nodes for the masters, unless the host has just gone down",
                     address.port()
                 );
                 report.error("port-blocked", &subject, &cause, &remedy);
             }
         }
-        if let (Some(Knock::Silent), Some(network)) = (inner, from.network) {
+        if let (Some(ProbeResult::Silent), Some(network)) = (inner, from.network) {
             let remedy = match network {
                 "vxlan" => "open UDP 8473 between all nodes",
-                _ => "with --network host-gw all nodes must be on one link that passes the addresses of pods",
+                _ => {
+                    "with --network host-gw, all nodes must be on one layer 2 network that allows pod addresses"
+                }
             };
             report.error(
                 "pod-network-blocked",
                 &subject,
-                "the node answers at its own address, and not in the network of pods",
+                "the node responds at its own address, but not in the pod network",
                 remedy,
             );
         }
     }
-    report.looked_at("ports and clocks of the nodes");
+    report.mark_examined("ports and clocks of the nodes");
     if unread > 0 {
-        report.not_examined.push(format!("the clocks of {unread} nodes that do not answer here"));
+        report.not_examined.push(format!("the clocks of {unread} nodes that do not respond from here"));
     }
 }
 
@@ -183,11 +188,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_silent_node_is_named_without_its_old_complaints() {
+    fn unreachable_node_is_reported_without_its_stale_conditions() {
         let conditions =
             json!([{"type": "Ready", "status": "Unknown"}, {"type": "DiskPressure", "status": "True"}]);
         let mut report = Report::default();
-        judge(&[json!({"metadata": {"name": "w"}, "status": {"conditions": conditions}})], &mut report);
+        check(&[json!({"metadata": {"name": "w"}, "status": {"conditions": conditions}})], &mut report);
         let [only] = &report.findings[..] else { panic!("{report}") };
         assert!(only.code == "node-not-ready" && only.remedy.contains("kubectl delete node w"));
     }

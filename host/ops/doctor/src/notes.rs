@@ -1,4 +1,4 @@
-//! What a node writes down in its data folder for the time when it cannot be asked.
+//! Notes that a node keeps in its data directory, so that the doctor can diagnose it when it is not running.
 
 use crate::Code;
 use jiff::Timestamp;
@@ -9,7 +9,7 @@ use std::path::Path;
 
 /// A file in the data directory that no start depends on. It is not synced, and errors are ignored.
 pub trait Note: Record {
-    /// Its name.
+    /// The file name.
     const FILE: &'static str;
 
     /// `None` if it is missing, damaged or of a newer format.
@@ -26,7 +26,7 @@ pub trait Note: Record {
     }
 }
 
-/// How the node was started last, and how that ended.
+/// How the node was last started, and how it exited.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Run {
@@ -34,11 +34,11 @@ pub struct Run {
     pub api: Option<SocketAddr>,
     /// The node's address.
     pub address: Option<IpAddr>,
-    /// The ports that it cannot do without, by the flags that choose them.
+    /// The ports that it requires, with the flags that set them.
     pub ports: Vec<(String, u16)>,
     /// The programs that it needs, with their packages.
     pub programs: Vec<(String, String)>,
-    /// With what it ended.
+    /// The error with which it exited.
     pub error: Option<String>,
     /// The class of that error.
     pub code: Option<Code>,
@@ -63,21 +63,21 @@ impl Note for Run {
     const FILE: &'static str = "last-run.json";
 }
 
-/// The store as this master saw it last.
+/// The store's membership, as this master last saw it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Members {
-    /// All that vote.
+    /// The voting members.
     pub voters: Vec<Member>,
 }
 
-/// A master that votes.
+/// A voting master.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Member {
-    /// Of its node.
+    /// Its node name.
     pub name: String,
-    /// Of its port for other masters; empty where it has none.
+    /// Its peer address, or empty if it has none.
     pub address: String,
     /// Whether its disk is nearly full, or its quota is reached.
     pub lacks_room: bool,

@@ -1,15 +1,16 @@
-//! Troubles that objects tell of. Pure.
+//! Finds problems in API objects. Pure.
 
 use crate::Report;
-use crate::cluster::{condition, text};
+use crate::cluster::condition;
 use crate::finding::Severity::{Error, Warning};
 use jiff::Timestamp;
+use orlop_apimachinery::json::pointer::text;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Seconds after which what is only slow counts as stuck.
+/// Seconds after which a slow operation counts as stuck.
 const STUCK: i64 = 120;
-/// Seconds for which an Event counts.
+/// Seconds for which an Event counts as recent.
 const RECENT: i64 = 600;
 
 /// Seconds since the time at `pointer`.
@@ -27,18 +28,18 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                 Error,
                 "plugin-failing",
                 format!(
-                    "{status} and `orlop plugin logs {name}` show more; apply a mended one, or take it out: `orlop plugin rollback {name}`"
+                    "{status} and `orlop plugin logs {name}` show more; apply a fixed version, or roll back: `orlop plugin rollback {name}`"
                 ),
             ),
             "Refused" => (
                 Warning,
                 "plugin-refused",
-                format!("mend that and apply it again; {status} shows what runs meanwhile"),
+                format!("fix that and apply it again; {status} shows what runs meanwhile"),
             ),
             "RolledBack" => (
                 Warning,
                 "plugin-rolled-back",
-                format!("`orlop plugin logs {name}` shows how it failed; apply a mended one"),
+                format!("`orlop plugin logs {name}` shows how it failed; apply a fixed version"),
             ),
             _ => {
                 let masters = plugin["status"]["masters"].as_array().into_iter().flatten();
@@ -61,7 +62,7 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                     report.warning(
                         "plugin-unused",
                         &subject,
-                        "no scheduler profile has it",
+                        "no scheduler profile includes it",
                         &format!("`orlop plugin enable {name}`"),
                     );
                 }
@@ -72,13 +73,13 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
     }
 }
 
-/// SchedulerProfiles and PluginPolicies.
+/// Checks SchedulerProfiles and PluginPolicies.
 pub(crate) fn policies(kind: &str, all: &[Value], report: &mut Report) {
     for object in all {
         let (name, accepted) = (text(object, "/metadata/name"), condition(object, "Accepted"));
         if let reason @ ("Refused" | "PartlyInForce" | "Overridden") = text(accepted, "/reason") {
             let remedy =
-                format!("`kubectl edit {kind} {name}`, or change the file of --policies that decides");
+                format!("`kubectl edit {kind} {name}`, or change the file in --policies that defines it");
             report.warning(
                 "policy-not-in-force",
                 &format!("{kind} {name}"),
@@ -104,20 +105,21 @@ pub(crate) fn extensions(all: &[Value], report: &mut Report) {
     }
 }
 
-/// The Leases of `kube-system`.
+/// Checks the leader election Leases in `kube-system`.
 pub(crate) fn leaders(all: &[Value], now: Timestamp, report: &mut Report) {
-    for (name, loss) in
-        [("kube-scheduler", "no pod gets a node"), ("kube-controller-manager", "no workload gets its pods")]
-    {
+    for (name, loss) in [
+        ("kube-scheduler", "no pods are scheduled"),
+        ("kube-controller-manager", "no pods are created for workloads"),
+    ] {
         let lease = all.iter().find(|lease| text(lease, "/metadata/name") == name);
         if let Some(silent) =
             lease.and_then(|lease| age(lease, "/spec/renewTime", now)).filter(|silent| *silent > STUCK)
         {
-            let remedy = "one master at least must run it: see --disable, and the masters' logs";
+            let remedy = "at least one master must run it: check --disable and the masters' logs";
             report.error(
                 "leader-missing",
                 name,
-                &format!("nobody has renewed its Lease for {silent} s: {loss}"),
+                &format!("its Lease has not been renewed for {silent} s: {loss}"),
                 remedy,
             );
         }
@@ -131,12 +133,12 @@ pub(crate) fn backups(map: &Value, report: &mut Report) {
             "backup-failing",
             "the scheduled backup",
             error,
-            "mend that, and try it: `orlop backup create`",
+            "fix that, and test it with `orlop backup create`",
         );
     }
 }
 
-/// Warnings of Events, for what no status tells.
+/// Checks warning Events for problems that no status reports.
 pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
     let is_recent = |event: &&Value| {
         age(event, "/lastTimestamp", now).or(age(event, "/eventTime", now)).is_some_and(|age| age < RECENT)
@@ -144,11 +146,12 @@ pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
     let mut newest = BTreeMap::new();
     for event in all.iter().filter(is_recent) {
         let (code, remedy) = match text(event, "/reason") {
-            "FileRefused" => {
-                ("policy-not-in-force", "mend the file on that master; what was in force before still is")
-            }
+            "FileRefused" => (
+                "policy-not-in-force",
+                "fix the file on that master; the previous configuration is still in effect",
+            ),
             "AddressInUse" => {
-                ("address-in-use", "take the address out of its AddressPool, or off that machine")
+                ("address-in-use", "remove the address from its AddressPool, or from that host")
             }
             _ => continue,
         };
@@ -164,7 +167,7 @@ pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
     }
 }
 
-/// Code, cause and remedy of a pod's trouble. `warned` is its last warning.
+/// Returns the code, cause and remedy of a pod's problem. `warned` is its last warning Event.
 fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static str, String, &'static str)> {
     let said = |of: &Value| format!("{}: {}", text(of, "/reason"), text(of, "/message"));
     let (status, scheduled) = (&pod["status"], condition(pod, "PodScheduled"));
@@ -173,7 +176,7 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
             return Some((
                 "pod-evicted",
                 said(status),
-                "give it requests and limits that fit, or its node more room; then delete it",
+                "give it suitable requests and limits, or give its node more capacity; then delete it",
             ));
         }
         "" | "Terminated" | "NodeShutdown" | "DeadlineExceeded" => {}
@@ -181,7 +184,7 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
             return Some((
                 "pod-refused",
                 said(status),
-                "it asks for what its node does not give: change the pod, or the node's flags",
+                "it requires something that its node does not provide: change the pod, or the node's flags",
             ));
         }
         _ => {}
@@ -189,15 +192,15 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
     if age(pod, "/metadata/deletionTimestamp", now).is_some_and(|age| age > STUCK) {
         return Some((
             "pod-stuck",
-            "it was deleted and does not go".to_owned(),
-            "its node is silent, or a finalizer holds it",
+            "it was deleted but is still terminating".to_owned(),
+            "its node is unreachable, or a finalizer blocks it",
         ));
     }
     if scheduled["status"] == "False" && scheduled["reason"] != "SchedulingGated" {
         return Some((
             "pod-unschedulable",
             text(scheduled, "/message").to_owned(),
-            "add a node that fits, or ask for less; where a plugin fails, mend that first",
+            "add a suitable node, or reduce the pod's requests; if a plugin is failing, fix that first",
         ));
     }
     let containers = ["initContainerStatuses", "containerStatuses"]
@@ -208,14 +211,14 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
         let (code, remedy) = match text(waiting, "/reason") {
             "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => (
                 "pod-image",
-                "check the image's name, the credentials and the way to its registry, or `orlop image import` it",
+                "check the image name, the credentials and the connection to its registry, or load it with `orlop image import`",
             ),
             "CrashLoopBackOff" if container["lastState"]["terminated"]["reason"] == "OOMKilled" => {
-                ("pod-crashing", "it is killed for its memory: raise its limit")
+                ("pod-crashing", "it is killed for running out of memory: raise its limit")
             }
-            "CrashLoopBackOff" => ("pod-crashing", "`kubectl logs --previous` shows its last words"),
+            "CrashLoopBackOff" => ("pod-crashing", "`kubectl logs --previous` shows its last output"),
             "CreateContainerConfigError" | "CreateContainerError" | "RunContainerError" => {
-                ("pod-not-starting", "make what it refers to, or mend its command")
+                ("pod-not-starting", "create the objects that it refers to, or fix its command")
             }
             _ => continue,
         };
@@ -226,45 +229,49 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
     }
     match warned {
         Some(event) if matches!(text(event, "/reason"), "FailedMount" | "FailedAttachVolume") => {
-            Some(("pod-volume", said(event), "make the volume's source, or start its server or driver"))
+            Some(("pod-volume", said(event), "create the volume's source, or start its server or driver"))
         }
         Some(event) if event["reason"] == "FailedCreatePodSandBox" => {
             Some(("pod-not-starting", said(event), "run `orlop doctor` on its node"))
         }
         _ if pod["spec"]["nodeName"].is_null() && age(pod, "/metadata/creationTimestamp", now)? > STUCK => {
-            let cause = format!("no scheduler called {} has looked at it", text(pod, "/spec/schedulerName"));
-            Some(("pod-unschedulable", cause, "`kubectl get schedulerprofiles` shows which there are"))
+            let cause = format!("no scheduler called {} has processed it", text(pod, "/spec/schedulerName"));
+            Some((
+                "pod-unschedulable",
+                cause,
+                "`kubectl get schedulerprofiles` lists the available schedulers",
+            ))
         }
         _ => None,
     }
 }
 
-/// One finding for all pods with the same trouble. They are warnings: a pod may be sick in a healthy cluster.
+/// Groups pods with the same problem into one finding. These are warnings, because a pod can fail in a healthy cluster.
 pub(crate) struct Pods<'e> {
-    /// The last warning of its node, by uid.
+    /// The last warning from each pod's node, by pod UID.
     warned: BTreeMap<&'e str, &'e Value>,
     now: Timestamp,
-    /// By code and remedy: the first pod, its cause, and how many there are.
-    troubles: BTreeMap<(&'static str, &'static str), (String, String, usize)>,
+    /// By code and remedy: the first pod, its cause, and the number of pods.
+    problems: BTreeMap<(&'static str, &'static str), (String, String, usize)>,
 }
 
 impl<'e> Pods<'e> {
     pub(crate) fn new(events: &'e [Value], now: Timestamp) -> Self {
         let about_nodes = events.iter().filter(|event| event["reason"] != "FailedScheduling");
         let warned = about_nodes.map(|event| (text(event, "/involvedObject/uid"), event)).collect();
-        Self { warned, now, troubles: BTreeMap::new() }
+        Self { warned, now, problems: BTreeMap::new() }
     }
 
-    pub(crate) fn see(&mut self, one: &Value) {
+    pub(crate) fn observe(&mut self, one: &Value) {
         let warned = self.warned.get(text(one, "/metadata/uid")).copied();
         if let Some((code, cause, remedy)) = pod(one, warned, self.now) {
             let name = format!("{}/{}", text(one, "/metadata/namespace"), text(one, "/metadata/name"));
-            self.troubles.entry((code, remedy)).or_insert((name, cause, 0)).2 += 1;
+            self.problems.entry((code, remedy)).or_insert((name, cause, 0)).2 += 1;
         }
     }
 
-    pub(crate) fn tell(self, report: &mut Report) {
-        for ((code, remedy), (first, cause, count)) in self.troubles {
+    pub(crate) fn add_findings(self, report: &mut Report) {
+        for ((code, remedy), (first, cause, count)) in self.problems {
             let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
             report.warning(code, &format!("pod {first}{more}"), &cause, remedy);
         }
@@ -277,7 +284,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn pods_with_one_trouble_are_one_finding() {
+    fn pods_with_the_same_problem_are_one_finding() {
         let pod = |name: &str, status| json!({"metadata": {"namespace": "n", "name": name}, "spec": {"nodeName": "a"}, "status": status});
         let waiting = |reason: &str| json!({"phase": "Pending", "containerStatuses": [{"state": {"waiting": {"reason": reason}}}]});
         let all = [
@@ -289,14 +296,14 @@ mod tests {
         ];
         let mut report = Report::default();
         let mut pods = Pods::new(&[], Timestamp::now());
-        all.iter().for_each(|pod| pods.see(pod));
-        pods.tell(&mut report);
+        all.iter().for_each(|pod| pods.observe(pod));
+        pods.add_findings(&mut report);
         let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();
         assert_eq!(found, ["pod-evicted pod n/d", "pod-image pod n/a and 1 more"]);
     }
 
     #[test]
-    fn a_lease_that_nobody_renews_has_no_leader() {
+    fn unrenewed_lease_means_no_leader() {
         let leases = [
             json!({"metadata": {"name": "kube-scheduler"}, "spec": {"renewTime": "2030-01-01T00:00:00.000000Z"}}),
         ];

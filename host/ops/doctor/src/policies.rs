@@ -1,15 +1,16 @@
 //! Authorization rules and admission settings that leave the cluster open.
 
 use crate::Report;
-use crate::cluster::{condition, text};
+use crate::cluster::condition;
 use orlop_apimachinery::Gvr;
+use orlop_apimachinery::json::pointer::text;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 
 static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 
-/// Identities that nobody was given on purpose: a description, a user and its groups. Each has the permissions of the
-/// one before it, or more.
+/// Identities that are held without being granted: a description, a user and its groups. Each has at least the
+/// permissions of the one before it.
 const SUBJECTS: [(&str, &str, &[&str]); 4] = [
     ("anonymous users", "system:anonymous", &["system:unauthenticated"]),
     ("all authenticated users", "orlop:doctor-probe", &["system:authenticated"]),
@@ -60,11 +61,11 @@ pub(crate) async fn authorization(client: &dyn ApiClient, report: &mut Report) {
                 let remedy =
                     "remove that rule or binding, and give each workload a service account with its own Role";
                 report.warning("dangerous-permission", subject, &cause, remedy);
-                return report.looked_at("authorization rules");
+                return report.mark_examined("authorization rules");
             }
         }
     }
-    report.looked_at("authorization rules");
+    report.mark_examined("authorization rules");
 }
 
 /// Built-in admission plugins that do not check every request.

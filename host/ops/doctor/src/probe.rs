@@ -1,4 +1,4 @@
-//! Knocks at a port of the cluster. No credential is shown, so whoever answers need not be trusted.
+//! Probes ports of the cluster. No credentials are sent, so the server does not need to be trusted.
 
 use jiff::Timestamp;
 use std::io::ErrorKind;
@@ -8,39 +8,39 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-/// Enough for a first packet to be lost.
+/// Long enough to survive the loss of the first packet.
 const TIMEOUT: Duration = Duration::from_millis(2500);
 /// Long enough for a process on an overloaded host.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of an answer that are read.
+/// Maximum number of response bytes to read.
 const HEAD: u64 = 4096;
 
-/// What came of it.
+/// The result of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Knock {
+pub(crate) enum ProbeResult {
     Open,
-    /// The machine is there, and nobody listens; or a firewall says so.
+    /// The host is up but nothing is listening, or a firewall rejects the connection.
     Refused,
-    /// The machine is off, or a firewall drops the packets.
+    /// The host is down, or a firewall drops the packets.
     Silent,
     /// The kernel accepts the connection, and the process does not answer the TLS handshake.
     Unresponsive,
 }
 
-async fn connect(address: &str) -> Result<TcpStream, Knock> {
+async fn connect(address: &str) -> Result<TcpStream, ProbeResult> {
     match timeout(TIMEOUT, TcpStream::connect(address)).await {
         Ok(Ok(stream)) => Ok(stream),
-        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Err(Knock::Refused),
-        _ => Err(Knock::Silent),
+        Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Err(ProbeResult::Refused),
+        _ => Err(ProbeResult::Silent),
     }
 }
 
-pub(crate) async fn knock(address: &str) -> Knock {
-    connect(address).await.err().unwrap_or(Knock::Open)
+pub(crate) async fn probe(address: &str) -> ProbeResult {
+    connect(address).await.err().unwrap_or(ProbeResult::Open)
 }
 
 /// Starts a TLS handshake. Any response proves that the process runs, even a rejection; then there is no stream.
-async fn handshake(address: &str) -> Result<Option<TlsStream<TcpStream>>, Knock> {
+async fn handshake(address: &str) -> Result<Option<TlsStream<TcpStream>>, ProbeResult> {
     let stream = connect(address).await?;
     let handshake = async {
         let mut tls = (*orlop_pki::trust_anyone().ok()?).clone();
@@ -48,21 +48,21 @@ async fn handshake(address: &str) -> Result<Option<TlsStream<TcpStream>>, Knock>
         let name = rustls::pki_types::ServerName::from(stream.peer_addr().ok()?.ip());
         tokio_rustls::TlsConnector::from(std::sync::Arc::new(tls)).connect(name, stream).await.ok()
     };
-    timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| Knock::Unresponsive)
+    timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| ProbeResult::Unresponsive)
 }
 
 /// Probes a TLS server.
-pub(crate) async fn knock_tls(address: &str) -> Knock {
-    handshake(address).await.err().unwrap_or(Knock::Open)
+pub(crate) async fn probe_tls(address: &str) -> ProbeResult {
+    handshake(address).await.err().unwrap_or(ProbeResult::Open)
 }
 
-/// Whether an API server answers that it is not ready.
+/// Returns whether an API server reports that it is not ready.
 pub(crate) async fn is_unready(address: &str) -> bool {
     let Ok(Some(stream)) = handshake(address).await else { return false };
     get(stream, "/readyz/objects-readable").await.is_some_and(|head| head.starts_with(b"HTTP/1.1 500"))
 }
 
-/// The beginning of the response.
+/// Returns the start of the response.
 async fn get(mut stream: TlsStream<TcpStream>, path: &str) -> Option<Vec<u8>> {
     let ask = async {
         let (request, mut head) =
@@ -74,17 +74,17 @@ async fn get(mut stream: TlsStream<TcpStream>, path: &str) -> Option<Vec<u8>> {
     timeout(TIMEOUT, ask).await.ok().flatten()
 }
 
-/// Knocks at a server of HTTPS, and tells by how many seconds its clock is ahead of ours at least.
-pub(crate) async fn clock(address: &str) -> (Knock, Option<i64>) {
+/// Probes an HTTPS server, and returns a lower bound on how many seconds its clock is ahead of this host's.
+pub(crate) async fn clock(address: &str) -> (ProbeResult, Option<i64>) {
     let stream = match handshake(address).await {
         Ok(Some(stream)) => stream,
-        other => return (other.err().unwrap_or(Knock::Open), None),
+        other => return (other.err().unwrap_or(ProbeResult::Open), None),
     };
     let before = Timestamp::now();
-    (Knock::Open, get(stream, "/healthz").await.and_then(|head| ahead(&head, before, Timestamp::now())))
+    (ProbeResult::Open, get(stream, "/healthz").await.and_then(|head| ahead(&head, before, Timestamp::now())))
 }
 
-/// The answer was made between the two times, however long it took.
+/// The response was generated between `before` and `after`, however long it took.
 fn ahead(head: &[u8], before: Timestamp, after: Timestamp) -> Option<i64> {
     let head = String::from_utf8_lossy(head);
     let (_, date) = head
@@ -102,7 +102,7 @@ mod tests {
     const ANSWER: &[u8] = b"HTTP/1.1 401 Unauthorized\r\ndate: Thu, 01 Jan 1970 00:01:40 GMT\r\n\r\n";
 
     #[test]
-    fn a_slow_answer_is_no_wrong_clock() {
+    fn slow_response_is_not_clock_skew() {
         let between = |from, to| {
             ahead(ANSWER, Timestamp::from_second(from).unwrap(), Timestamp::from_second(to).unwrap())
         };
@@ -113,12 +113,15 @@ mod tests {
     async fn a_process_that_never_accepts_is_unresponsive() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        assert_eq!((knock(&address).await, knock_tls(&address).await), (Knock::Open, Knock::Unresponsive));
+        assert_eq!(
+            (probe(&address).await, probe_tls(&address).await),
+            (ProbeResult::Open, ProbeResult::Unresponsive)
+        );
     }
 
     proptest::proptest! {
         #[test]
-        fn any_answer_has_a_date_or_none(at in 0..ANSWER.len(), byte: u8, length in 0..=ANSWER.len()) {
+        fn date_parser_never_panics(at in 0..ANSWER.len(), byte: u8, length in 0..=ANSWER.len()) {
             let mut head = ANSWER.to_vec();
             head[at] = byte;
             ahead(&head[..length], Timestamp::UNIX_EPOCH, Timestamp::now());

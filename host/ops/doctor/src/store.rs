@@ -1,7 +1,7 @@
 //! The health of the store, as one master reports it.
 
 use crate::Report;
-use crate::endings::{ADD_KEY, Code};
+use crate::exits::{ADD_KEY, Code};
 use crate::notes::Rollback;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ pub(crate) fn rolled_back(rollback: Option<Rollback>, now: Timestamp, report: &m
     }
 }
 
-pub(crate) fn judge(health: &StoreHealth, now: Timestamp, report: &mut Report) {
+pub(crate) fn check(health: &StoreHealth, now: Timestamp, report: &mut Report) {
     health.full_masters.iter().for_each(|master| full(master, report));
     if health.is_full && !report.has("store-full") {
         let remedy = "delete objects or free the masters' disks; with an external etcd, defragment it and run `etcdctl alarm disarm`";
@@ -86,7 +86,7 @@ pub(crate) fn judge(health: &StoreHealth, now: Timestamp, report: &mut Report) {
         report.error(&code, &format!("master {}", health.master), &cause, remedy);
     }
     rolled_back(health.rollback, now, report);
-    report.looked_at("writes to the store");
+    report.mark_examined("writes to the store");
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
 
     fn findings(health: &StoreHealth, now: Timestamp) -> Vec<String> {
         let mut report = Report::default();
-        judge(health, now, &mut report);
+        check(health, now, &mut report);
         report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect()
     }
 

@@ -1,15 +1,15 @@
-//! What is asked of a cluster's API. It runs on a master, as `orlop cluster ask`, so that SSH is the only way that is needed
-//! to the machines and no credential leaves them.
+//! Queries to a cluster's API. They run on a master, as `orlop cluster ask`, so SSH is the only access needed and no
+//! credential leaves the machines.
 //!
-//! Questions and answers pass between two releases: add to them, and change nothing.
+//! Queries and responses are exchanged between different releases: only add to them, and never change them.
 
 mod drain;
 
 use crate::version::Version;
-use anyhow::{Context, Result};
 use bytes::Bytes;
 use http::Method;
 use jiff::Timestamp;
+use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::https::HttpsClient;
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
@@ -22,48 +22,62 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static MAPS: Gvr = Gvr::new("", "v1", "configmaps");
+static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
-/// The ConfigMap of the machines that `apply` looks after. Their Nodes would not do: a node can change its own.
+/// The ConfigMap that lists the machines managed by `apply`. Node objects are unsuitable, because a node can modify its
+/// own.
 const RECORDS: &str = "orlop-machines";
-/// On a Node that was cordoned for a drain of ours.
+/// The annotation on a Node that was cordoned by one of these commands.
 const DRAINED: &str = "orlop.dev/drained";
-const TOKEN_LIFE: Duration = Duration::from_secs(3600);
-/// Log entries that a master may lack and count as caught up.
-const CLOSE: u64 = 256;
-/// How long one question waits for a state; who wants to wait longer asks again.
-const WAIT: Duration = Duration::from_secs(3);
-const LOOK: Duration = Duration::from_millis(150);
+const TOKEN_TTL: Duration = Duration::from_secs(3600);
+/// Maximum lag, in log entries, at which a master counts as caught up.
+const MAX_LAG: u64 = 256;
+/// How long one query waits for a condition. To wait longer, repeat the query.
+const MAX_WAIT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 
-/// A question. Those that wait are answered with what is still missing, or with `null`.
+type Result<T, E = QueryError> = std::result::Result<T, E>;
+
+/// A query failed on the master. It can be repeated.
+#[derive(Debug, thiserror::Error)]
+pub enum QueryError {
+    #[error("an API request failed")]
+    Api(#[from] ApiError),
+    #[error("invalid JSON")]
+    Json(#[from] serde_json::Error),
+    #[error("the cluster does not publish its CA")]
+    NoCa,
+}
+
+/// A query. Those that wait return a description of what is still pending, or `null`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Ask {
-    /// For a [`View`].
+pub enum Query {
+    /// Returns a [`View`].
     View,
-    /// For a token with which machines join.
+    /// Creates a join token.
     Token { master: bool },
-    /// Ends a token.
+    /// Revokes a token.
     Revoke { id: String },
-    /// Waits until a node is ready, and has been heard of after a time by its own clock.
+    /// Waits until a node is ready and has renewed its Lease after `since`, by its own clock.
     Ready { node: String, since: Timestamp, version: Option<Version> },
-    /// Waits until all masters are there and have caught up.
+    /// Waits until all masters are reachable and have caught up.
     Whole,
-    /// Cordons a node and waits until its pods have gone: `all`, or those that somebody makes anew.
+    /// Cordons a node and waits until its pods are evicted. Pods without a controller are evicted only if `all` is set.
     Drain { node: String, all: bool },
-    /// Takes back the cordon of a drain.
+    /// Uncordons a node that `Drain` cordoned.
     Reopen { node: String },
-    /// Takes a master out of the store.
+    /// Removes a master from the store's membership.
     Dismiss { node: String },
     /// Deletes a Node.
     Forget { node: String },
-    /// Notes machines, or with `None` forgets them, and gives their Nodes the labels.
+    /// Records machines, or forgets those with `None`, and sets the labels of their Nodes.
     Record(BTreeMap<String, Option<Record>>),
 }
 
-/// What `apply` has done for a machine, and how it reached it.
+/// How `apply` reached a machine, and which labels it set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Record {
@@ -84,14 +98,14 @@ pub struct Node {
     pub labels: BTreeMap<String, String>,
 }
 
-/// A cluster.
+/// The state of a cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct View {
     pub nodes: Vec<Node>,
-    /// Empty beside an etcd.
+    /// Empty with an external etcd.
     pub masters: Vec<Master>,
-    /// Where machines join.
+    /// The API server URLs that machines can join.
     pub servers: Vec<String>,
     pub records: BTreeMap<String, Record>,
 }
@@ -108,9 +122,9 @@ impl View {
 
 fn node(object: &Value) -> Node {
     let (meta, status) = (&object["metadata"], &object["status"]);
-    let mut conditions = status["conditions"].as_array().into_iter().flatten();
+    let mut conditions = items(&status["conditions"]);
     Node {
-        name: meta["name"].as_str().unwrap_or_default().to_owned(),
+        name: text(&meta["name"]).to_owned(),
         version: status["nodeInfo"]["kubeletVersion"].as_str().and_then(Version::parse),
         is_ready: conditions.any(|one| one["type"] == "Ready" && one["status"] == "True"),
         is_drained: meta["annotations"][DRAINED].is_string(),
@@ -127,7 +141,7 @@ pub async fn nodes(client: &dyn ApiClient, resource_version: Option<u64>) -> Res
     Ok(all.items.iter().map(|object| node(&object.to_value())).collect())
 }
 
-/// `None` for what is not there.
+/// Maps "not found" to `None`.
 fn found<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
     match result {
         Err(error) if error.is_not_found() => Ok(None),
@@ -140,7 +154,7 @@ async fn get(client: &HttpsClient, gvr: &Gvr, namespace: &str, name: &str) -> Re
     Ok(object.map(|object| object.to_value()).unwrap_or_default())
 }
 
-/// Returns whether the object is there.
+/// Returns whether the object exists.
 async fn patch(client: &HttpsClient, at: ResourceRef<'_>, patch: &Value) -> Result<bool> {
     let body = Bytes::from(patch.to_string());
     Ok(found(client.patch(at, PatchType::Merge, body, &WriteOptions::default()).await)?.is_some())
@@ -154,7 +168,7 @@ async fn masters(client: &HttpsClient) -> Result<Vec<Master>> {
 }
 
 async fn records(client: &HttpsClient) -> Result<BTreeMap<String, Record>> {
-    let map = get(client, &MAPS, NAMESPACE, RECORDS).await?;
+    let map = get(client, &CONFIG_MAPS, NAMESPACE, RECORDS).await?;
     let read =
         |(name, text): (&String, &Value)| Some((name.clone(), serde_json::from_str(text.as_str()?).ok()?));
     Ok(map["data"].as_object().into_iter().flatten().filter_map(read).collect())
@@ -164,7 +178,7 @@ async fn view(client: &HttpsClient) -> Result<View> {
     let endpoints = get(client, &Gvr::new("", "v1", "endpoints"), "default", "kubernetes").await?;
     let subset = &endpoints["subsets"][0];
     let port = subset["ports"][0]["port"].as_u64().and_then(|port| port.try_into().ok()).unwrap_or(6443);
-    let addresses = subset["addresses"].as_array().into_iter().flatten();
+    let addresses = items(&subset["addresses"]);
     let servers = addresses.filter_map(|one| one["ip"].as_str()?.parse().ok());
     let servers = servers.map(|ip| format!("https://{}", std::net::SocketAddr::new(ip, port))).collect();
     let (nodes, masters) = (nodes(client, None).await?, masters(client).await?);
@@ -172,10 +186,10 @@ async fn view(client: &HttpsClient) -> Result<View> {
 }
 
 async fn token(client: &HttpsClient, master: bool) -> Result<String> {
-    let ca = trust::ca_of(&get(client, &MAPS, trust::NAMESPACE, trust::NAME).await?);
-    let token = ca.and_then(|ca| JoinToken::new(&ca)).context("the cluster does not tell its CA")?;
+    let ca = trust::ca_of(&get(client, &CONFIG_MAPS, trust::NAMESPACE, trust::NAME).await?);
+    let token = ca.and_then(|ca| JoinToken::new(&ca)).ok_or(QueryError::NoCa)?;
     let role = if master { Role::Master } else { Role::Worker };
-    let secret = token.secret(role, TOKEN_LIFE, "orlop cluster apply", Timestamp::now()).to_string();
+    let secret = token.secret(role, TOKEN_TTL, "orlop cluster apply", Timestamp::now()).to_string();
     client.create(ResourceRef::new(&SECRETS, NAMESPACE, ""), secret.into(), &WriteOptions::default()).await?;
     Ok(token.to_string())
 }
@@ -190,7 +204,7 @@ async fn ready(
     let renewed = lease["spec"]["renewTime"].as_str().and_then(|time| time.parse::<Timestamp>().ok());
     let node = node(&get(client, &NODES, "", name).await?);
     let missing = if renewed.is_none_or(|renewed| renewed < since) {
-        "the cluster has not heard of it"
+        "the node has not reported to the cluster"
     } else if version.is_some_and(|version| node.version != Some(version)) {
         "its Node has another version"
     } else if !node.is_ready {
@@ -201,17 +215,17 @@ async fn ready(
     Ok(Some(missing.to_owned()))
 }
 
-async fn whole(client: &HttpsClient) -> Result<Option<String>> {
+async fn masters_healthy(client: &HttpsClient) -> Result<Option<String>> {
     let all = masters(client).await?;
     if all.len() < 2 {
         return Ok(None);
     }
     for Master { name, address, role, lag, .. } in all {
-        let knock = tokio::time::timeout(WAIT, tokio::net::TcpStream::connect(&address));
-        if !matches!(knock.await, Ok(Ok(_))) {
-            return Ok(Some(format!("the master {name} does not answer at {address}")));
+        let connect = tokio::time::timeout(MAX_WAIT, tokio::net::TcpStream::connect(&address));
+        if !matches!(connect.await, Ok(Ok(_))) {
+            return Ok(Some(format!("the master {name} is not responding at {address}")));
         }
-        if role == "learner" || lag.is_none_or(|lag| lag > CLOSE) {
+        if role == "learner" || lag.is_none_or(|lag| lag > MAX_LAG) {
             return Ok(Some(format!("the master {name} has not caught up")));
         }
     }
@@ -231,12 +245,16 @@ async fn record(client: &HttpsClient, changes: &BTreeMap<String, Option<Record>>
                 .await?;
         }
     }
-    if !patch(client, ResourceRef::new(&MAPS, NAMESPACE, RECORDS), &json!({"data": data})).await? {
+    if !patch(client, ResourceRef::new(&CONFIG_MAPS, NAMESPACE, RECORDS), &json!({"data": data})).await? {
         data.retain(|_, record| !record.is_null());
         let map =
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": RECORDS}, "data": data});
         client
-            .create(ResourceRef::new(&MAPS, NAMESPACE, ""), map.to_string().into(), &WriteOptions::default())
+            .create(
+                ResourceRef::new(&CONFIG_MAPS, NAMESPACE, ""),
+                map.to_string().into(),
+                &WriteOptions::default(),
+            )
             .await?;
     }
     Ok(())
@@ -246,43 +264,43 @@ async fn wait(look: impl AsyncFn() -> Result<Option<String>>) -> Result<Value> {
     let begun = tokio::time::Instant::now();
     loop {
         match look().await? {
-            Some(_) if begun.elapsed() < WAIT => tokio::time::sleep(LOOK).await,
+            Some(_) if begun.elapsed() < MAX_WAIT => tokio::time::sleep(POLL_INTERVAL).await,
             missing => return Ok(missing.into()),
         }
     }
 }
 
-/// Answers a question. Each may be asked again.
+/// Executes a query. Every query can safely be repeated.
 ///
 /// # Errors
-/// What the API said.
-pub async fn answer(client: &HttpsClient, ask: Ask) -> Result<Value> {
+/// [`QueryError`]
+pub async fn answer(client: &HttpsClient, query: Query) -> Result<Value> {
     let delete = async |at| found(client.delete(at, &DeleteOptions::default()).await);
-    match &ask {
-        Ask::View => return Ok(serde_json::to_value(view(client).await?)?),
-        Ask::Token { master } => return Ok(token(client, *master).await?.into()),
-        Ask::Ready { node, since, version } => {
+    match &query {
+        Query::View => return Ok(serde_json::to_value(view(client).await?)?),
+        Query::Token { master } => return Ok(token(client, *master).await?.into()),
+        Query::Ready { node, since, version } => {
             return wait(async || ready(client, node, *since, *version).await).await;
         }
-        Ask::Whole => return wait(async || whole(client).await).await,
-        Ask::Drain { node, all } => {
+        Query::Whole => return wait(async || masters_healthy(client).await).await,
+        Query::Drain { node, all } => {
             drain::cordon(client, node).await?;
             return wait(async || drain::evict(client, node, *all).await).await;
         }
-        Ask::Reopen { node } => drain::reopen(client, node).await?,
-        Ask::Revoke { id } => {
+        Query::Reopen { node } => drain::uncordon(client, node).await?,
+        Query::Revoke { id } => {
             let name = format!("{SECRET_PREFIX}{id}");
             found(
                 client.delete(ResourceRef::new(&SECRETS, NAMESPACE, &name), &DeleteOptions::default()).await,
             )?;
         }
-        Ask::Dismiss { node } => {
+        Query::Dismiss { node } => {
             if let Some(master) = masters(client).await?.iter().find(|master| master.name == *node) {
                 found(client.raw(Method::DELETE, &format!("{PATH}/{}", master.id), Bytes::new()).await)?;
             }
         }
-        Ask::Forget { node } => _ = delete(ResourceRef::new(&NODES, "", node)).await?,
-        Ask::Record(changes) => record(client, changes).await?,
+        Query::Forget { node } => _ = delete(ResourceRef::new(&NODES, "", node)).await?,
+        Query::Record(changes) => record(client, changes).await?,
     }
     Ok(Value::Null)
 }

@@ -1,59 +1,60 @@
-//! The machines of a file together, and their cluster.
+//! Operations on all machines of a file, and on their cluster.
 
-use crate::api::{Ask, View};
+use crate::api::{Query, View};
+use crate::error::{Error, Result, Stage};
 use crate::file::File;
-use crate::machine::{Facts, Holds, Machine, Started};
+use crate::machine::{DataState, Facts, Machine, Started};
 use crate::ssh::quote;
 use crate::version::Version;
-use anyhow::{Context, Result, anyhow, bail};
 use futures::StreamExt;
+use orlop_apimachinery::ErrorChain;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Questions at a time: sshd turns away who comes with more than ten.
-const QUESTIONS: usize = 6;
-const PAUSE: Duration = Duration::from_millis(500);
+/// Maximum number of concurrent queries. sshd starts refusing connections above ten.
+const MAX_CONCURRENT_QUERIES: usize = 6;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// How a command goes about its work.
+/// Options shared by all commands.
 pub struct Options {
-    /// Machines that are worked on at a time.
+    /// How many machines to work on at a time.
     pub parallel: usize,
     /// How long a machine may take to come up, or to be drained.
     pub timeout: Duration,
-    /// Whether to say what would be done, and do nothing.
+    /// Whether to only print what would be done.
     pub dry_run: bool,
-    /// Is told whose data would be deleted, and fails unless the user agrees.
-    pub confirm: fn(&str) -> Result<()>,
+    /// Called with the machines whose data would be deleted. Fails unless the user agrees.
+    pub confirm: fn(&str) -> Result<(), Box<dyn std::error::Error + Send + Sync>>,
 }
 
 pub(crate) struct Fleet<'a> {
     pub(crate) machines: Vec<Machine<'a>>,
     pub(crate) options: &'a Options,
     begun: Instant,
-    /// The machine that answered last.
-    asked: Cell<usize>,
-    /// Machines that are no masters in the file, and still have a store.
+    /// The master that responded last.
+    preferred_master: Cell<usize>,
+    /// Machines that the file does not list as masters, but that still have a store.
     former_masters: std::cell::RefCell<Vec<usize>>,
-    questions: Semaphore,
+    queries: Semaphore,
 }
 
 impl<'a> Fleet<'a> {
     pub(crate) fn new(file: &'a File, options: &'a Options) -> Self {
         let machines =
             file.machines.iter().map(|wanted| Machine { ssh: &file.ssh, wanted: wanted.clone() }).collect();
-        let (asked, former_masters, questions) =
-            (Cell::new(0), Default::default(), Semaphore::new(QUESTIONS));
-        Self { machines, options, begun: Instant::now(), asked, former_masters, questions }
+        let (preferred_master, former_masters, queries) =
+            (Cell::new(0), Default::default(), Semaphore::new(MAX_CONCURRENT_QUERIES));
+        Self { machines, options, begun: Instant::now(), preferred_master, former_masters, queries }
     }
 
-    /// Shows progress.
-    pub(crate) fn say(&self, who: &str, what: &str) {
-        tell!("{:>6.1}s  {who}: {what}", self.begun.elapsed().as_secs_f32());
+    /// Prints a progress line.
+    pub(crate) fn report(&self, who: &str, what: &str) {
+        print_line!("{:>6.1}s  {who}: {what}", self.begun.elapsed().as_secs_f32());
     }
 
-    /// Does `work` for each, `width` at a time; the results are in their order.
+    /// Runs `work` for each item, `width` at a time, and returns the results in input order.
     pub(crate) async fn each<I, T>(
         width: usize,
         all: impl IntoIterator<Item = I>,
@@ -67,7 +68,7 @@ impl<'a> Fleet<'a> {
         done.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// What each machine is like. Fails where they are of several clusters.
+    /// Gathers the facts of each machine. Fails if the machines belong to different clusters.
     pub(crate) async fn facts(&self) -> Result<Vec<Result<Facts>>> {
         let all =
             Self::each(self.options.parallel, &self.machines, async |machine| machine.facts().await).await;
@@ -78,117 +79,114 @@ impl<'a> Fleet<'a> {
                 .filter_map(|(at, (facts, machine))| Some((at, facts.as_ref().ok()?, machine)))
         };
         if let Some((_, first, machine)) = known().find(|(_, facts, _)| !facts.authorities.is_empty())
-            && let Some((_, _, other)) = known().find(|(_, facts, _)| facts.is_stranger_to(first))
+            && let Some((_, _, other)) = known().find(|(_, facts, _)| facts.is_in_other_cluster(first))
         {
-            bail!(
-                "{} and {} belong to different clusters; nothing was changed",
-                machine.name(),
-                other.name()
-            );
+            return Err(Error::DifferentClusters(machine.name().to_owned(), other.name().to_owned()));
         }
-        let stores = || known().filter(|(_, facts, _)| facts.holds == Holds::Master);
-        self.asked.set(stores().find(|(_, facts, _)| facts.runs).map_or(0, |(at, ..)| at));
+        let stores = || known().filter(|(_, facts, _)| facts.holds == DataState::Master);
+        self.preferred_master.set(stores().find(|(_, facts, _)| facts.runs).map_or(0, |(at, ..)| at));
         self.former_masters
             .replace(stores().filter(|(.., machine)| !machine.wanted.is_master).map(|(at, ..)| at).collect());
         Ok(all)
     }
 
-    /// Asks the API, on whichever master answers.
-    pub(crate) async fn ask<T: DeserializeOwned>(&self, ask: &Ask) -> Result<T> {
-        let _turn = self.questions.acquire().await?;
+    /// Runs a query on the first master that responds.
+    pub(crate) async fn query<T: DeserializeOwned>(&self, query: &Query) -> Result<T> {
+        // The semaphore is never closed.
+        let _permit = self.queries.acquire().await.ok();
         let script = format!(
             "printf %s {} | newest cluster ask --data-dir \"$data\"",
-            quote(&serde_json::to_string(ask)?)
+            quote(&serde_json::to_string(query).map_err(Error::Request)?)
         );
         let is_master = |(at, machine): &(usize, &Machine)| {
             machine.wanted.is_master || self.former_masters.borrow().contains(at)
         };
         let mut masters: Vec<_> = self.machines.iter().enumerate().filter(is_master).collect();
-        masters.sort_by_key(|(at, _)| *at != self.asked.get());
+        masters.sort_by_key(|(at, _)| *at != self.preferred_master.get());
         let mut failure = None;
         for (at, master) in masters {
             match master.run(&script).await {
                 Ok(answer) => {
-                    self.asked.set(at);
+                    self.preferred_master.set(at);
                     return serde_json::from_str(&answer)
-                        .with_context(|| format!("the answer of {} cannot be read", master.name()));
+                        .map_err(|source| Error::Response { master: master.name().to_owned(), source });
                 }
-                Err(error) if error.to_string().contains("unrecognized subcommand") => {
-                    failure.get_or_insert(anyhow!(
-                        "the program on {} is too old for this; run `orlop upgrade` first",
-                        master.name()
-                    ));
+                Err(error) if error.is_unknown_subcommand() => {
+                    failure.get_or_insert(Error::TooOld { master: master.name().to_owned() });
                 }
-                Err(error) => _ = failure.get_or_insert(error.context(format!("asking {}", master.name()))),
+                Err(error) => {
+                    _ = failure.get_or_insert(error.during(Stage::Querying(master.name().to_owned())))
+                }
             }
         }
-        Err(failure.unwrap_or_else(|| anyhow!("there is no master")))
+        Err(failure.unwrap_or(Error::NoMaster))
     }
 
     pub(crate) async fn view(&self) -> Result<View> {
-        self.ask(&Ask::View).await
+        self.query(&Query::View).await
     }
 
-    /// Asks until nothing is missing, for `patience` at most, and as long as `goes_on` does not fail.
+    /// Repeats a query until nothing is pending, `timeout` has passed, or `check_progress` fails.
     pub(crate) async fn wait(
         &self,
-        ask: &Ask,
-        patience: Duration,
-        goes_on: impl AsyncFn(&str) -> Result<()>,
+        query: &Query,
+        timeout: Duration,
+        check_progress: impl AsyncFn(&str) -> Result<()>,
     ) -> Result<()> {
         let begun = Instant::now();
         loop {
-            let missing = match self.ask::<Option<String>>(ask).await {
+            let missing = match self.query::<Option<String>>(query).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(missing)) => missing,
-                Err(error) => format!("{error:#}"),
+                Err(error) => ErrorChain(&error).to_string(),
             };
-            goes_on(&missing).await?;
-            if begun.elapsed() > patience {
-                bail!("after {} s {missing}", begun.elapsed().as_secs());
+            check_progress(&missing).await?;
+            if begun.elapsed() > timeout {
+                return Err(Error::Timeout { seconds: begun.elapsed().as_secs(), missing });
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Waits until a node that was started does its part.
+    /// Waits until a started node is ready.
     pub(crate) async fn ready(
         &self,
         machine: &Machine<'_>,
         started: &Started,
         version: Option<Version>,
     ) -> Result<()> {
-        let ask = Ask::Ready { node: machine.name().to_owned(), since: started.since, version };
-        self.wait(&ask, self.options.timeout, async |_| machine.ensure_runs(started).await).await?;
+        let query = Query::Ready { node: machine.name().to_owned(), since: started.since, version };
+        self.wait(&query, self.options.timeout, async |_| machine.ensure_runs(started).await).await?;
         machine.ensure_runs(started).await
     }
 
-    /// Waits until one master can be done without.
-    pub(crate) async fn whole(&self) -> Result<()> {
-        let patience = self.options.timeout.min(Duration::from_secs(60));
-        let whole = self.wait(&Ask::Whole, patience, async |_| Ok(())).await;
-        whole.context("no master is stopped while another one is missing; see `orlop doctor`")
+    /// Waits until the cluster can tolerate stopping one master.
+    pub(crate) async fn masters_healthy(&self) -> Result<()> {
+        let timeout = self.options.timeout.min(Duration::from_secs(60));
+        let masters_healthy = self.wait(&Query::Whole, timeout, async |_| Ok(())).await;
+        masters_healthy.map_err(|error| error.during(Stage::WaitingForMasters))
     }
 
-    /// Moves the pods off a node, and opens it again where they do not go.
+    /// Drains a node, and uncordons it if that fails.
     pub(crate) async fn drain(&self, node: &str, all: bool) -> Result<()> {
-        self.say(node, "draining");
-        let (ask, said) = (Ask::Drain { node: node.to_owned(), all }, std::cell::RefCell::new(String::new()));
-        let tell = async |missing: &str| {
-            if said.replace(missing.to_owned()) != missing {
-                self.say(node, &format!("waiting: {missing}"));
+        self.report(node, "draining");
+        let (query, output) =
+            (Query::Drain { node: node.to_owned(), all }, std::cell::RefCell::new(String::new()));
+        let report_wait = async |missing: &str| {
+            if output.replace(missing.to_owned()) != missing {
+                self.report(node, &format!("waiting: {missing}"));
             }
             Ok(())
         };
-        let drained = self.wait(&ask, self.options.timeout, tell).await;
+        let drained = self.wait(&query, self.options.timeout, report_wait).await;
         if drained.is_err() {
-            self.ask::<()>(&Ask::Reopen { node: node.to_owned() }).await?;
+            self.query::<()>(&Query::Reopen { node: node.to_owned() }).await?;
         }
-        drained.context("it is not drained")
+        drained.map_err(|error| error.during(Stage::Draining))
     }
 }
 
-/// Runs `orlop ARGS` on all machines; what each one printed, whatever its status.
+/// Runs `orlop ARGS` on all machines and returns each one's output, even if it exits with code 1.
 pub async fn everywhere(file: &File, options: &Options, args: &str) -> Vec<(String, Result<String>)> {
     let script = format!(
         "[ -x $program ] || fail 'orlop is not installed'\n$program {args} --data-dir \"$data\" || [ $? = 1 ]"

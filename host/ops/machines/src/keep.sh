@@ -1,4 +1,4 @@
-# Runs `$1 $2` where there is no systemd, as the units of the package do: with /etc/orlop/orlop.env, and again after a failure.
+# Runs `$1 $2` on hosts without systemd. Like the package's units, it reads /etc/orlop/orlop.env and restarts on failure.
 child=
 trap '[ -z "$child" ] || { kill $child; wait $child; }; exit' TERM
 echo $$ >/run/orlop-keep.pid

@@ -1,19 +1,20 @@
-//! Clusters built, changed and upgraded machine by machine, over SSH.
+//! Creates, changes and upgrades clusters one machine at a time, over SSH.
 //!
-//! Nothing is kept where the commands run: each one looks at the machines and asks the cluster, so that it can be run again
-//! after it was broken off, and from anywhere.
+//! The commands keep no local state. Each inspects the machines and queries the cluster, so it can be run again after
+//! an interruption, from any computer.
 #![forbid(unsafe_code)]
 
-/// Prints a line. Work goes on where nobody reads it any more.
-macro_rules! tell {
-    ($($words:tt)*) => {{
+/// Prints a line, and ignores a closed standard output so that the work continues.
+macro_rules! print_line {
+    ($($description:tt)*) => {{
         use std::io::Write;
-        let _ = writeln!(std::io::stdout(), $($words)*);
+        let _ = writeln!(std::io::stdout(), $($description)*);
     }};
 }
 
 pub mod api;
 mod apply;
+mod error;
 mod file;
 mod fleet;
 mod lock;
@@ -24,6 +25,8 @@ mod upgrade;
 pub mod version;
 
 pub use apply::{apply, down, kubeconfig};
-pub use file::{File, Wanted};
+pub use error::{Error, PlanError, Stage, UpgradeError};
+pub use file::{File, FileError, Wanted};
 pub use fleet::{Options, everywhere};
+pub use ssh::SshError;
 pub use upgrade::{Target, Upgrade, upgrade};

@@ -1,17 +1,22 @@
-//! One command at a time changes a cluster: it holds a lock on each master, which ends with its connection.
+//! Lets only one command at a time change a cluster. It holds a lock on each master, which is released when its
+//! connection closes.
 
+use crate::error::{Error, Result};
 use crate::file::File;
 use crate::fleet::Fleet;
 use crate::ssh::{Session, quote};
-use anyhow::{Result, anyhow};
 
 const SCRIPT: &str = include_str!("lock.sh");
-/// Begins the line in which the script says how it went.
+/// The prefix of the line in which the script reports its result.
 const MARK: &str = "-- orlop lock --";
 
-/// Does `work` for `command` unless another command is at work. A master that cannot be reached is passed over: `work` says
-/// what is wrong with it.
-pub(crate) async fn alone(file: &File, command: &str, work: impl Future<Output = Result<()>>) -> Result<()> {
+/// Runs `work` for `command` unless another command holds the lock. Unreachable masters are skipped; `work` reports
+/// them.
+pub(crate) async fn with_lock(
+    file: &File,
+    command: &str,
+    work: impl Future<Output = Result<()>>,
+) -> Result<()> {
     let user = std::env::var("USER").unwrap_or_else(|_| "somebody".to_owned());
     let script =
         format!("mark={} holder={}\n{SCRIPT}", quote(MARK), quote(&format!("`orlop {command}` of {user}")));
@@ -21,7 +26,9 @@ pub(crate) async fn alone(file: &File, command: &str, work: impl Future<Output =
     });
     let sessions: Vec<_> = sessions.await.into_iter().flatten().collect();
     let done = match sessions.iter().find(|(_, (_, holder))| !holder.is_empty()) {
-        Some((master, (_, holder))) => Err(anyhow!("nothing was changed: {master} is in use by {holder}")),
+        Some((master, (_, holder))) => {
+            Err(Error::Locked { master: (*master).clone(), holder: holder.clone() })
+        }
         None => work.await,
     };
     Fleet::each(usize::MAX, sessions, async |(_, (session, _))| session.close().await).await;

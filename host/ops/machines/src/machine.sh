@@ -1,4 +1,4 @@
-# What is done on a machine, as root. `$wanted_data` is the data folder of machines.yaml, if it names one.
+# Functions that run on a machine, as root. `$wanted_data` is the data directory from machines.yaml, if it sets one.
 set -eu
 umask 022
 PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
@@ -15,11 +15,11 @@ is_packaged() { [ $program = /usr/bin/orlop ] && dpkg-query -S $program >/dev/nu
 setting() { sed -n "s/^$1=//p" $env 2>/dev/null | tail -n 1 | tr -d "\"'\r"; }
 # openssl is several times as fast.
 digest() { { openssl dgst -sha256 -r "$1" 2>/dev/null || sha256sum "$1"; } | cut -d ' ' -f 1; }
-# Whether the process $1 has $2 in its command line.
+# Succeeds if the process $1 has $2 in its command line.
 runs() { [ -n "$1" ] && grep -qsa "$2" "/proc/$1/cmdline"; }
-keeper() { pid=$(cat /run/orlop-keep.pid 2>/dev/null) && runs "$pid" $own/keep && echo "$pid"; }
+restart_loop_pid() { pid=$(cat /run/orlop-keep.pid 2>/dev/null) && runs "$pid" $own/keep && echo "$pid"; }
 
-# The process of the node, if there is one.
+# Prints the node's process ID, if it is running.
 node() {
     if has_systemd; then
         pid=$(systemctl show -p MainPID orlop-server.service orlop-agent.service | sed -n 's/^MainPID=\([1-9]\)/\1/p' | head -n 1)
@@ -53,17 +53,17 @@ facts() {
     ! has_systemd || echo systemd=yes
 }
 
-# That of the program that runs, which the package manager may have replaced since.
+# Prints the digest of the running binary, which the package manager may have replaced on disk.
 running_digest() {
     pid=$(node)
     if [ -n "$pid" ]; then digest "/proc/$pid/exe"; else digest $program; fi
 }
 
-# Takes a program or a Debian package from standard input: $1 is its name here, $2 its digest.
+# Receives a binary or a Debian package on standard input: $1 is its file name, $2 its digest.
 receive() {
     unstage && mkdir -p $own
     cat >$own/part
-    [ "$(digest $own/part)" = "$2" ] || { unstage; fail "the program did not arrive whole; is /usr/local full?"; }
+    [ "$(digest $own/part)" = "$2" ] || { unstage; fail "the binary was not transferred completely; is /usr/local full?"; }
     mv $own/part "$own/$1"
     unpack
 }
@@ -71,23 +71,23 @@ receive() {
 unpack() {
     [ ! -f $own/next.deb ] || dpkg-deb --fsys-tarfile $own/next.deb | tar -xO ./usr/bin/orlop >$own/next
     chmod 755 $own/next
-    $own/next --version >/dev/null || { unstage; fail "the program does not run on this machine ($(uname -m))"; }
+    $own/next --version >/dev/null || { unstage; fail "the binary does not run on this machine ($(uname -m))"; }
 }
 
 stage_previous() {
     unstage
     if is_packaged; then name=.deb; else name=; fi
-    [ -f $own/previous$name ] || fail "no earlier version is kept here; name it by --to"
+    [ -f $own/previous$name ] || fail "no earlier version is kept here; pass one with --to"
     ln $own/previous$name $own/next$name
     unpack
 }
 
 unstage() { rm -f $own/part $own/next $own/next.deb && { rmdir $own 2>/dev/null || true; }; }
 
-# Prints version and digest of the staged program, unless it must not run on the data.
+# Prints the version and digest of the staged binary. Fails if it is incompatible with the data.
 inspect() { $own/next cluster fits --data-dir "$data" && digest $own/next; }
 
-# The first program of a machine.
+# Installs the staged binary on a machine that has none.
 install_first() {
     if [ -f $own/next.deb ]; then
         # A fresh image has no package lists, or stale ones. Without a mirror, installed dependencies may still suffice.
@@ -103,7 +103,7 @@ install_first() {
 
 check() { said=$($program check --data-dir "$data" "$@") || fail "$(echo "$said" | grep ^MISSING)"; }
 
-# Puts the staged program in the place of the one that is there, and keeps that.
+# Replaces the installed binary with the staged one, and keeps the old one for a rollback.
 swap() {
     if is_packaged; then
         dpkg --force-confold -i $own/next.deb >&2 || return
@@ -119,7 +119,7 @@ swap() {
     unstage
 }
 
-# Writes the flags $1 and the token $2; other lines stay.
+# Writes the flags $1 and the token $2 to orlop.env, keeping its other lines.
 configure() (
     mkdir -p /etc/orlop/policies
     umask 077
@@ -131,7 +131,7 @@ configure() (
     sync $env.new && mv $env.new $env && sync /etc/orlop
 )
 
-# The files that `put` brings next have the digest $1.
+# Removes the previously copied files. $1 is the digest of the files that `put` writes next.
 renew_files() {
     mkdir -p $own
     [ ! -f $own/files.list ] || (cd /etc/orlop && xargs rm -f <$own/files.list)
@@ -165,7 +165,7 @@ stop() {
         for unit in orlop-server.service orlop-agent.service; do
             [ "$(systemctl show -p LoadState $unit)" = LoadState=not-found ] || systemctl stop $unit
         done
-    elif kept=$(keeper); then
+    elif kept=$(restart_loop_pid); then
         kill "$kept"
         tenths=0
         while runs "$kept" $own/keep; do
@@ -175,7 +175,7 @@ stop() {
     fi
 }
 
-# Starts the role $1; $2 is its unit, $3 the script that stands in for systemd. Prints the time and the process.
+# Starts the role $1; $2 is its unit, $3 the script used without systemd. Prints the time and the process ID.
 start() {
     since=$(date -u +%Y-%m-%dT%H:%M:%S.%NZ)
     if has_systemd; then
@@ -194,14 +194,14 @@ start() {
     echo "$since $(node)"
 }
 
-last_words() {
+log_tail() {
     if has_systemd; then journalctl -q -o cat -n 12 -u orlop-server -u orlop-agent; else tail -n 12 $log; fi
 }
 
-# The newest program that is here: an older one may not know the question.
+# Runs the newest available binary, because an older one may not support the query.
 newest() { if [ -x $own/next ]; then $own/next "$@"; else $program "$@"; fi; }
 
-# Stops the node, also for the next boot.
+# Stops the node and disables it at boot.
 disable() {
     stop
     for unit in orlop-server.service orlop-agent.service; do
@@ -209,7 +209,7 @@ disable() {
     done
 }
 
-# Ends the node and its pods, and deletes its store, keys and cluster records. Volumes and static pods stay.
+# Stops the node and its pods, and deletes its store, keys and cluster records. Volumes and static pods stay.
 vacate() {
     disable
     [ ! -x $program ] || $program reset --data-dir "$data"
@@ -219,18 +219,18 @@ vacate() {
     done
 }
 
-# Ends the node and its pods, and deletes its data.
+# Stops the node and its pods, and deletes its data.
 wipe() {
     disable
     [ "$(holds)" != foreign ] || return 0
     [ ! -x $program ] || $program reset --data-dir "$data"
     [ -d "$data" ] || return 0
-    # The folder may be a link, or a disk of its own.
+    # The directory may be a symbolic link or a mount point.
     (cd "$data" && for one in * .[!.]*; do [ "$one" = lost+found ] || delete_data "$one"; done)
     rmdir "$data" 2>/dev/null || true
 }
 
-# Leaves nothing that `apply` has brought.
+# Removes everything that `apply` installed.
 clean() {
     wipe
     if [ -e $own/installed ]; then

@@ -1,20 +1,20 @@
-//! What must be done for a cluster to be as its file says. Pure.
+//! Plans the steps that make a cluster match its file. Pure.
 
 use crate::api::View;
+use crate::error::PlanError;
 use crate::file::Wanted;
-use crate::machine::{Facts, Holds};
-use anyhow::{Result, bail, ensure};
+use crate::machine::{DataState, Facts};
 
-/// What is done to a machine. The order is that in which it is done.
+/// An action on a machine. Actions are executed in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Action {
     Prepare,
     Found,
-    /// Of a node that is stopped.
+    /// Starts a stopped node.
     Start,
-    /// Of a master that is not in the file, and cannot be reached: it goes before another one comes.
+    /// Removes an unreachable master that is no longer in the file, before another one is added.
     DropMaster,
-    /// Of a machine that is to be a master, and has data that is of no use for that.
+    /// Wipes a machine that is to become a master and whose data is unusable for that.
     WipeForMaster,
     JoinMaster,
     WipeForWorker,
@@ -26,7 +26,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    /// Whether several machines can have it at a time.
+    /// Returns whether the action can run on several machines at once.
     pub(crate) const fn is_parallel(self) -> bool {
         matches!(self, Self::Prepare | Self::Start | Self::JoinWorker | Self::RestartWorker)
     }
@@ -40,34 +40,30 @@ impl Action {
 pub(crate) struct Step {
     pub(crate) action: Action,
     pub(crate) name: String,
-    /// For the user.
-    pub(crate) words: String,
+    /// The text shown to the user.
+    pub(crate) description: String,
 }
 
-/// Refuses a machine that is something else than the file takes it for.
-pub(crate) fn check(wanted: &Wanted, facts: &Facts) -> Result<()> {
+/// Rejects a machine that is not what the file describes.
+pub(crate) fn check(wanted: &Wanted, facts: &Facts) -> Result<(), PlanError> {
     let (name, data) = (&wanted.name, &facts.data);
-    ensure!(
-        facts.holds != Holds::Foreign,
-        "{name}: {data} holds things of somebody else; choose an empty `dataDir`"
-    );
-    if facts.holds == Holds::Nothing {
+    if facts.holds == DataState::Foreign {
+        return Err(PlanError::ForeignData { name: name.clone(), data: data.clone() });
+    }
+    if facts.holds == DataState::Nothing {
         return Ok(());
     }
     if let Some(other) = facts.name().filter(|other| other != name) {
-        bail!(
-            "{name}: this machine is the node {other}; to rename it, take it out of the file, apply, and put it in again"
-        );
+        return Err(PlanError::Renamed { name: name.clone(), other: other.to_owned() });
     }
     let stays = wanted.data_dir.as_ref().is_none_or(|wanted| wanted == data);
-    ensure!(
-        stays,
-        "{name}: its data is in {data}; to move it, take the machine out of the file, apply, and put it in again"
-    );
+    if !stays {
+        return Err(PlanError::Moved { name: name.clone(), data: data.clone() });
+    }
     Ok(())
 }
 
-/// In what its settings differ; values of flags are not shown, since they may be secrets.
+/// Lists the settings that differ. Flag values are omitted, because they may be secrets.
 fn difference(wanted: &Wanted, facts: &Facts) -> Option<String> {
     let differing = [(&wanted.flags, &facts.flags), (&facts.flags, &wanted.flags)];
     let flags =
@@ -80,29 +76,26 @@ fn difference(wanted: &Wanted, facts: &Facts) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// `machines` have no facts where they cannot be reached, and are then left as they are. `view` is `None` where no master
-/// has a store. `gone` are the machines that `apply` has noted and that are not in the file, and whether they can be reached.
+/// Unreachable `machines` have no facts and are skipped. `view` is `None` if no master has a store. `gone` lists the
+/// recorded machines that are no longer in the file, and whether each is reachable.
 pub(crate) fn plan(
     machines: &[(&Wanted, Option<&Facts>)],
     view: Option<&View>,
     gone: &[(String, bool)],
-) -> Result<Vec<Step>> {
+) -> Result<Vec<Step>, PlanError> {
     let (mut steps, nothing) = (Vec::new(), View::default());
-    let mut add = |action, name: &str, words: &str| {
-        steps.push(Step { action, name: name.to_owned(), words: words.to_owned() })
+    let mut add = |action, name: &str, description: &str| {
+        steps.push(Step { action, name: name.to_owned(), description: description.to_owned() })
     };
-    let (mut is_founded, view) = (view.is_some(), view.unwrap_or(&nothing));
-    for (wanted, facts) in machines.iter().filter(|_| !is_founded) {
+    let (mut cluster_exists, view) = (view.is_some(), view.unwrap_or(&nothing));
+    for (wanted, facts) in machines.iter().filter(|_| !cluster_exists) {
         let name = &wanted.name;
-        ensure!(
-            facts.is_some() || !wanted.is_master,
-            "no cluster is begun while its master {name} cannot be looked at"
-        );
-        ensure!(
-            facts.is_none_or(|facts| matches!(facts.holds, Holds::Nothing | Holds::Foreign)),
-            "{name} is of a cluster, and no master of the file has its store; name a master that has, restore a backup on \
-             one, or begin anew after `orlop cluster down`"
-        );
+        if facts.is_none() && wanted.is_master {
+            return Err(PlanError::MasterUnreachable(name.clone()));
+        }
+        if facts.is_some_and(|facts| !matches!(facts.holds, DataState::Nothing | DataState::Foreign)) {
+            return Err(PlanError::NoStore(name.clone()));
+        }
     }
     for &(wanted, facts) in machines {
         let (Some(facts), name) = (facts, &*wanted.name) else { continue };
@@ -111,52 +104,52 @@ pub(crate) fn plan(
             true => ("master", Action::WipeForMaster, Action::JoinMaster, Action::RestartMaster),
             false => ("worker", Action::WipeForWorker, Action::JoinWorker, Action::RestartWorker),
         };
-        let useless = match (facts.holds, wanted.is_master) {
-            (Holds::Storeless, _) => Some("its store is gone"),
-            (Holds::Master | Holds::Joining, false) => Some("it is a master"),
-            (Holds::Worker, true) => Some("it is a worker"),
-            (Holds::Master, true) if !view.masters.is_empty() && view.master(name).is_none() => {
-                Some("it is no member any more")
+        let wipe_reason = match (facts.holds, wanted.is_master) {
+            (DataState::Storeless, _) => Some("its store is gone"),
+            (DataState::Master | DataState::Joining, false) => Some("it is a master"),
+            (DataState::Worker, true) => Some("it is a worker"),
+            (DataState::Master, true) if !view.masters.is_empty() && view.master(name).is_none() => {
+                Some("it is no longer a member")
             }
             _ => None,
         };
-        let is_new = useless.is_some() || matches!(facts.holds, Holds::Nothing | Holds::Joining);
+        let is_new = wipe_reason.is_some() || matches!(facts.holds, DataState::Nothing | DataState::Joining);
         if facts.version.is_none() {
-            add(Action::Prepare, name, "install the program");
+            add(Action::Prepare, name, "install Orlop");
         } else if is_new {
             add(Action::Prepare, name, "check the machine");
         }
-        if let Some(why) = useless {
+        if let Some(why) = wipe_reason {
             add(
                 wipe,
                 name,
                 &format!(
-                    "take it out of the cluster and delete its store and keys, but not its volumes: {why}"
+                    "remove it from the cluster and delete its store and keys, but not its volumes: {why}"
                 ),
             );
         }
-        if !std::mem::replace(&mut is_founded, true) {
-            add(Action::Found, name, "begin a new cluster");
+        if !std::mem::replace(&mut cluster_exists, true) {
+            add(Action::Found, name, "create a new cluster");
         } else if is_new {
-            let is_replaced = facts.holds == Holds::Nothing && view.node(name).is_some();
-            ensure!(
-                !is_replaced
-                    || view.records.contains_key(name)
-                    || view.node(name).is_some_and(|node| !node.is_ready),
-                "{name}: another machine is a node of this name; choose another name"
-            );
+            let is_replaced = facts.holds == DataState::Nothing && view.node(name).is_some();
+            if is_replaced
+                && !view.records.contains_key(name)
+                && view.node(name).is_none_or(|node| node.is_ready)
+            {
+                return Err(PlanError::NameTaken(name.to_owned()));
+            }
             add(
                 join,
                 name,
                 &format!(
                     "join as a {kind}{}",
-                    if is_replaced { ", in the place of the node of this name" } else { "" }
+                    if is_replaced { ", replacing the node of this name" } else { "" }
                 ),
             );
         } else if !facts.runs {
             add(Action::Start, name, "start");
         } else if let Some(difference) = difference(wanted, facts) {
-            add(restart, name, &format!("restart with other {difference}"));
+            add(restart, name, &format!("restart with changed {difference}"));
         } else if view.node(name).is_none() {
             add(restart, name, "restart: it has no Node");
         }
@@ -167,17 +160,17 @@ pub(crate) fn plan(
             || view.records.get(name) != Some(&wanted.record)
             || !view.node(name).is_some_and(has_labels)
         {
-            add(Action::Record, name, "note its host and labels");
+            add(Action::Record, name, "record its host and labels");
         }
     }
     for (name, is_reached) in gone {
         match (is_reached, view.master(name)) {
-            (true, _) => add(Action::Remove, name, "drain it, take it out of the cluster and clean it"),
+            (true, _) => add(Action::Remove, name, "drain it, remove it from the cluster and clean it"),
             (false, Some(_)) => {
-                add(Action::DropMaster, name, "take it out of the cluster; the machine is not cleaned")
+                add(Action::DropMaster, name, "remove it from the cluster; the machine is not cleaned")
             }
             (false, None) => {
-                add(Action::Remove, name, "take it out of the cluster; the machine is not cleaned")
+                add(Action::Remove, name, "remove it from the cluster; the machine is not cleaned")
             }
         }
     }
@@ -196,7 +189,7 @@ mod tests {
         Wanted { name: name.to_owned(), is_master: name.starts_with('m'), ..Wanted::default() }
     }
 
-    fn running(name: &str, holds: Holds) -> Facts {
+    fn running(name: &str, holds: DataState) -> Facts {
         Facts {
             holds,
             runs: true,
@@ -239,36 +232,36 @@ mod tests {
     }
 
     #[test]
-    fn no_second_cluster_is_begun_where_there_may_be_one() {
+    fn no_cluster_is_created_if_one_may_exist() {
         let new = || Some(Facts::default());
         assert_eq!(
             planned(&[("m1", new()), ("m2", new()), ("w", None)], None, &[]),
             "Found m1, JoinMaster m2"
         );
-        assert!(planned(&[("m1", new()), ("m2", None)], None, &[]).contains("cannot be looked at"));
+        assert!(planned(&[("m1", new()), ("m2", None)], None, &[]).contains("is unreachable"));
         assert!(
-            planned(&[("m1", new()), ("w", Some(running("w", Holds::Worker)))], None, &[])
+            planned(&[("m1", new()), ("w", Some(running("w", DataState::Worker)))], None, &[])
                 .contains("restore a backup")
         );
     }
 
     #[test]
-    fn a_dead_master_goes_before_another_comes_and_a_living_one_after() {
+    fn dead_master_is_removed_before_a_join_and_a_live_one_after() {
         let machines =
-            [("m1", Some(running("m1", Holds::Master))), ("m4", Some(running("m4", Holds::Worker)))];
+            [("m1", Some(running("m1", DataState::Master))), ("m4", Some(running("m4", DataState::Worker)))];
         let gone = [("m2".to_owned(), true), ("m3".to_owned(), false)];
         let steps = planned(&machines, Some(&view(&["m1", "m2", "m3"])), &gone);
         assert_eq!(steps, "DropMaster m3, WipeForMaster m4, JoinMaster m4, Remove m2");
     }
 
     #[test]
-    fn a_machine_that_is_something_else_is_refused() {
+    fn machine_that_differs_from_the_file_is_rejected() {
         let mut known = view(&["m1", "w"]);
         let with = |facts, known: &View| planned(&[("w", Some(facts))], Some(known), &[]);
-        assert_eq!(with(running("w", Holds::Worker), &known), "");
+        assert_eq!(with(running("w", DataState::Worker), &known), "");
         assert_eq!(with(Facts::default(), &known), "JoinWorker w");
-        assert!(with(running("other", Holds::Worker), &known).contains("is the node other"));
-        assert!(with(running("w", Holds::Foreign), &known).contains("somebody else"));
+        assert!(with(running("other", DataState::Worker), &known).contains("is the node other"));
+        assert!(with(running("w", DataState::Foreign), &known).contains("unrelated files"));
         known.records.clear();
         assert!(with(Facts::default(), &known).contains("another machine is a node of this name"));
     }

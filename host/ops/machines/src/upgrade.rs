@@ -1,165 +1,171 @@
-//! `orlop upgrade`: another version on all machines, while the cluster serves.
+//! `orlop upgrade`: a rolling upgrade or rollback of all machines.
 
-use crate::api::{Ask, View};
+use crate::api::{Query, View};
+use crate::error::{Error, Result, Stage, UpgradeError};
 use crate::file::File;
 use crate::fleet::{Fleet, Options};
-use crate::lock::alone;
-use crate::machine::{Facts, Holds, Machine, Program};
+use crate::lock::with_lock;
+use crate::machine::{Binary, DataState, Facts, Machine};
 use crate::version::Version;
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use orlop_apimachinery::ErrorChain;
 use std::path::PathBuf;
 
-/// What the machines are to run.
+/// The version to install.
 pub enum Target {
-    /// A program or a Debian package; without one that of the file, else the one that runs.
+    /// A binary or Debian package. Defaults to the one named in the file, then to the running binary.
     Program(Option<PathBuf>),
-    /// What they ran before.
+    /// The version that each machine ran before.
     Previous,
 }
 
-/// What is upgraded, and how.
+/// The options of an upgrade.
 pub struct Upgrade {
     pub target: Target,
-    /// Whether the pods of a worker go elsewhere first.
+    /// Whether to drain each worker first.
     pub drain: bool,
-    /// Workers at a time.
+    /// How many workers to upgrade at a time.
     pub width: usize,
-    /// Names of machines; empty for all.
+    /// The machines to upgrade, or empty for all.
     pub only: Vec<String>,
 }
 
-/// A machine that has the other program at hand.
+/// A machine on which the new binary is staged.
 struct Staged<'a> {
     machine: &'a Machine<'a>,
     from: Version,
     to: Version,
 }
 
-/// Gives the machines another version.
+/// Upgrades or rolls back the machines.
 ///
 /// # Errors
-/// Before anything is changed where a machine could not take it; else at the first one that does not come up, which gets its
-/// version back.
+/// Fails before changing anything if a machine cannot run the new version. Otherwise fails at the first machine that
+/// does not come up, after rolling that machine back.
 pub async fn upgrade(file: &File, options: &Options, upgrade: &Upgrade) -> Result<()> {
     if let Some(name) =
         upgrade.only.iter().find(|name| file.machines.iter().all(|wanted| wanted.name != **name))
     {
-        bail!("--only: the file has no machine {name}");
+        return Err(UpgradeError::UnknownMachine(name.clone()).into());
     }
     let program = match &upgrade.target {
-        Target::Program(path) => Some(Program::open(path.as_deref().or(file.program.as_deref()))?),
+        Target::Program(path) => Some(Binary::open(path.as_deref().or(file.program.as_deref()))?),
         Target::Previous => None,
     };
-    // A dry run brings the program to the machines, too.
-    alone(file, "upgrade", bring(file, options, upgrade, program)).await
+    // A dry run takes the lock too, because it stages the binary on the machines.
+    with_lock(file, "upgrade", upgrade_locked(file, options, upgrade, program)).await
 }
 
-async fn bring(file: &File, options: &Options, upgrade: &Upgrade, program: Option<Program>) -> Result<()> {
+async fn upgrade_locked(
+    file: &File,
+    options: &Options,
+    upgrade: &Upgrade,
+    program: Option<Binary>,
+) -> Result<()> {
     let fleet = Fleet::new(file, options);
     let mut chosen = Vec::new();
     for (machine, facts) in fleet.machines.iter().zip(fleet.facts().await?) {
         let name = machine.name();
         if upgrade.only.is_empty() || upgrade.only.iter().any(|one| one == name) {
             let facts = facts.and_then(|facts| check(machine, &facts, program.as_ref()).map(|()| facts));
-            chosen.push((
-                machine,
-                facts.with_context(|| format!("nothing was changed (--only leaves machines out): {name}"))?,
-            ));
+            chosen.push((machine, facts.map_err(|error| error.during(Stage::Checking(name.to_owned())))?));
         }
     }
-    let done = carry_out(&fleet, &chosen, program.as_ref(), upgrade).await;
+    let done = execute(&fleet, &chosen, program.as_ref(), upgrade).await;
     Fleet::each(options.parallel, &chosen, async |(machine, _)| machine.run("unstage").await).await;
     done
 }
 
-fn check(machine: &Machine<'_>, facts: &Facts, program: Option<&Program>) -> Result<()> {
-    let role = if machine.wanted.is_master { Holds::Master } else { Holds::Worker };
-    ensure!(
-        facts.holds == role
-            && facts.version.is_some()
-            && facts.name().is_none_or(|name| name == machine.name()),
-        "it is not the node that the file says; see `orlop cluster apply --dry-run`"
-    );
-    ensure!(facts.runs, "its node does not run as a service; `orlop cluster apply` starts it");
-    ensure!(
-        !facts.is_packaged || program.is_none_or(|program| program.is_package),
-        "its program belongs to the package manager; name a Debian package by --to"
-    );
+fn check(machine: &Machine<'_>, facts: &Facts, program: Option<&Binary>) -> Result<()> {
+    let role = if machine.wanted.is_master { DataState::Master } else { DataState::Worker };
+    if facts.holds != role
+        || facts.version.is_none()
+        || facts.name().is_some_and(|name| name != machine.name())
+    {
+        return Err(UpgradeError::NotApplied.into());
+    }
+    if !facts.runs {
+        return Err(UpgradeError::NotRunning.into());
+    }
+    if facts.is_packaged && program.is_some_and(|program| !program.is_package) {
+        return Err(UpgradeError::NeedsPackage.into());
+    }
     Ok(())
 }
 
-/// `None` where the machine runs that program already.
+/// Returns `None` if the machine already runs that binary.
 async fn stage<'a>(
     machine: &'a Machine<'a>,
     facts: &Facts,
-    program: Option<&Program>,
+    program: Option<&Binary>,
 ) -> Result<Option<Staged<'a>>> {
     let running = machine.run("running_digest").await?;
-    let said = match program {
+    let output = match program {
         Some(program) if program.digest == running => return Ok(None),
         Some(program) => machine.stage(program, "inspect").await,
         None => machine.run("stage_previous\ninspect").await,
     };
-    let said = said.map_err(|error| match error.to_string().contains("unrecognized subcommand") {
-        true => anyhow!("that program is too old to say whether it can read the data"),
+    let output = output.map_err(|error| match error.is_unknown_subcommand() {
+        true => UpgradeError::TooOld.into(),
         false => error,
     })?;
-    let (to, digest) = said.split_once('\n').context("that program is not Orlop")?;
-    let (from, to) = facts.version.zip(Version::parse(to)).context("that program is not Orlop")?;
-    ensure!(
-        from.goes_with(to),
-        "it has version {from}, and {to} is more than one release from it; go one release at a time"
-    );
+    let (to, digest) = output.split_once('\n').ok_or(UpgradeError::NotOrlop)?;
+    let (from, to) = facts.version.zip(Version::parse(to)).ok_or(UpgradeError::NotOrlop)?;
+    if !from.goes_with(to) {
+        return Err(UpgradeError::TooFar { from, to }.into());
+    }
     Ok((digest != running).then_some(Staged { machine, from, to }))
 }
 
-/// Fails where two nodes would be more than one release apart at some time.
+/// Fails if two nodes would be more than one release apart at any time.
 fn check_skew(view: &View, moves: &[(&str, Version)]) -> Result<()> {
     let living =
         view.nodes.iter().filter(|node| node.is_ready).filter_map(|node| Some((&*node.name, node.version?)));
     let all = || living.clone().chain(moves.iter().copied());
     if let (Some((oldest, from)), Some((newest, to))) =
         (all().min_by_key(|(_, v)| *v), all().max_by_key(|(_, v)| *v))
+        && !from.goes_with(to)
     {
-        ensure!(
-            from.goes_with(to),
-            "{oldest} would run {from} while {newest} runs {to}; nodes may be one release apart: bring all to one version first"
+        return Err(
+            UpgradeError::Skew { oldest: oldest.to_owned(), from, newest: newest.to_owned(), to }.into()
         );
     }
     Ok(())
 }
 
-async fn carry_out(
+async fn execute(
     fleet: &Fleet<'_>,
     chosen: &[(&Machine<'_>, Facts)],
-    program: Option<&Program>,
+    program: Option<&Binary>,
     upgrade: &Upgrade,
 ) -> Result<()> {
-    fleet.say("all", "bringing the program to the machines, which try it on their data");
+    fleet.report("all", "copying the binary to the machines and checking it against their data");
     let staged = Fleet::each(fleet.options.parallel, chosen, async |(machine, facts)| {
         stage(machine, facts, program)
             .await
-            .with_context(|| format!("nothing was changed: {}", machine.name()))
+            .map_err(|error| error.during(Stage::Staging(machine.name().to_owned())))
     });
     let staged = staged.await;
     let mut staged = match upgrade.target {
         Target::Program(_) => staged.into_iter().filter_map(Result::transpose).collect::<Result<_>>()?,
-        Target::Previous => going_back(staged)?,
+        Target::Previous => select_rollbacks(staged)?,
     };
-    let view = fleet.view().await.context("the cluster gives no answer; see `orlop doctor`")?;
+    let view = fleet.view().await.map_err(|error| error.during(Stage::ReadingCluster))?;
     check_skew(&view, &staged.iter().map(|one| (one.machine.name(), one.to)).collect::<Vec<_>>())?;
-    // Masters are ahead of workers, on the way back too. The leader hands over once.
+    // Masters must never be older than workers, so they go first in an upgrade and last in a rollback. The leader is
+    // the last master, so leadership moves only once.
     let leads = |name: &str| view.master(name).is_some_and(|master| master.role == "leader");
     staged
         .sort_by_key(|one| (one.machine.wanted.is_master == (one.to < one.from), leads(one.machine.name())));
     for Staged { machine, from, to } in &staged {
-        tell!("{}: {from} -> {to}{}", machine.name(), if from == to { ", another build" } else { "" });
+        print_line!("{}: {from} -> {to}{}", machine.name(), if from == to { ", another build" } else { "" });
     }
     if matches!(view.masters.len(), 1 | 2) && staged.iter().any(|one| one.machine.wanted.is_master) {
-        tell!("With fewer than three masters the API pauses while one restarts; pods run on.");
+        print_line!(
+            "With fewer than three masters, the API is unavailable while one restarts; pods keep running."
+        );
     }
     if fleet.options.dry_run {
-        tell!("Nothing was changed.");
+        print_line!("Nothing was changed.");
         return Ok(());
     }
     let mut begun = 0;
@@ -170,35 +176,41 @@ async fn carry_out(
                 let who = format!("{} ({number} of {})", one.machine.name(), staged.len());
                 replace(fleet, one, &who, upgrade.drain && !is_masters)
                     .await
-                    .context(one.machine.name().to_owned())
+                    .map_err(|error| error.during(Stage::Machine(one.machine.name().to_owned())))
             });
             let done = done.await.into_iter().collect::<Result<()>>();
-            let all = staged.len();
-            done.map_err(|error| {
-                anyhow!("{error:#}\n{begun} of {all} machines are done; the same command goes on from there")
+            done.map_err(|error| Error::UpgradeInterrupted {
+                error: error.into(),
+                done: begun,
+                total: staged.len(),
             })?;
             begun += batch.len();
         }
     }
-    // Of a run that was broken off.
+    // Uncordon the nodes that an interrupted run left drained.
     for node in view
         .nodes
         .iter()
         .filter(|node| node.is_drained && chosen.iter().any(|(machine, _)| machine.name() == node.name))
     {
-        fleet.ask::<()>(&Ask::Reopen { node: node.name.clone() }).await?;
+        fleet.query::<()>(&Query::Reopen { node: node.name.clone() }).await?;
     }
     match staged.first() {
         Some(one) => {
-            tell!("Done: {} of {} machines were brought to {}.", staged.len(), fleet.machines.len(), one.to)
+            print_line!(
+                "Done: {} of {} machines were brought to {}.",
+                staged.len(),
+                fleet.machines.len(),
+                one.to
+            )
         }
-        None => tell!("All machines run this program already."),
+        None => print_line!("All machines already run this binary."),
     }
     Ok(())
 }
 
-/// After an upgrade that stopped halfway, only the machines that it has reached go back: those of the newest version.
-fn going_back(staged: Vec<Result<Option<Staged<'_>>>>) -> Result<Vec<Staged<'_>>> {
+/// After an interrupted upgrade, only the machines that it reached are rolled back: those with the newest version.
+fn select_rollbacks(staged: Vec<Result<Option<Staged<'_>>>>) -> Result<Vec<Staged<'_>>> {
     let (mut all, mut failures) = (Vec::new(), Vec::new());
     for one in staged {
         match one {
@@ -206,43 +218,46 @@ fn going_back(staged: Vec<Result<Option<Staged<'_>>>>) -> Result<Vec<Staged<'_>>
             Err(error) => failures.push(error),
         }
     }
-    let is_untouched = |error: &anyhow::Error| format!("{error:#}").contains("no earlier version is kept");
-    if let Some(at) = failures.iter().position(|error| all.is_empty() || !is_untouched(error)) {
+    if let Some(at) = failures.iter().position(|error| all.is_empty() || !error.is_no_previous_version()) {
         return Err(failures.swap_remove(at));
     }
     let newest = all.iter().map(|one| one.from).max();
     all.retain(|one| Some(one.from) == newest && one.to <= one.from);
-    ensure!(!all.is_empty(), "no machine keeps an earlier version than it runs; name one by --to");
+    if all.is_empty() {
+        return Err(UpgradeError::NoPreviousVersion.into());
+    }
     Ok(all)
 }
 
 async fn replace(fleet: &Fleet<'_>, staged: &Staged<'_>, who: &str, drain: bool) -> Result<()> {
     let Staged { machine, from, to } = staged;
     if machine.wanted.is_master {
-        fleet.whole().await?;
+        fleet.masters_healthy().await?;
     } else if drain {
         fleet.drain(machine.name(), false).await?;
     }
-    fleet.say(who, &format!("restarting with {to}"));
+    fleet.report(who, &format!("restarting with {to}"));
     let started = machine.restart("swap").await?;
     let mut done = fleet.ready(machine, &started, Some(*to)).await;
-    if let Err(error) = &done {
-        fleet.say(who, &format!("failed: {error:#}"));
+    if let Err(error) = done {
+        fleet.report(who, &format!("failed: {}", ErrorChain(&error)));
         let back = async {
             machine.run("stage_previous\ninspect").await?;
-            // What has failed is nothing to go back to.
+            // Do not keep the failed version as a rollback target.
             let started = machine.restart("swap\nrm -f $own/previous $own/previous.deb").await?;
             fleet.ready(machine, &started, Some(*from)).await
         };
         done = Err(match back.await {
-            Ok(()) => anyhow!("{error:#}; it runs {from} again"),
-            Err(again) => return Err(anyhow!("{error:#}; and it cannot go back to {from}: {again:#}")),
+            Ok(()) => Error::RolledBack { error: error.into(), from: *from },
+            Err(again) => {
+                return Err(Error::RollbackFailed { error: error.into(), from: *from, again: again.into() });
+            }
         });
     }
     if drain {
-        fleet.ask::<()>(&Ask::Reopen { node: machine.name().to_owned() }).await?;
+        fleet.query::<()>(&Query::Reopen { node: machine.name().to_owned() }).await?;
     }
-    done.inspect(|()| fleet.say(who, "ready"))
+    done.inspect(|()| fleet.report(who, "ready"))
 }
 
 #[cfg(test)]
@@ -251,7 +266,7 @@ mod tests {
     use crate::api::Node;
 
     #[test]
-    fn a_node_that_stays_behind_holds_up_the_next_release() {
+    fn outdated_node_blocks_the_next_release() {
         let v = |text| Version::parse(text).unwrap();
         let node = |name: &str, version, is_ready| Node {
             name: name.to_owned(),

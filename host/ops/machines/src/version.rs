@@ -1,12 +1,11 @@
-//! Which versions go together: in one cluster, and one after the other on a data folder.
+//! Version compatibility: between the nodes of a cluster, and between successive users of a data directory.
 
-use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-/// What this program writes into a data folder. Raise it with the first change that the release before cannot read: that
-/// one then refuses the folder, and `orlop upgrade` refuses to go back to it.
+/// The data directory format that this binary writes. Increase it with the first change that the previous release
+/// cannot read. That release then refuses the directory, and `orlop upgrade` refuses to roll back to it.
 const DATA_FORMAT: u32 = 1;
 const FILE: &str = "version.json";
 
@@ -16,13 +15,13 @@ const FILE: &str = "version.json";
 pub struct Version([u32; 3]);
 
 impl Version {
-    /// That of this program, from the words in which its API says it.
+    /// Returns this binary's version, parsed from the form that the API reports.
     #[must_use]
     pub fn own() -> Self {
         Self::parse(concat!("v1.36.0+orlop.", env!("CARGO_PKG_VERSION"))).unwrap_or(Self([0; 3]))
     }
 
-    /// Of `0.1.0`, `0.2.0-rc.1`, or what the API and nodes say: `v1.36.0+orlop.0.1.0`.
+    /// Parses `0.1.0`, `0.2.0-rc.1`, or the form that the API and nodes report: `v1.36.0+orlop.0.1.0`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let own = text.rsplit_once("orlop").map_or(text, |(_, own)| own.trim_start_matches(['.', '-', ' ']));
@@ -30,7 +29,8 @@ impl Version {
         Some(Self([parts.next()??, parts.next()??, parts.next()??]))
     }
 
-    /// Whether the two are one release apart at most. The first release of a major version follows any of the one before.
+    /// Returns whether the versions are at most one release apart. The first release of a major version follows any
+    /// release of the previous one.
     #[must_use]
     pub fn goes_with(self, other: Self) -> bool {
         let (Self([major, minor, _]), Self([next_major, next_minor, _])) = (self.min(other), self.max(other));
@@ -55,14 +55,14 @@ impl From<Version> for String {
 }
 
 impl TryFrom<String> for Version {
-    type Error = &'static str;
+    type Error = InvalidVersion;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        Self::parse(&text).ok_or("this is no version of Orlop")
+        Self::parse(&text).ok_or(InvalidVersion)
     }
 }
 
-/// What ran last on a data folder.
+/// The version that last used a data directory.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Stamp {
@@ -72,63 +72,82 @@ struct Stamp {
 
 /// The data directory was last used by a release that this one must not follow.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct IncompatibleData(String);
+pub enum IncompatibleData {
+    #[error(
+        "another version wrote it: {last} has written format {format}, and {own} reads up to format \
+         {DATA_FORMAT}; stay with {last}, or restore a backup from before the upgrade"
+    )]
+    Format { last: Version, format: u32, own: Version },
+    #[error("another version wrote it: {last} ran on it last, and this is {own}; go one release at a time")]
+    Skew { last: Version, own: Version },
+}
+
+/// The data directory's version cannot be checked or recorded, or rules out this release.
+#[derive(Debug, thiserror::Error)]
+pub enum DirectoryError {
+    #[error("cannot use the data directory {}", path.display())]
+    Incompatible { path: PathBuf, source: IncompatibleData },
+    #[error("cannot read {}", path.display())]
+    Read { path: PathBuf, source: std::io::Error },
+    #[error("cannot write {}", path.display())]
+    Write { path: PathBuf, source: std::io::Error },
+}
+
+/// The text is not an Orlop version.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid Orlop version")]
+pub struct InvalidVersion;
 
 /// `None` for a new directory, for one of the first release, and for a damaged file: the next start writes it again, and the
 /// other files have format numbers of their own.
-fn stamp(data: &Path) -> Result<Option<Stamp>> {
+fn stamp(data: &Path) -> Result<Option<Stamp>, DirectoryError> {
     let path = data.join(FILE);
     match std::fs::read(&path) {
         Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
+        Err(source) => Err(DirectoryError::Read { path, source }),
     }
 }
 
-/// Fails where a program of the version `own` must not be started on the data folder.
+/// Checks that version `own` may be started on the data directory.
 ///
 /// # Errors
-/// With what to do.
-pub fn check_directory(data: &Path, own: Version) -> Result<()> {
+/// [`DirectoryError`]
+pub fn check_directory(data: &Path, own: Version) -> Result<(), DirectoryError> {
     let Some(Stamp { version, data_format }) = stamp(data)? else { return Ok(()) };
-    let data = data.display();
+    let incompatible = |source| DirectoryError::Incompatible { path: data.to_owned(), source };
     if data_format > DATA_FORMAT {
-        bail!(IncompatibleData(format!(
-            "the data folder {data} is of another version: {version} has written format {data_format}, and {own} reads \
-             up to format {DATA_FORMAT}; stay with {version}, or restore a backup from before the upgrade"
-        )));
+        return Err(incompatible(IncompatibleData::Format { last: version, format: data_format, own }));
     }
     if !own.goes_with(version) {
-        bail!(IncompatibleData(format!(
-            "the data folder {data} is of another version: {version} ran on it last, and this is {own}; go one release \
-             at a time"
-        )));
+        return Err(incompatible(IncompatibleData::Skew { last: version, own }));
     }
     Ok(())
 }
 
-/// Checks the data folder for this program, and notes its format before anything of that is written.
+/// Checks the data directory for this binary, and records its data format before anything is written in it.
 ///
 /// # Errors
-/// As [`check_directory`] and [`mark_directory`].
-pub fn claim_directory(data: &Path) -> Result<()> {
+/// [`DirectoryError`]
+pub fn claim_directory(data: &Path) -> Result<(), DirectoryError> {
     check_directory(data, Version::own())?;
     stamp(data)?.map_or(Ok(()), |last| mark_directory(data, last.version))
 }
 
-/// Notes that `own` runs on the data folder, once its cluster has taken it.
+/// Records that `own` uses the data directory. Call it once the cluster has accepted this version.
 ///
 /// # Errors
-/// Where the file cannot be written.
-pub fn mark_directory(data: &Path, own: Version) -> Result<()> {
+/// Fails if the file cannot be written.
+pub fn mark_directory(data: &Path, own: Version) -> Result<(), DirectoryError> {
     let now = Stamp { version: own, data_format: DATA_FORMAT };
     if stamp(data)?.as_ref() == Some(&now) {
         return Ok(());
     }
     let path = data.join(FILE);
-    orlop_durable::write(&path, serde_json::to_vec(&now)?, orlop_durable::PUBLIC)
-        .with_context(|| format!("cannot write {}", path.display()))
+    serde_json::to_vec(&now)
+        .map_err(std::io::Error::from)
+        .and_then(|json| orlop_durable::write(&path, json, orlop_durable::PUBLIC))
+        .map_err(|source| DirectoryError::Write { path, source })
 }
 
 #[cfg(test)]
@@ -159,9 +178,13 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_goes_back_while_its_format_allows_it() {
+    fn rollback_is_allowed_while_the_format_is_compatible() {
         let data = tempfile::tempdir().unwrap();
-        let refusal = |own| check_directory(data.path(), v(own)).map_err(|e| e.to_string()).err();
+        let refusal = |own| {
+            check_directory(data.path(), v(own))
+                .map_err(|e| orlop_apimachinery::ErrorChain(&e).to_string())
+                .err()
+        };
         assert_eq!(refusal("0.7.0"), None);
         mark_directory(data.path(), v("0.3.0")).unwrap();
         assert_eq!((refusal("0.2.0"), refusal("0.4.1")), (None, None));
@@ -188,7 +211,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_text_is_a_version_or_none(text in "(orlop)?[-+.0-9v ]{0,24}") {
+        fn version_parser_never_panics(text in "(orlop)?[-+.0-9v ]{0,24}") {
             if let Some(version) = Version::parse(&text) {
                 assert_eq!(Version::parse(&version.to_string()), Some(version));
                 assert_eq!(version.goes_with(Version::own()), Version::own().goes_with(version));

@@ -1,6 +1,6 @@
-//! The supervisor's files, for its owner alone.
+//! The supervisor's files, which only their owner can read.
 
-use anyhow::{Context, Result, anyhow, ensure};
+use crate::error::{Result, SupervisorError};
 use orlop_record::{Record, RecordError};
 use std::fs::File;
 use std::io::Write;
@@ -11,29 +11,31 @@ fn create(directory: &Path) -> std::io::Result<()> {
     orlop_durable::create_dir_all(directory, 0o700)
 }
 
-/// Keeps other supervisors out of the folder while the file is open.
+/// Locks the data directory against other supervisors for as long as the returned file is open.
 pub(crate) fn claim(directory: &Path) -> Result<File> {
     let file = create(directory).and_then(|()| File::create(directory.join("lock")));
-    let file = file.with_context(|| format!("cannot use the data folder {}", directory.display()))?;
-    ensure!(file.try_lock().is_ok(), "another supervisor runs on {}", directory.display());
+    let file = file.map_err(SupervisorError::file("use the data directory", directory))?;
+    if file.try_lock().is_err() {
+        return Err(SupervisorError::Locked(directory.to_owned()));
+    }
     Ok(file)
 }
 
-/// `None` where there is no such file.
+/// Returns `None` if the file does not exist.
 pub(crate) fn read<T: Record>(path: &Path) -> Result<Option<T>> {
     T::read_file(path).map_err(|error| match error {
-        RecordError::Damaged { .. } => anyhow!("{error}; restore or remove it"),
+        RecordError::Damaged { .. } => SupervisorError::Damaged(error),
         other => other.into(),
     })
 }
 
 /// Replaces the file durably.
 pub(crate) fn write(path: &Path, record: &impl Record) -> Result<()> {
-    create(path.parent().unwrap_or(path)).with_context(|| format!("cannot write {}", path.display()))?;
+    create(path.parent().unwrap_or(path)).map_err(SupervisorError::file("write", path))?;
     Ok(record.write_file(path)?)
 }
 
-/// Returns when the lines are on the disk; where that fails, none of them stays.
+/// Appends lines and syncs them. After a failure, none of them remains.
 pub(crate) fn append(path: &Path, lines: &[u8]) -> Result<()> {
     let append = || {
         create(path.parent().unwrap_or(path))?;
@@ -44,5 +46,5 @@ pub(crate) fn append(path: &Path, lines: &[u8]) -> Result<()> {
         }
         file.write_all(lines).and_then(|()| file.sync_data()).inspect_err(|_| drop(file.set_len(before)))
     };
-    append().with_context(|| format!("cannot write {}", path.display()))
+    append().map_err(SupervisorError::file("write", path))
 }

@@ -1,7 +1,7 @@
-//! Who was let in, and who was not: `logins.log`, one JSON object a line.
+//! The log of successful and refused logins: `logins.log`, with one JSON object per line.
 
 use crate::directory;
-use anyhow::{Context, Result};
+use crate::error::{Result, SupervisorError};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::io::{BufRead, BufReader, ErrorKind, Seek, SeekFrom};
@@ -9,24 +9,24 @@ use std::path::Path;
 
 const FILE: &str = "logins.log";
 
-/// What came of a login.
+/// The result of a login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", tag = "outcome")]
 pub enum Outcome {
-    /// He saw the page.
+    /// The user logged in to the web page.
     Page,
-    /// He got a certificate.
+    /// The user received a certificate.
     Credentials {
-        /// For `orlop certs revoke`.
+        /// The certificate's ID, for `orlop certs revoke`.
         id: String,
-        /// In it.
+        /// The groups in the certificate.
         groups: Vec<String>,
-        /// Its end.
+        /// When the certificate expires.
         until: Timestamp,
     },
-    /// He got nothing.
+    /// The login was refused.
     Refused {
-        /// More than he was told.
+        /// The reason, in more detail than the client was given.
         why: String,
     },
 }
@@ -34,20 +34,20 @@ pub enum Outcome {
 /// One login.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// When.
+    /// The time of the login.
     pub time: Timestamp,
-    /// Empty where the name is of nobody: it may have been a password.
+    /// Empty if no such user exists, because the text may have been a password.
     pub user: String,
     /// `password` or `oidc`.
     pub method: String,
-    /// From where.
+    /// The client's address.
     pub address: String,
-    /// What came of it.
+    /// The result.
     #[serde(flatten)]
     pub outcome: Outcome,
 }
 
-/// As people read it.
+/// Formats a time for display.
 #[must_use]
 pub fn time(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
@@ -57,13 +57,13 @@ impl Entry {
     /// Headings of [`Entry::cells`].
     pub const COLUMNS: [&str; 5] = ["Time", "User", "By", "From", "Outcome"];
 
-    /// For a table.
+    /// Formats the entry as a table row.
     #[must_use]
     pub fn cells(&self) -> [String; 5] {
         let outcome = match &self.outcome {
-            Outcome::Page => "let in to the page".to_owned(),
+            Outcome::Page => "logged in to the web page".to_owned(),
             Outcome::Credentials { id, groups, until } => {
-                format!("let in as {} until {}, id {id}", groups.join(","), time(*until))
+                format!("logged in as {} until {}, id {id}", groups.join(","), time(*until))
             }
             Outcome::Refused { why } => format!("refused: {why}"),
         };
@@ -77,10 +77,10 @@ impl Entry {
     }
 }
 
-/// The logins in the last `bytes` of the journal of a supervisor's folder, the oldest first.
+/// Reads the logins in the last `bytes` of the journal in a supervisor's data directory, oldest first.
 ///
 /// # Errors
-/// Where it cannot be read.
+/// Fails if the journal cannot be read.
 pub fn read(data: &Path, bytes: u64) -> Result<impl Iterator<Item = Entry> + use<>> {
     let open = || {
         let mut file = std::fs::File::open(data.join(FILE))?;
@@ -89,9 +89,9 @@ pub fn read(data: &Path, bytes: u64) -> Result<impl Iterator<Item = Entry> + use
     };
     let file = match open() {
         Err(error) if error.kind() == ErrorKind::NotFound && data.is_dir() => None,
-        file => Some(file.with_context(|| {
-            format!("cannot read {}; run this on the supervisor, as root", data.display())
-        })?),
+        file => {
+            Some(file.map_err(|source| SupervisorError::NotOnSupervisor { path: data.to_owned(), source })?)
+        }
     };
     let lines = file.into_iter().flat_map(|file| file.split(b'\n')).map_while(Result::ok);
     Ok(lines.filter_map(|line| serde_json::from_slice(&line).ok()))

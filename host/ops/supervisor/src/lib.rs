@@ -1,12 +1,13 @@
-//! A machine beside the cluster. It lets administrators in for a while, keeps the audit log, takes the backups, and may hold the
-//! key of the root CA.
+//! The supervisor: a management host outside the cluster. It issues short-lived credentials to administrators, collects
+//! the audit logs, takes backups, and can hold the key of the root CA.
 //!
-//! It only ever calls the masters, and they never call it: nothing of the cluster waits for it.
+//! It calls the masters, but they never call it, so the cluster does not depend on it.
 #![forbid(unsafe_code)]
 
 pub mod audit;
 pub mod client;
 mod directory;
+mod error;
 pub mod journal;
 mod link;
 mod oidc;
@@ -16,11 +17,13 @@ mod tickets;
 pub mod users;
 mod web;
 
-pub use link::{JOIN_PATH, wish};
+pub use error::SupervisorError;
+pub use link::{JOIN_PATH, credentials_request};
 pub use oidc::Issuer;
 
-use anyhow::{Context, Result};
+use error::Result;
 use link::Link;
+use orlop_apimachinery::ErrorChain;
 use orlop_client::ServerAddress;
 use orlop_join::JoinToken;
 use orlop_pki::{Pair, Serving};
@@ -31,58 +34,57 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The group of those who are let in, unless a user has others. It is bound to `cluster-admin` when the supervisor joins.
+/// The default group of users. It is bound to `cluster-admin` when the supervisor joins.
 pub const ADMINS: &str = "orlop:admins";
-/// How often the masters are asked for news.
+/// How often the masters are polled.
 const PERIOD: Duration = Duration::from_secs(3);
 
-/// What the operator says.
+/// The supervisor's configuration.
 pub struct Config {
-    /// For all that it keeps.
+    /// The data directory.
     pub directory: PathBuf,
-    /// A master and a master's token; needed once.
+    /// A master's address and a master token. Only needed to join.
     pub join: Option<(ServerAddress, JoinToken)>,
-    /// Of its page.
+    /// The address of the web server.
     pub listen: SocketAddr,
-    /// Names and addresses under which people reach it; the first stands in links.
+    /// The names and addresses under which users reach it. The first is used in links.
     pub hosts: Vec<String>,
-    /// Files of its certificate and key, where that is not to be of the cluster's CA.
+    /// The files of its serving certificate and key. If unset, the cluster's CA issues the certificate.
     pub tls: Option<(PathBuf, PathBuf)>,
-    /// How long credentials last.
+    /// The lifetime of issued credentials.
     pub life: Duration,
-    /// Whether the key of the cluster's root CA is to be here.
+    /// Whether to hold the key of the cluster's root CA.
     pub holds_ca: bool,
-    /// Whose logins count beside passwords.
+    /// An OIDC provider to accept logins from, in addition to passwords.
     pub issuer: Option<Issuer>,
-    /// Days for which audit logs are kept; 0 for ever.
+    /// How many days to keep audit logs, or 0 to keep them forever.
     pub audit_days: u32,
-    /// The backups.
+    /// The backup schedule, if any.
     pub backups: Option<orlop_backup::Plan>,
 }
 
-/// What the parts share.
+/// The state shared by the supervisor's tasks.
 struct Supervisor {
     config: Config,
     /// `https://HOST:PORT`
     url: String,
     link: Link,
-    audit: audit::Keeper,
+    audit: audit::Collector,
     logins: web::Logins,
 }
 
 impl Supervisor {
     fn certificate(&self) -> Result<Pair> {
         let Some((certificate, key)) = &self.config.tls else {
-            return self.link.serving().context("the cluster has not given a certificate yet");
+            return self.link.serving().ok_or(SupervisorError::NoCertificate);
         };
-        let read = |file: &PathBuf| {
-            std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
-        };
+        let read =
+            |file: &PathBuf| std::fs::read_to_string(file).map_err(SupervisorError::file("read", file));
         Ok(Pair { certificate: read(certificate)?, key: read(key)? })
     }
 
-    /// Everything but logins and backups.
-    async fn turn(&self, serving: &Serving) -> Result<()> {
+    /// Refreshes the certificates and collects the audit logs.
+    async fn reconcile(&self, serving: &Serving) -> Result<()> {
         let refreshed = self.link.refresh(&self.config.hosts).await;
         serving.set(&self.certificate()?)?;
         refreshed?;
@@ -91,46 +93,55 @@ impl Supervisor {
     }
 }
 
-/// Does `work` again and again, and tells each trouble once.
+/// Runs `work` periodically, and logs an error only when it changes.
 async fn repeat(what: &str, period: Duration, work: impl AsyncFn() -> Result<()>) {
-    let mut said = String::new();
+    let mut last_error = String::new();
     loop {
-        let error = work().await.err().map(|error| format!("{error:#}")).unwrap_or_default();
-        if !error.is_empty() && error != said {
-            tracing::warn!(error, "{what}; trying again");
+        let error = work().await.err().map(|error| ErrorChain(&error).to_string()).unwrap_or_default();
+        if !error.is_empty() && error != last_error {
+            tracing::warn!(error, "{what}; retrying");
         }
         tokio::time::sleep(if error.is_empty() { period } else { PERIOD }).await;
-        said = error;
+        last_error = error;
     }
 }
 
-/// Runs a supervisor until `cancel`.
+/// Runs a supervisor until `cancel` fires.
 ///
 /// # Errors
-/// Where it cannot begin.
+/// Fails if it cannot start.
 pub async fn run(config: Config, tasks: TaskTracker, cancel: CancellationToken) -> Result<()> {
     let _alone = directory::claim(&config.directory)?;
-    let listener = orlop_serving::bind(config.listen)?;
+    let listener =
+        orlop_serving::bind(config.listen).map_err(|error| SupervisorError::Listen(error.into()))?;
     let link = Link::open(&config.directory, config.join.as_ref(), &config.hosts).await?;
-    let host = config.hosts.first().context("the supervisor has no name")?;
+    let host = config.hosts.first().ok_or(SupervisorError::NoHost)?;
     let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
-    let url = format!("https://{host}:{}", listener.local_addr()?.port());
-    let (audit, logins) = (audit::Keeper::new(&config.directory), web::Logins::default());
+    let url = format!(
+        "https://{host}:{}",
+        listener.local_addr().map_err(|error| SupervisorError::Listen(error.into()))?.port()
+    );
+    let (audit, logins) = (audit::Collector::new(&config.directory), web::Logins::default());
     let own = Arc::new(Supervisor { config, url, link, audit, logins });
-    let serving = Serving::new(&own.certificate()?).context("the certificate of the page cannot be used")?;
+    let serving = Serving::new(&own.certificate()?).map_err(SupervisorError::Serving)?;
     tasks.spawn(web::serve(own.clone(), listener, serving.config()?, tasks.clone(), cancel.clone()));
     let pin = orlop_pki::public_key_hash(&own.link.authorities()).filter(|_| own.config.tls.is_none());
     let pin = pin.map(|hash| format!(" --ca-hash {hash}")).unwrap_or_default();
-    tracing::info!("serving; log in by: orlop login {}{pin}", own.url);
+    tracing::info!("serving; log in with: orlop login {}{pin}", own.url);
 
     let work = async {
         tokio::join!(
             own.link.follow_masters(cancel.clone()),
-            repeat("the cluster is not followed", PERIOD, async || own.turn(&serving).await),
+            repeat("could not synchronize with the cluster", PERIOD, async || own.reconcile(&serving).await),
             async {
                 if own.config.holds_ca {
-                    let lend = async || root::lend(&own.config.directory, &own.link).await;
-                    repeat("the masters have no CA of this root", Duration::from_secs(3600), lend).await;
+                    let issue_ca = async || root::issue_intermediate(&own.config.directory, &own.link).await;
+                    repeat(
+                        "could not issue an intermediate CA to the masters",
+                        Duration::from_secs(3600),
+                        issue_ca,
+                    )
+                    .await;
                 }
             },
             async {

@@ -1,16 +1,16 @@
-//! The supervisor as a client of the masters: how it joins, and how it keeps its certificates.
+//! The supervisor as a client of the masters: joining the cluster and renewing its certificates.
 
+use crate::error::{Result, SupervisorError};
 use crate::{ADMINS, directory};
-use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{Gvr, Reason};
+use orlop_apimachinery::{ErrorChain, Gvr, Reason};
 use orlop_client::https::former_masters;
 use orlop_client::{ApiClient, ApiError, HttpsClient, HttpsConfig, ResourceRef, ServerAddress, WriteOptions};
 use orlop_join::follow::TRUST_PATH;
 use orlop_join::master::MasterError;
 use orlop_join::{JoinToken, trust};
-use orlop_keys::wire::{CREDENTIALS_PATH, Wish};
+use orlop_keys::wire::{CREDENTIALS_PATH, CredentialsRequest};
 use orlop_pki::{Pair, Trust, describe, mutual};
 use orlop_record::Record;
 use parking_lot::Mutex;
@@ -20,15 +20,15 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
 
-/// Where a master's token gets the [`Pair`] of a supervisor.
+/// The path at which a master token is exchanged for a supervisor's [`Pair`].
 pub const JOIN_PATH: &str = "/orlop/v1/masters/supervisor";
 const AGENT: &str = concat!("orlop-supervisor/", env!("CARGO_PKG_VERSION"));
 const YEAR: u64 = 365 * 86_400;
 
-/// The certificate with which a supervisor calls the masters.
+/// Returns the request for the client certificate with which a supervisor calls the masters.
 #[must_use]
-pub fn wish() -> Wish {
-    Wish {
+pub fn credentials_request() -> CredentialsRequest {
+    CredentialsRequest {
         name: "system:supervisor".to_owned(),
         groups: vec!["system:masters".to_owned()],
         hosts: Vec::new(),
@@ -36,39 +36,41 @@ pub fn wish() -> Wish {
     }
 }
 
-/// A format on disk.
+/// The stored format of `cluster.json`.
 #[derive(Clone, Serialize, Deserialize)]
-struct Kept {
-    /// What the operator named; it stands in kubeconfigs.
+struct ClusterState {
+    /// The server address that the operator gave. It is written into kubeconfigs.
     server: String,
-    /// As the cluster named them last.
+    /// The masters that the cluster last reported.
     masters: Vec<String>,
-    /// Those that it named earlier, the most recent first.
+    /// Masters that it reported earlier, most recent first.
     #[serde(default)]
     former_masters: Vec<String>,
-    /// Under which the certificates were given.
+    /// The trust settings under which the certificates were issued.
     trust: Trust,
     client: Pair,
     serving: Option<Pair>,
     hosts: Vec<String>,
 }
 
-impl Record for Kept {
+impl Record for ClusterState {
     const FORMAT: u32 = 1;
 }
 
 pub(crate) struct Link {
     file: PathBuf,
-    kept: Mutex<Kept>,
+    state: Mutex<ClusterState>,
     client: HttpsClient,
 }
 
-fn is_refusal(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ApiError>().is_some_and(|error| error.is(Reason::Unauthorized))
+/// Separates the rejection of the supervisor's certificate from other API errors.
+fn classify(error: ApiError) -> SupervisorError {
+    if error.is(Reason::Unauthorized) { SupervisorError::Unauthorized(error) } else { error.into() }
 }
 
 impl Link {
-    /// Joins where the folder knows no cluster, or the cluster knows this supervisor no more. Else it needs no master.
+    /// Joins the cluster if the data directory has none, or if the cluster no longer accepts this supervisor. Otherwise
+    /// no master needs to be reachable.
     pub(crate) async fn open(
         data: &Path,
         join: Option<&(ServerAddress, JoinToken)>,
@@ -76,29 +78,27 @@ impl Link {
     ) -> Result<Self> {
         let file = data.join("cluster.json");
         // A token can replace a damaged file.
-        let kept = if join.is_some() { Kept::read_file_if_intact(&file)? } else { directory::read(&file)? };
-        if let Some(mut kept) = kept {
-            kept.server = join.map_or(kept.server, |(server, _)| server.to_string());
-            let link = Self::of(file.clone(), kept)?;
+        let state =
+            if join.is_some() { ClusterState::read_file_if_intact(&file)? } else { directory::read(&file)? };
+        if let Some(mut state) = state {
+            state.server = join.map_or(state.server, |(server, _)| server.to_string());
+            let link = Self::of(file.clone(), state)?;
             match link.refresh(hosts).await {
-                Err(error) if join.is_some() && is_refusal(&error) => {}
+                Err(SupervisorError::Unauthorized(_)) if join.is_some() => {}
                 _ => return Ok(link),
             }
         }
         let Some((server, token)) = join else {
-            bail!(
-                "this supervisor has no cluster yet; make a token on a master (orlop token create --master), then run: \
-                 orlop supervisor --server https://MASTER:6443 --token TOKEN"
-            );
+            return Err(SupervisorError::NoCluster);
         };
         let ca = trust::authority(server, token, AGENT).await?;
         let answer =
             trust::client(server, &ca, token, AGENT)?.raw(Method::POST, JOIN_PATH, Bytes::new()).await;
         let client = serde_json::from_slice(&answer.map_err(MasterError::from)?)
             .ok()
-            .context("the answer cannot be read")?;
+            .ok_or(SupervisorError::Response)?;
         let trust = Trust { authorities: ca, ..Trust::default() };
-        let kept = Kept {
+        let state = ClusterState {
             server: server.to_string(),
             masters: Vec::new(),
             former_masters: Vec::new(),
@@ -107,24 +107,24 @@ impl Link {
             serving: None,
             hosts: Vec::new(),
         };
-        let link = Self::of(file, kept)?;
+        let link = Self::of(file, state)?;
         link.bind_admins().await?;
         link.refresh(hosts).await?;
         tracing::info!(%server, "joined the cluster");
         Ok(link)
     }
 
-    fn of(file: PathBuf, kept: Kept) -> Result<Self> {
-        let servers = [&kept.server]
+    fn of(file: PathBuf, state: ClusterState) -> Result<Self> {
+        let servers = [&state.server]
             .into_iter()
-            .chain(&kept.masters)
-            .chain(&kept.former_masters)
+            .chain(&state.masters)
+            .chain(&state.former_masters)
             .filter_map(|it| it.parse().ok())
             .collect();
         let client = HttpsClient::new(
-            HttpsConfig::new(servers, mutual(&kept.trust.authorities, &kept.client)?, AGENT).masters_only(),
+            HttpsConfig::new(servers, mutual(&state.trust.authorities, &state.client)?, AGENT).masters_only(),
         )?;
-        Ok(Self { file, kept: Mutex::new(kept), client })
+        Ok(Self { file, state: Mutex::new(state), client })
     }
 
     async fn bind_admins(&self) -> Result<()> {
@@ -139,9 +139,7 @@ impl Link {
             .create(ResourceRef::new(&bindings, "", ""), binding.to_string().into(), &WriteOptions::default())
             .await
         {
-            Err(error) if !error.is(Reason::AlreadyExists) => {
-                Err(error).context("the administrators get no role")
-            }
+            Err(error) if !error.is(Reason::AlreadyExists) => Err(SupervisorError::BindAdmins(error)),
             _ => Ok(()),
         }
     }
@@ -151,54 +149,55 @@ impl Link {
     }
 
     pub(crate) fn masters(&self) -> Vec<String> {
-        self.kept.lock().masters.clone()
+        self.state.lock().masters.clone()
     }
 
-    /// A client of one master alone.
+    /// Creates a client for one specific master.
     pub(crate) fn client_of(&self, master: &str) -> Result<(HttpsClient, tokio_util::sync::DropGuard)> {
-        let kept = self.kept.lock();
-        let mut config =
-            HttpsConfig::new(vec![master.parse()?], mutual(&kept.trust.authorities, &kept.client)?, AGENT);
-        config.patience = crate::PERIOD;
+        let state = self.state.lock();
+        let mut config = HttpsConfig::new(
+            vec![master.parse().map_err(|_| SupervisorError::Address(master.to_owned()))?],
+            mutual(&state.trust.authorities, &state.client)?,
+            AGENT,
+        );
+        config.retry_timeout = crate::PERIOD;
         let ends = config.cancel.clone().drop_guard();
         Ok((HttpsClient::new(config)?, ends))
     }
 
     pub(crate) fn authorities(&self) -> String {
-        self.kept.lock().trust.authorities.clone()
+        self.state.lock().trust.authorities.clone()
     }
 
     pub(crate) fn serving(&self) -> Option<Pair> {
-        self.kept.lock().serving.clone()
+        self.state.lock().serving.clone()
     }
 
     pub(crate) fn kubeconfig(&self, user: &str, pair: &Pair) -> String {
-        let kept = self.kept.lock();
-        // A name of the issuer's might not be one of YAML.
+        let state = self.state.lock();
+        // A user name from the issuer may not be safe in YAML.
         let user = user.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        orlop_pki::kubeconfig(&kept.server, &kept.trust.authorities, &format!("orlop-{user}"), pair)
+        orlop_pki::kubeconfig(&state.server, &state.trust.authorities, &format!("orlop-{user}"), pair)
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
-        serde_json::from_slice(&self.client.raw(Method::GET, path, Bytes::new()).await?)
-            .context("the answer cannot be read")
+        serde_json::from_slice(&self.client.raw(Method::GET, path, Bytes::new()).await.map_err(classify)?)
+            .map_err(|_| SupervisorError::Response)
     }
 
-    pub(crate) async fn issue(&self, wish: &Wish) -> Result<Pair> {
-        let answer =
-            self.client.raw(Method::POST, CREDENTIALS_PATH, serde_json::to_vec(wish)?.into()).await?;
-        serde_json::from_slice(&answer).ok().context("the answer cannot be read")
+    pub(crate) async fn issue(&self, request: &CredentialsRequest) -> Result<Pair> {
+        let answer = self
+            .client
+            .raw(Method::POST, CREDENTIALS_PATH, serde_json::to_vec(request)?.into())
+            .await
+            .map_err(classify)?;
+        serde_json::from_slice(&answer).ok().ok_or(SupervisorError::Response)
     }
 
-    /// Follows the cluster's keys, and renews its own certificates after half of their life.
+    /// Updates the trusted CAs, and renews the supervisor's certificates after half of their lifetime.
     pub(crate) async fn refresh(&self, hosts: &[String]) -> Result<()> {
-        let trust: Trust = self.get(TRUST_PATH).await.map_err(|error| match is_refusal(&error) {
-            true => error.context(
-                "the cluster knows this supervisor no more; start it with --server and a new --token",
-            ),
-            false => error,
-        })?;
-        let mut new = self.kept.lock().clone();
+        let trust: Trust = self.get(TRUST_PATH).await?;
+        let mut new = self.state.lock().clone();
         let half = jiff::Timestamp::now().as_second().saturating_add_unsigned(YEAR / 2);
         let serves = |pair: &Pair| {
             describe(&pair.certificate).is_some_and(|it| it.until > half && !trust.revoked.contains(&it.id))
@@ -211,11 +210,11 @@ impl Link {
             return Ok(());
         }
         if !stay {
-            // The first one was given a moment ago.
+            // Right after joining, the client certificate is still new.
             if new.serving.is_some() {
-                new.client = self.issue(&wish()).await?;
+                new.client = self.issue(&credentials_request()).await?;
             }
-            let serving = Wish {
+            let serving = CredentialsRequest {
                 name: "orlop-supervisor".to_owned(),
                 groups: Vec::new(),
                 hosts: hosts.to_vec(),
@@ -224,16 +223,16 @@ impl Link {
             new.serving = Some(self.issue(&serving).await?);
         }
         self.client.set_tls(&*mutual(&trust.authorities, &new.client)?);
-        let mut kept = self.kept.lock();
-        let new = Kept {
+        let mut state = self.state.lock();
+        let new = ClusterState {
             trust,
             hosts: hosts.to_vec(),
-            masters: kept.masters.clone(),
-            former_masters: kept.former_masters.clone(),
+            masters: state.masters.clone(),
+            former_masters: state.former_masters.clone(),
             ..new
         };
         directory::write(&self.file, &new)?;
-        *kept = new;
+        *state = new;
         Ok(())
     }
 
@@ -244,15 +243,15 @@ impl Link {
         };
         let keep = async {
             while told.changed().await.is_ok() {
-                let mut kept = self.kept.lock();
+                let mut state = self.state.lock();
                 let current: Vec<String> = told.borrow_and_update().clone();
-                kept.former_masters =
-                    former_masters(kept.masters.iter().chain(&kept.former_masters), &current);
-                kept.masters = current;
-                if let Err(error) = directory::write(&self.file, &*kept) {
+                state.former_masters =
+                    former_masters(state.masters.iter().chain(&state.former_masters), &current);
+                state.masters = current;
+                if let Err(error) = directory::write(&self.file, &*state) {
                     tracing::warn!(
-                        error = format!("{error:#}"),
-                        "the masters cannot be written down for the next start"
+                        error = ErrorChain(&error).to_string(),
+                        "could not save the list of masters for the next start"
                     );
                 }
             }
@@ -268,8 +267,8 @@ mod tests {
     #[test]
     fn records_of_format_1_are_read() {
         let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-1");
-        let kept = Kept::read_file(&data.join("cluster.json")).unwrap().unwrap();
-        assert!(!kept.masters.is_empty() && describe(&kept.client.certificate).is_some());
+        let state = ClusterState::read_file(&data.join("cluster.json")).unwrap().unwrap();
+        assert!(!state.masters.is_empty() && describe(&state.client.certificate).is_some());
         assert!(crate::users::list(&data).unwrap().iter().any(|(name, _)| name == "ada"));
     }
 }

@@ -1,7 +1,6 @@
-//! Logins at somebody's issuer: OpenID Connect's authorization code flow, with PKCE.
+//! Logins through an OpenID Connect provider, using the authorization code flow with PKCE.
 
 use crate::random;
-use anyhow::{Context, Result, anyhow, ensure};
 use jsonwebtoken::jwk::JwkSet;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use orlop_pki::ServerTrust;
@@ -12,27 +11,60 @@ use serde_json::{Map, Value};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_ANSWER: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// An issuer, and whom of its users it vouches for.
+type Result<T, E = OidcError> = std::result::Result<T, E>;
+
+/// A login through the issuer failed. The details go to the log and the journal, not to the client.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OidcError {
+    #[error("cannot fetch the {what} from the issuer")]
+    Fetch { what: &'static str, source: Box<Self> },
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+    #[error("the response is too large")]
+    TooLarge,
+    #[error("the response is not valid OpenID Connect")]
+    InvalidResponse,
+    #[error("cannot use the issuer's CA file")]
+    Tls(#[source] Box<dyn std::error::Error + Send + Sync>),
+    #[error("the issuer calls itself {0:?}; pass that as --oidc-issuer-url")]
+    OtherIssuer(String),
+    #[error("the issuer's authorization endpoint is not an HTTPS URL")]
+    AuthorizationEndpoint,
+    #[error("invalid ID token")]
+    Token(#[from] jsonwebtoken::errors::Error),
+    #[error("the token is not signed by any key of the issuer")]
+    UnknownKey,
+    #[error("the token belongs to another login")]
+    Nonce,
+    #[error("the issuer's user info describes another user than the token")]
+    Subject,
+    #[error("the token has no claim `{0}`; see --oidc-username-claim")]
+    MissingClaim(String),
+    #[error("the issuer has not verified the email address")]
+    Unverified,
+}
+
+/// An OIDC provider, and which of its users may log in.
 pub struct Issuer {
-    /// As its tokens have it.
+    /// The issuer URL, exactly as in its tokens.
     pub url: String,
-    /// This supervisor's name there.
+    /// The supervisor's client ID.
     pub client_id: String,
     /// Empty for a public client.
     pub client_secret: String,
-    /// Its CAs as PEM, where they are not the system's.
+    /// The provider's CAs as PEM, or `None` for the system's.
     pub ca: Option<Vec<u8>>,
-    /// What is asked for beside `openid`.
+    /// The scopes to request in addition to `openid`.
     pub scopes: Vec<String>,
-    /// Which claim names the user.
+    /// The claim that holds the user name.
     pub username_claim: String,
-    /// Which has his groups.
+    /// The claim that holds the user's groups.
     pub groups_claim: String,
-    /// Who is let in, by name.
+    /// The users who may log in.
     pub admins: Vec<String>,
-    /// And by group.
+    /// The groups whose members may log in.
     pub admin_groups: Vec<String>,
 }
 
@@ -52,7 +84,7 @@ struct Tokens {
     access_token: Option<String>,
 }
 
-/// The secrets of one login that is under way.
+/// The secrets of one login in progress.
 #[derive(Clone)]
 pub(crate) struct Attempt {
     verifier: String,
@@ -61,48 +93,51 @@ pub(crate) struct Attempt {
 
 impl Attempt {
     pub(crate) fn new() -> Self {
-        Self { verifier: random::word(), nonce: random::word() }
+        Self { verifier: random::secret(), nonce: random::secret() }
     }
 }
 
-async fn json<T: DeserializeOwned>(request: RequestBuilder, what: &str) -> Result<T> {
+async fn json<T: DeserializeOwned>(request: RequestBuilder, what: &'static str) -> Result<T> {
     let read = async {
         let (mut response, mut bytes) = (request.send().await?.error_for_status()?, Vec::new());
         while let Some(chunk) = response.chunk().await? {
             bytes.extend_from_slice(&chunk);
-            ensure!(bytes.len() <= MAX_ANSWER, "the answer is too long");
+            if bytes.len() > MAX_RESPONSE_BYTES {
+                return Err(OidcError::TooLarge);
+            }
         }
-        serde_json::from_slice(&bytes).map_err(|_| anyhow!("the answer is not one of OpenID Connect"))
+        serde_json::from_slice(&bytes).map_err(|_| OidcError::InvalidResponse)
     };
-    read.await.with_context(|| format!("the issuer gives no {what}"))
+    read.await.map_err(|error| OidcError::Fetch { what, source: Box::new(error) })
 }
 
 impl Issuer {
     async fn discover(&self) -> Result<(Client, Discovery)> {
         let trust = match &self.ca {
-            Some(pem) => ServerTrust::from_pem(pem).context("cannot use the issuer's CA file")?,
+            Some(pem) => ServerTrust::from_pem(pem).map_err(|error| OidcError::Tls(error.into()))?,
             None => ServerTrust::system(),
         };
         let client = Client::builder()
-            .tls_backend_preconfigured(trust.config()?)
+            .tls_backend_preconfigured(trust.config().map_err(|error| OidcError::Tls(error.into()))?)
             .https_only(true)
             .timeout(TIMEOUT)
             .redirect(reqwest::redirect::Policy::none())
             .build()?;
         let url = format!("{}/.well-known/openid-configuration", self.url.trim_end_matches('/'));
         let found: Discovery = json(client.get(url), "configuration").await?;
-        ensure!(
-            found.issuer == self.url,
-            "the issuer calls itself {:?}; say that as --oidc-issuer-url",
-            found.issuer
-        );
+        if found.issuer != self.url {
+            return Err(OidcError::OtherIssuer(found.issuer));
+        }
         Ok((client, found))
     }
 
-    /// Where the browser is sent. It comes `back` with a code and the `state`.
+    /// Returns the URL to redirect the browser to. The browser returns to `back` with a code and `state`.
     pub(crate) async fn begin(&self, attempt: &Attempt, back: &str, state: &str) -> Result<String> {
-        let mut url = Url::parse(&self.discover().await?.1.authorization_endpoint)?;
-        ensure!(url.scheme() == "https", "the issuer's page is not one of HTTPS");
+        let mut url = Url::parse(&self.discover().await?.1.authorization_endpoint)
+            .map_err(|_| OidcError::AuthorizationEndpoint)?;
+        if url.scheme() != "https" {
+            return Err(OidcError::AuthorizationEndpoint);
+        }
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &self.client_id),
@@ -116,7 +151,7 @@ impl Issuer {
         Ok(url.into())
     }
 
-    /// Whose code it is, and whether he is let in.
+    /// Redeems a code. Returns the user name and whether that user may log in.
     pub(crate) async fn finish(&self, attempt: &Attempt, back: &str, code: &str) -> Result<(String, bool)> {
         let (client, found) = self.discover().await?;
         let grant = [
@@ -130,22 +165,25 @@ impl Issuer {
         let Tokens { id_token, access_token } = json(request, "token").await?;
         let keys: JwkSet = json(client.get(found.jwks_uri), "keys").await?;
         let mut claims = self.claims(&id_token, &keys)?;
-        ensure!(claims["nonce"] == *attempt.nonce, "the token is of another login");
-        // An issuer may keep all but `sub` out of the token.
+        if claims["nonce"] != *attempt.nonce {
+            return Err(OidcError::Nonce);
+        }
+        // An issuer may omit every claim but `sub` from the token.
         let lacks = |claim: &str| claims.get(claim).is_none();
         if (lacks(&self.username_claim) || lacks(&self.groups_claim) && !self.admin_groups.is_empty())
             && let Some((url, token)) = found.userinfo_endpoint.zip(access_token)
         {
-            let more: Map<String, Value> =
-                json(client.get(url).bearer_auth(token), "word of the user").await?;
-            ensure!(more.get("sub") == claims.get("sub"), "the issuer tells of another user than the token");
+            let more: Map<String, Value> = json(client.get(url).bearer_auth(token), "user info").await?;
+            if more.get("sub") != claims.get("sub") {
+                return Err(OidcError::Subject);
+            }
             claims = more.into_iter().chain(claims.as_object().cloned().unwrap_or_default()).collect();
         }
-        self.judge(&claims)
+        self.verify(&claims)
     }
 
-    /// Completes a token request. RFC 6749 allows one method of client authentication per request, and Okta takes a
-    /// `client_id` in the form beside an `Authorization` header for a second one.
+    /// Completes a token request. RFC 6749 allows one method of client authentication per request, and Okta treats a
+    /// `client_id` in the form as a second method if there is also an `Authorization` header.
     fn authenticate(
         &self,
         mut request: RequestBuilder,
@@ -167,7 +205,7 @@ impl Issuer {
     }
 
     fn claims(&self, token: &str, keys: &JwkSet) -> Result<Value> {
-        let header = jsonwebtoken::decode_header(token).context("the token cannot be read")?;
+        let header = jsonwebtoken::decode_header(token)?;
         let is_shared = matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512);
         let key = keys
             .keys
@@ -177,17 +215,17 @@ impl Issuer {
         validation.set_issuer(&[&self.url]);
         validation.set_audience(&[&self.client_id]);
         validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-        let key = DecodingKey::from_jwk(key.context("no key of the issuer has signed the token")?)?;
-        Ok(orlop_pki::jwt::decode(token, &key, &validation).context("the token does not count")?.claims)
+        let key = DecodingKey::from_jwk(key.ok_or(OidcError::UnknownKey)?)?;
+        Ok(orlop_pki::jwt::decode(token, &key, &validation)?.claims)
     }
 
-    fn judge(&self, claims: &Value) -> Result<(String, bool)> {
+    fn verify(&self, claims: &Value) -> Result<(String, bool)> {
         let name = claims[&self.username_claim].as_str().filter(|name| (1..200).contains(&name.len()));
-        let name = name.with_context(|| {
-            format!("the token has no claim `{}`; see --oidc-username-claim", self.username_claim)
-        })?;
+        let name = name.ok_or_else(|| OidcError::MissingClaim(self.username_claim.clone()))?;
         let is_verified = matches!(claims.get("email_verified"), None | Some(Value::Bool(true)));
-        ensure!(is_verified || self.username_claim != "email", "the issuer has not verified the address");
+        if !is_verified && self.username_claim == "email" {
+            return Err(OidcError::Unverified);
+        }
         let groups = &claims[&self.groups_claim];
         let groups = groups.as_array().map_or(std::slice::from_ref(groups), Vec::as_slice);
         let is_admin = self.admins.iter().any(|admin| admin == name)

@@ -1,13 +1,13 @@
-//! Words that nobody can guess.
+//! Unguessable random strings.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-pub(crate) fn word() -> String {
+pub(crate) fn secret() -> String {
     URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>())
 }
 
-/// What may be shown of a word before the word itself is: PKCE's `S256`.
-pub(crate) fn challenge(word: &str) -> String {
-    URL_SAFE_NO_PAD.encode(ring::digest::digest(&ring::digest::SHA256, word.as_bytes()))
+/// Returns a digest that can be revealed before the secret is: PKCE's `S256`.
+pub(crate) fn challenge(secret: &str) -> String {
+    URL_SAFE_NO_PAD.encode(ring::digest::digest(&ring::digest::SHA256, secret.as_bytes()))
 }

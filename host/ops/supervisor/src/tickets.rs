@@ -1,15 +1,15 @@
-//! What is kept for a few minutes under a secret word.
+//! Short-lived values that are looked up by a random secret.
 
 use crate::random;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-const LIFE: Duration = Duration::from_secs(900);
-/// The oldest makes room.
-const MOST: usize = 4096;
+const TTL: Duration = Duration::from_secs(900);
+/// When the table is full, the oldest entry is evicted.
+const MAX_TICKETS: usize = 4096;
 
-/// By the digests of the words, so that the time of a search says nothing of them.
+/// Entries are keyed by the digest of their secret, so that lookup timing reveals nothing about it.
 pub(crate) struct Tickets<T>(Mutex<VecDeque<(String, Instant, T)>>);
 
 impl<T> Default for Tickets<T> {
@@ -19,28 +19,28 @@ impl<T> Default for Tickets<T> {
 }
 
 impl<T: Clone> Tickets<T> {
-    pub(crate) fn give(&self, value: T) -> String {
-        let (word, mut all) = (random::word(), self.0.lock());
-        while all.len() >= MOST || all.front().is_some_and(|(_, since, _)| since.elapsed() > LIFE) {
+    pub(crate) fn issue(&self, value: T) -> String {
+        let (secret, mut all) = (random::secret(), self.0.lock());
+        while all.len() >= MAX_TICKETS || all.front().is_some_and(|(_, since, _)| since.elapsed() > TTL) {
             all.pop_front();
         }
-        all.push_back((random::challenge(&word), Instant::now(), value));
-        word
+        all.push_back((random::challenge(&secret), Instant::now(), value));
+        secret
     }
 
-    pub(crate) fn look(&self, word: &str) -> Option<T> {
-        let digest = random::challenge(word);
+    pub(crate) fn get(&self, secret: &str) -> Option<T> {
+        let digest = random::challenge(secret);
         self.0
             .lock()
             .iter()
-            .find(|(known, since, _)| *known == digest && since.elapsed() <= LIFE)
+            .find(|(known, since, _)| *known == digest && since.elapsed() <= TTL)
             .map(|it| it.2.clone())
     }
 
-    /// Once.
-    pub(crate) fn take(&self, word: &str) -> Option<T> {
-        let (digest, mut all) = (random::challenge(word), self.0.lock());
+    /// Removes and returns a value, so that its secret works only once.
+    pub(crate) fn take(&self, secret: &str) -> Option<T> {
+        let (digest, mut all) = (random::challenge(secret), self.0.lock());
         let at = all.iter().position(|(known, ..)| *known == digest)?;
-        all.remove(at).filter(|(_, since, _)| since.elapsed() <= LIFE).map(|it| it.2)
+        all.remove(at).filter(|(_, since, _)| since.elapsed() <= TTL).map(|it| it.2)
     }
 }

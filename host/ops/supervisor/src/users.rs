@@ -1,9 +1,9 @@
-//! People with a password and a second factor: one file each, in `users/`.
+//! Local users with a password and a second factor, stored as one file each in `users/`.
 //!
-//! The second factor is RFC 6238's code as authenticator apps make it: six digits for thirty seconds.
+//! The second factor is a TOTP code (RFC 6238) as authenticator apps generate it: six digits, valid for thirty seconds.
 
 use crate::directory;
-use anyhow::{Context, Result, ensure};
+use crate::error::{Result, SupervisorError};
 use data_encoding::BASE32_NOPAD;
 use ring::{hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
@@ -11,19 +11,47 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 
 const ITERATIONS: u32 = if cfg!(test) { 10 } else { 600_000 };
-const SHORTEST: usize = 12;
-/// Seconds of one code.
+const MIN_PASSWORD_CHARS: usize = 12;
+/// The TOTP time step, in seconds.
 const STEP: i64 = 30;
 
-/// A format on disk.
+/// A user cannot be added, removed or verified. The operator must act.
+#[derive(Debug, thiserror::Error)]
+pub enum UserError {
+    /// The user name is invalid.
+    #[error("a user name must have at most 64 letters, digits and `._-@`, and start with a letter or digit")]
+    InvalidName,
+    /// A group name is empty or too long.
+    #[error("a group name must have 1 to 64 bytes")]
+    InvalidGroup,
+    /// This group has built-in permissions.
+    #[error("the group {0} bypasses RBAC; choose another group, and bind a role to it")]
+    ReservedGroup(String),
+    /// The password is too short or too long.
+    #[error("a password must have {MIN_PASSWORD_CHARS} to 1024 characters")]
+    PasswordLength,
+    /// The user's file cannot be removed.
+    #[error("cannot remove {name}; see `orlop supervisor user list`")]
+    Remove {
+        /// The user name.
+        name: String,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// This user file has an invalid TOTP seed.
+    #[error("{} is damaged", .0.display())]
+    Damaged(PathBuf),
+}
+
+/// The stored format of a user.
 #[derive(Serialize, Deserialize)]
 struct User {
     groups: Vec<String>,
-    /// Of PBKDF2 with HMAC-SHA256.
+    /// The iteration count of PBKDF2 with HMAC-SHA256.
     iterations: u32,
     salt: String,
     hash: String,
-    /// Of the codes, in base 32.
+    /// The TOTP seed, in base 32.
     seed: String,
 }
 
@@ -33,10 +61,9 @@ impl orlop_record::Record for User {
 
 fn file(data: &Path, name: &str) -> Result<PathBuf> {
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
-    ensure!(
-        name.len() <= 64 && name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(plain),
-        "a user's name has up to 64 letters, digits and `._-@`, and begins with a letter or digit"
-    );
+    if name.len() > 64 || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !name.chars().all(plain) {
+        return Err(UserError::InvalidName.into());
+    }
     Ok(data.join("users").join(format!("{name}.json")))
 }
 
@@ -44,31 +71,35 @@ fn iterations(count: u32) -> NonZeroU32 {
     NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN)
 }
 
-/// Says at once whether [`set`] takes a name and groups.
+/// Validates a name and groups for [`set`], before the password is asked for.
 ///
 /// # Errors
-/// With what is wrong.
+/// [`UserError`]
 pub fn check(name: &str, groups: &[String]) -> Result<()> {
     file(Path::new(""), name)?;
     for group in groups {
-        ensure!((1..=64).contains(&group.len()), "a group's name has 1 to 64 bytes");
+        if !(1..=64).contains(&group.len()) {
+            return Err(UserError::InvalidGroup.into());
+        }
         let is_reserved = group.starts_with("system:") || group.starts_with(orlop_pki::STORE_GROUP);
-        ensure!(!is_reserved, "the group {group} goes round roles; choose another, and bind a role to it");
+        if is_reserved {
+            return Err(UserError::ReservedGroup(group.clone()).into());
+        }
     }
     Ok(())
 }
 
-/// Adds a user, or gives him a new password and a new second factor. Returns the `otpauth:` link of that.
+/// Adds a user, or resets the password and second factor of an existing one. Returns the `otpauth:` link of the second
+/// factor.
 ///
 /// # Errors
-/// With what to do.
+/// Fails if the input is invalid or the file cannot be written.
 pub fn set(data: &Path, name: &str, password: &str, groups: &[String]) -> Result<String> {
     check(name, groups)?;
-    ensure!(
-        password.chars().count() >= SHORTEST && password.len() <= 1024,
-        "a password has {SHORTEST} to 1024 characters"
-    );
-    let (salt, mut hash) = (crate::random::word(), [0; 32]);
+    if password.chars().count() < MIN_PASSWORD_CHARS || password.len() > 1024 {
+        return Err(UserError::PasswordLength.into());
+    }
+    let (salt, mut hash) = (crate::random::secret(), [0; 32]);
     pbkdf2::derive(
         pbkdf2::PBKDF2_HMAC_SHA256,
         iterations(ITERATIONS),
@@ -82,20 +113,22 @@ pub fn set(data: &Path, name: &str, password: &str, groups: &[String]) -> Result
     directory::write(&file(data, name)?, &user).map(|()| link)
 }
 
-/// # Errors
-/// Where there is no such user.
-pub fn remove(data: &Path, name: &str) -> Result<()> {
-    std::fs::remove_file(file(data, name)?)
-        .with_context(|| format!("cannot remove {name}; see `orlop supervisor user list`"))
-}
-
-/// Names and groups.
+/// Removes a user.
 ///
 /// # Errors
-/// Where the folder cannot be read.
+/// Fails if there is no such user.
+pub fn remove(data: &Path, name: &str) -> Result<()> {
+    std::fs::remove_file(file(data, name)?)
+        .map_err(|source| UserError::Remove { name: name.to_owned(), source }.into())
+}
+
+/// Lists the users and their groups.
+///
+/// # Errors
+/// Fails if the data directory cannot be read.
 pub fn list(data: &Path) -> Result<Vec<(String, Vec<String>)>> {
     std::fs::read_dir(data)
-        .with_context(|| format!("cannot read {}; run this on the supervisor, as root", data.display()))?;
+        .map_err(|source| SupervisorError::NotOnSupervisor { path: data.to_owned(), source })?;
     let mut all = Vec::new();
     for entry in std::fs::read_dir(data.join("users")).into_iter().flatten().flatten() {
         if let Some(name) = entry.file_name().to_string_lossy().strip_suffix(".json") {
@@ -106,7 +139,7 @@ pub fn list(data: &Path) -> Result<Vec<(String, Vec<String>)>> {
     Ok(all)
 }
 
-/// What tells a user from the one that his name had before, and from nobody.
+/// Returns a value that changes whenever the user is reset or recreated, or `None` if there is no such user.
 pub(crate) fn stamp(data: &Path, name: &str) -> Option<String> {
     Some(directory::read::<User>(&file(data, name).ok()?).ok()??.salt)
 }
@@ -114,12 +147,12 @@ pub(crate) fn stamp(data: &Path, name: &str) -> Option<String> {
 fn code(seed: &[u8], step: i64) -> u32 {
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, seed), &step.to_be_bytes());
     let at = usize::from(tag.as_ref().last().unwrap_or(&0) & 15);
-    let word = tag
+    let secret = tag
         .as_ref()
         .get(at..)
         .and_then(|rest| rest.first_chunk())
         .map_or(0, |bytes| u32::from_be_bytes(*bytes));
-    (word & 0x7fff_ffff) % 1_000_000
+    (secret & 0x7fff_ffff) % 1_000_000
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -127,12 +160,19 @@ pub(crate) enum Verdict {
     Unknown,
     WrongPassword,
     WrongCode,
-    /// The groups.
+    /// Both factors are correct. Holds the user's groups.
     Right(Vec<String>),
 }
 
-/// Blocks for as long with a name that is nobody's. A code counts once; one call at a time.
-pub(crate) fn judge(data: &Path, name: &str, password: &str, said: &str, now: i64) -> Result<Verdict> {
+/// Verifies a password and a code. Blocks, and takes equally long for unknown users. Each code works only once, so
+/// calls must not overlap.
+pub(crate) fn verify(
+    data: &Path,
+    name: &str,
+    password: &str,
+    entered_code: &str,
+    now: i64,
+) -> Result<Verdict> {
     let path = file(data, name).ok();
     let user = path.as_deref().map(directory::read::<User>).transpose()?.flatten();
     let (count, salt, hash) =
@@ -149,15 +189,13 @@ pub(crate) fn judge(data: &Path, name: &str, password: &str, said: &str, now: i6
     if fits.is_err() {
         return Ok(Verdict::WrongPassword);
     }
-    // Beside the user's file, which commands may replace or remove meanwhile.
+    // Use a separate file, because commands may replace or remove the user's file meanwhile.
     let used = path.with_extension("used");
     let last = last_used_step(&used, &user.salt, now)?;
-    let seed = BASE32_NOPAD
-        .decode(user.seed.as_bytes())
-        .with_context(|| format!("{} is damaged", path.display()))?;
-    let said: Option<u32> = said.replace(' ', "").parse().ok();
-    let Some(step) =
-        (now / STEP - 1..=now / STEP + 1).find(|step| *step > last && said == Some(code(&seed, *step)))
+    let seed = BASE32_NOPAD.decode(user.seed.as_bytes()).map_err(|_| UserError::Damaged(path.clone()))?;
+    let entered_code: Option<u32> = entered_code.replace(' ', "").parse().ok();
+    let Some(step) = (now / STEP - 1..=now / STEP + 1)
+        .find(|step| *step > last && entered_code == Some(code(&seed, *step)))
     else {
         return Ok(Verdict::WrongCode);
     };
@@ -169,7 +207,7 @@ pub(crate) fn judge(data: &Path, name: &str, password: &str, said: &str, now: i6
 fn last_used_step(path: &Path, salt: &str, now: i64) -> Result<i64> {
     let bytes = match std::fs::read(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(0),
-        bytes => bytes.with_context(|| format!("cannot read {}", path.display()))?,
+        bytes => bytes.map_err(SupervisorError::file("read", path))?,
     };
     match serde_json::from_slice::<(String, i64)>(&bytes) {
         Ok((own, step)) => Ok(if own == salt { step } else { 0 }),
@@ -180,7 +218,7 @@ fn last_used_step(path: &Path, salt: &str, now: i64) -> Result<i64> {
 
 fn mark_used(path: &Path, salt: &str, step: i64) -> Result<()> {
     orlop_durable::write(path, serde_json::to_vec(&(salt, step))?, orlop_durable::PRIVATE)
-        .with_context(|| format!("cannot write {}", path.display()))
+        .map_err(SupervisorError::file("write", path))
 }
 
 #[cfg(test)]
@@ -188,26 +226,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_are_those_of_the_rfc() {
+    fn codes_match_the_rfc_test_vectors() {
         let at = |time: i64| code(b"12345678901234567890", time / STEP);
         assert_eq!([59, 1_111_111_109, 20_000_000_000].map(at), [287_082, 81_804, 353_130]);
     }
 
     #[test]
-    fn both_factors_are_needed_and_a_code_counts_once() {
+    fn both_factors_are_required_and_a_code_works_once() {
         let (dir, password, groups) =
             (tempfile::tempdir().unwrap(), "long enough to count", vec!["ops".to_owned()]);
         let link = set(dir.path(), "ada", password, &groups).unwrap();
         let seed = BASE32_NOPAD.decode(link.rsplit('=').next().unwrap().as_bytes()).unwrap();
-        let judge = |name, password, step| {
-            judge(dir.path(), name, password, &format!("{:06}", code(&seed, step)), 3000).unwrap()
+        let verify = |name, password, step| {
+            verify(dir.path(), name, password, &format!("{:06}", code(&seed, step)), 3000).unwrap()
         };
-        assert_eq!(judge("ada", "another one", 100), Verdict::WrongPassword);
-        assert_eq!(judge("ada", password, 102), Verdict::WrongCode);
-        assert_eq!(judge("../users/ada", password, 100), Verdict::Unknown);
-        assert_eq!(judge("ada", password, 100), Verdict::Right(groups.clone()));
+        assert_eq!(verify("ada", "another one", 100), Verdict::WrongPassword);
+        assert_eq!(verify("ada", password, 102), Verdict::WrongCode);
+        assert_eq!(verify("../users/ada", password, 100), Verdict::Unknown);
+        assert_eq!(verify("ada", password, 100), Verdict::Right(groups.clone()));
         assert_eq!(
-            [100, 99].map(|step| judge("ada", password, step)),
+            [100, 99].map(|step| verify("ada", password, step)),
             [Verdict::WrongCode, Verdict::WrongCode]
         );
         assert!(
@@ -217,6 +255,6 @@ mod tests {
         assert!(set(dir.path(), "bob", password, &["system:masters".to_owned()]).is_err());
         assert_eq!(list(dir.path()).unwrap(), [("ada".to_owned(), groups)]);
         remove(dir.path(), "ada").unwrap();
-        assert_eq!(judge("ada", password, 101), Verdict::Unknown);
+        assert_eq!(verify("ada", password, 101), Verdict::Unknown);
     }
 }

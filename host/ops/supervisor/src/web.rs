@@ -1,4 +1,4 @@
-//! The supervisor's port: its page, and what `orlop login` calls.
+//! The supervisor's web server: its page, and the API that `orlop login` calls.
 
 mod logins;
 mod page;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use logins::{Person, Refusal, Waiting};
+use logins::{Identity, Refusal, WaitingCli};
 use orlop_serving::Limits;
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -22,23 +22,23 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-const BACK_PATH: &str = "/login/oidc/back";
+const CALLBACK_PATH: &str = "/login/oidc/back";
 const SESSION: &str = "__Host-orlop-supervisor";
-/// Ties a login at the issuer to the browser that began it.
+/// The cookie that ties an OIDC login to the browser that started it.
 const STATE: &str = "__Host-orlop-state";
 const MAX_BODY: usize = 8 << 10;
 const POLICY: &str = "default-src 'none'; style-src 'self'; form-action 'self'; frame-ancestors 'none'";
 
-type Answer = Response<Full<Bytes>>;
+type WebResponse = Response<Full<Bytes>>;
 
-struct Asked {
+struct WebRequest {
     headers: HeaderMap,
-    /// Of the query of a GET, of the body of a POST.
+    /// The query parameters of a GET, or the form fields of a POST.
     fields: HashMap<String, String>,
     from: Option<IpAddr>,
 }
 
-impl Asked {
+impl WebRequest {
     fn field(&self, name: &str) -> &str {
         self.fields.get(name).map_or("", String::as_str)
     }
@@ -63,7 +63,7 @@ pub(crate) async fn serve(
 ) {
     let limits = Limits {
         connections: 512,
-        patience: Some(Duration::from_secs(120)),
+        authentication_timeout: Some(Duration::from_secs(120)),
         idle: Duration::from_secs(20),
         streams: 8,
         ..Limits::default()
@@ -71,7 +71,7 @@ pub(crate) async fn serve(
     orlop_serving::serve(listener, tls, limits, tasks, cancel, move |peer| {
         let (own, from) = (own.clone(), peer.address.map(|ip| ip.to_canonical()));
         hyper::service::service_fn(move |request| {
-            // To its end, also where the client leaves: a try that is not counted would be a free one.
+            // Run to completion even if the client disconnects, so that every failed attempt is counted.
             let answer = tokio::spawn(answer(own.clone(), from, request));
             async {
                 Ok::<_, Infallible>(answer.await.unwrap_or_else(|_| text(500, "text/plain", String::new())))
@@ -81,7 +81,7 @@ pub(crate) async fn serve(
     .await;
 }
 
-fn text(code: u16, kind: &'static str, body: String) -> Answer {
+fn text(code: u16, kind: &'static str, body: String) -> WebResponse {
     let mut answer = Response::new(Full::from(body));
     *answer.status_mut() = StatusCode::from_u16(code).unwrap_or_default();
     for (name, value) in [
@@ -96,25 +96,25 @@ fn text(code: u16, kind: &'static str, body: String) -> Answer {
     answer
 }
 
-fn with(mut answer: Answer, name: header::HeaderName, value: &str) -> Answer {
+fn with(mut answer: WebResponse, name: header::HeaderName, value: &str) -> WebResponse {
     answer.headers_mut().extend(HeaderValue::from_str(value).ok().map(|value| (name, value)));
     answer
 }
 
-fn redirect(to: &str) -> Answer {
+fn redirect(to: &str) -> WebResponse {
     with(text(303, "text/plain", String::new()), header::LOCATION, to)
 }
 
-fn with_cookie(answer: Answer, name: &str, value: &str) -> Answer {
+fn with_cookie(answer: WebResponse, name: &str, value: &str) -> WebResponse {
     with(answer, header::SET_COOKIE, &format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax"))
 }
 
-async fn answer(own: Arc<Supervisor>, from: Option<IpAddr>, request: Request<Incoming>) -> Answer {
+async fn answer(own: Arc<Supervisor>, from: Option<IpAddr>, request: Request<Incoming>) -> WebResponse {
     let (parts, body) = request.into_parts();
     let (is_post, path) = (parts.method == http::Method::POST, parts.uri.path());
     let body = tokio::time::timeout(Duration::from_secs(10), Limited::new(body, MAX_BODY).collect()).await;
     let Ok(Ok(body)) = body else {
-        return text(413, "text/plain", "the request is too long, or too slow".to_owned());
+        return text(413, "text/plain", "the request is too large or too slow".to_owned());
     };
     let form =
         if is_post { body.to_bytes() } else { Bytes::from(parts.uri.query().unwrap_or_default().to_owned()) };
@@ -129,10 +129,13 @@ async fn answer(own: Arc<Supervisor>, from: Option<IpAddr>, request: Request<Inc
             .get(header::ORIGIN)
             .is_some_and(|origin| origin.as_bytes().strip_prefix(b"https://") != host)
     {
-        return text(403, "text/plain", "this form is of another site".to_owned());
+        return text(403, "text/plain", "this form was submitted from another site".to_owned());
     }
-    let asked =
-        Asked { fields: form_urlencoded::parse(&form).into_owned().collect(), headers: parts.headers, from };
+    let asked = WebRequest {
+        fields: form_urlencoded::parse(&form).into_owned().collect(),
+        headers: parts.headers,
+        from,
+    };
     match route(&own, is_post, path, &asked).await {
         Ok(answer) => answer,
         Err(Refusal(code, why)) if path == LOGIN_PATH => text(code, "text/plain; charset=utf-8", why),
@@ -140,16 +143,21 @@ async fn answer(own: Arc<Supervisor>, from: Option<IpAddr>, request: Request<Inc
     }
 }
 
-async fn route(own: &Supervisor, is_post: bool, path: &str, asked: &Asked) -> Result<Answer, Refusal> {
+async fn route(
+    own: &Supervisor,
+    is_post: bool,
+    path: &str,
+    asked: &WebRequest,
+) -> Result<WebResponse, Refusal> {
     let by_password =
         || own.by_password(asked.field("user"), asked.field("password"), asked.field("code"), asked.from);
-    let to_page = |person: Person| {
-        own.begin_session(person, asked.from).map(|word| with_cookie(redirect("/"), SESSION, &word))
+    let to_page = |identity: Identity| {
+        own.begin_session(identity, asked.from).map(|secret| with_cookie(redirect("/"), SESSION, &secret))
     };
-    let back = format!("{}{BACK_PATH}", own.url);
+    let back = format!("{}{CALLBACK_PATH}", own.url);
     Ok(match (is_post, path) {
         (false, "/") => match own.session(asked.cookie(SESSION)) {
-            Ok(person) => text(200, page::HTML, page::overview(own, &person).await),
+            Ok(identity) => text(200, page::HTML, page::overview(own, &identity).await),
             Err(_) => text(200, page::HTML, page::login(own, "")),
         },
         (false, "/style.css") => text(200, "text/css", page::STYLE.to_owned()),
@@ -169,13 +177,13 @@ async fn route(own: &Supervisor, is_post: bool, path: &str, asked: &Asked) -> Re
             with(file, header::CONTENT_DISPOSITION, "attachment; filename=orlop.kubeconfig")
         }
         (true, LOGIN_PATH) => {
-            let person = match asked.field("ticket") {
+            let identity = match asked.field("ticket") {
                 "" => by_password().await?,
                 ticket => own.by_ticket(ticket, asked.field("verifier"))?,
             };
-            text(200, "application/yaml", own.kubeconfig(&person, asked.from).await?)
+            text(200, "application/yaml", own.kubeconfig(&identity, asked.from).await?)
         }
-        // The issuer sends the browser back to the first name, where its cookie must be.
+        // The issuer redirects the browser to the first host name, so the cookie must be set there.
         (false, OIDC_PATH) if asked.field("here").is_empty() => {
             let mut query = form_urlencoded::Serializer::new(String::new());
             let query = query.extend_pairs(["port", "challenge"].map(|name| (name, asked.field(name))));
@@ -186,18 +194,18 @@ async fn route(own: &Supervisor, is_post: bool, path: &str, asked: &Asked) -> Re
                 .field("port")
                 .parse()
                 .ok()
-                .map(|port| Waiting { port, challenge: asked.field("challenge").to_owned() });
+                .map(|port| WaitingCli { port, challenge: asked.field("challenge").to_owned() });
             let (url, state) = own.begin_oidc(&back, waiting).await?;
             with_cookie(redirect(&url), STATE, &state)
         }
-        (false, BACK_PATH) => {
+        (false, CALLBACK_PATH) => {
             let state =
                 Some(asked.field("state")).filter(|state| *state == asked.cookie(STATE)).unwrap_or_default();
             match own.by_oidc(&back, state, asked.field("code"), asked.from).await? {
-                (person, None) => to_page(person)?,
-                (person, Some(Waiting { port, challenge })) => redirect(&format!(
+                (identity, None) => to_page(identity)?,
+                (identity, Some(WaitingCli { port, challenge })) => redirect(&format!(
                     "http://127.0.0.1:{port}/?ticket={}",
-                    own.logins.tickets.give((person, challenge))
+                    own.logins.tickets.issue((identity, challenge))
                 )),
             }
         }

@@ -34,11 +34,11 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
 
     // Nothing is begun with a mistake, or by a dry run.
     write(&hosts, "{flags: [--lisen=x]}", a, b)?;
-    hosts.says("cluster apply", 1, "the flags of b: unexpected argument '--lisen'")?;
+    hosts.says("cluster apply", 1, "invalid flags for b: unexpected argument '--lisen'")?;
     write(&hosts, "{}", "{name: a, address: @0, user: guest}", b)?;
-    hosts.says("cluster apply", 1, "whom sudo asks for no password")?;
+    hosts.says("cluster apply", 1, "passwordless sudo")?;
     write(&hosts, "{labels: {rack: one}}", a, &format!("{b}, {c}"))?;
-    hosts.says("cluster apply --dry-run", 0, "a: begin a new cluster")?;
+    hosts.says("cluster apply --dry-run", 0, "a: create a new cluster")?;
     ensure!(hosts.on(0, TRACES)?.is_empty(), "{}", hosts.on(0, TRACES)?);
 
     // One command works at a time, and one that is killed holds up no other.
@@ -79,7 +79,7 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     hosts.kubectl(&format!("patch deployment web -p {quick}"))?;
     hosts.kubectl("rollout status deployment/web --timeout=120s")?;
     write(&hosts, "{flags: [--local-path-dir=/proc/none]}", a, &format!("{b}, {c}"))?;
-    let said = hosts.says("cluster apply", 1, "it runs with its old settings again")?;
+    let said = hosts.says("cluster apply", 1, "it is running with its old settings again")?;
     ensure!(
         said.contains("cannot use /proc/none")
             && !hosts.on(2, "cat /etc/orlop/orlop.env")?.contains("/proc/none")
@@ -88,8 +88,8 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     // One worker goes, one becomes a master, a master comes, and the first gets another file.
     fs::write(hosts.path("tokens.csv"), "other,somebody,1\n")?;
     write(&hosts, "{}", &format!("{a}, {b}, {d}"), "")?;
-    hosts.says("cluster apply", 1, "volumes of b, c would be deleted")?;
-    hosts.says("cluster apply --yes", 0, "a: restart with other files")?;
+    hosts.says("cluster apply", 1, "volumes of b, c would be permanently deleted")?;
+    hosts.says("cluster apply --yes", 0, "a: restart with changed files")?;
     ensure!(nodes(&hosts)? == "a b d" && hosts.on(0, "orlop master list")?.lines().count() == 4);
     ensure!(hosts.on(2, TRACES)?.is_empty(), "{}", hosts.on(2, TRACES)?);
 
@@ -103,10 +103,10 @@ fn a_cluster_is_built_changed_and_removed() -> Result<()> {
     let said = hosts.says("doctor --machines machines.yaml", 1, "machine d [machine-unreachable]")?;
     ensure!(said.matches("master d [master-down]").count() == 1, "{said}");
     write(&hosts, "{}", &format!("{a}, {b}, {c}"), "")?;
-    hosts.says("cluster apply --yes", 0, "d: take it out of the cluster; the machine is not cleaned")?;
+    hosts.says("cluster apply --yes", 0, "d: remove it from the cluster; the machine is not cleaned")?;
     ensure!(nodes(&hosts)? == "a b c");
 
-    hosts.says("cluster down", 1, "say --yes")?;
+    hosts.says("cluster down", 1, "pass --yes")?;
     for _ in 0..2 {
         hosts.orlop("cluster down --yes", 0)?;
     }

@@ -26,7 +26,7 @@ fn versions(hosts: &Hosts) -> Result<String> {
 
 /// What the masters have logged of their ends and of the virtual address.
 fn handovers(hosts: &Hosts) -> String {
-    let script = "{ cat /var/log/orlop.log || journalctl -o cat; } 2>/dev/null | grep -E 'shutting down|virtual address|taken over|leaving'";
+    let script = "{ cat /var/log/orlop.log || journalctl -o cat; } 2>/dev/null | grep -E 'shutting down|virtual IP|taken over|leaving'";
     let of = |at| hosts.on(at, script).unwrap_or_else(|error| error.to_string());
     (0..3).map(|at| format!("node-{}:\n{}\n", at + 1, of(at))).collect()
 }
@@ -73,10 +73,10 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
     // What cannot work is refused, or taken back.
     let (next, far) = (release(&hosts, "next", 1, "")?, release(&hosts, "far", 2, "")?);
     hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
-    hosts.says("upgrade --to machines.yaml", 1, "neither a program")?;
+    hosts.says("upgrade --to machines.yaml", 1, "neither a Linux binary")?;
     hosts.says("upgrade --rollback", 1, "no earlier version is kept")?;
     release(&hosts, "broken", 1, "s/node-name/node-nome/g")?;
-    hosts.says("upgrade --to broken --only worker-1", 1, &format!("it runs {OWN} again"))?;
+    hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {OWN} again"))?;
     hosts.says("upgrade --to next --only node-1 --dry-run", 0, &format!("node-1: {OWN} -> {next}"))?;
     ensure!(versions(&hosts)? == [OWN; 5].join(" "));
 
@@ -91,7 +91,7 @@ fn a_cluster_that_4e9cf5e_began_goes_up_and_back_under_load() -> Result<()> {
             4,
             &format!("{stop}; ! timeout 60 {} agent --node-name=worker-2 2>&1", hosts.path("far").display()),
         )?;
-        ensure!(said.contains(&format!("this machine has version {far}, the cluster {OWN}")), "{said}");
+        ensure!(said.contains(&format!("this host has version {far} and the cluster has {OWN}")), "{said}");
         hosts.says("cluster apply", 0, "worker-2: start")?;
 
         hosts.says("upgrade --to next", 0, &format!("4 of 5 machines were brought to {next}"))?;
@@ -191,7 +191,7 @@ fn a_machine_with_the_package_gets_packages() -> Result<()> {
         .map(drop)
     };
     hosts.says("upgrade --to next", 1, "belongs to the package manager")?;
-    hosts.says("upgrade --to next.deb", 0, "the API pauses")?;
+    hosts.says("upgrade --to next.deb", 0, "the API is unavailable")?;
     has(&next)?;
     hosts.orlop("upgrade --rollback", 0)?;
     has(OWN)?;

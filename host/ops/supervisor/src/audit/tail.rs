@@ -1,4 +1,4 @@
-//! A master's side: the lines of its audit log after a position, through all the files that it was rotated into.
+//! The master's side: reads the audit log from a position onwards, across rotated files.
 
 use orlop_apimachinery::Status;
 use serde::{Deserialize, Serialize};
@@ -7,14 +7,14 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-/// Bytes of an answer, and a line more.
-const ENOUGH: usize = if cfg!(test) { 20 } else { 1 << 20 };
+/// A response ends with the first line that reaches this size.
+const TARGET_BYTES: usize = if cfg!(test) { 20 } else { 1 << 20 };
 const MAX_LINE: u64 = 32 << 20;
 
-/// A format on the supervisor's disk.
+/// A position in a master's log. The supervisor stores it on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Position {
-    /// A digest of how the file begins, which stays when it is renamed; empty before the first file.
+    /// A digest of the file's start, which survives renaming. Empty before the first file.
     file: String,
     offset: u64,
 }
@@ -29,29 +29,29 @@ pub(super) struct Tail {
     pub(super) lines: String,
     pub(super) position: Position,
     pub(super) has_more: bool,
-    /// The file of the position is gone.
+    /// Whether the file at the requested position no longer exists.
     pub(super) has_gap: bool,
 }
 
-/// Answers a POST to [`super::PATH`], which is authorized. `log` is the master's `--audit-log-path`.
+/// Handles an authorized POST to [`super::PATH`]. `log` is the master's `--audit-log-path`.
 ///
 /// # Errors
-/// What the client gets.
+/// The status to send to the client.
 pub async fn answer(log: Option<&Path>, body: &[u8]) -> Result<Value, Status> {
     let log = log.filter(|log| *log != Path::new("-")).map(Path::to_owned).ok_or_else(|| {
         Status::bad_request(
             "this master writes no audit log; give it --audit-policy-file and a file as --audit-log-path",
         )
     })?;
-    let position =
-        serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("this is no position: {e}")))?;
+    let position = serde_json::from_slice(body)
+        .map_err(|e| Status::bad_request(format!("invalid audit log position: {e}")))?;
     let tail =
         tokio::task::spawn_blocking(move || after(&log, position)).await.unwrap_or_else(|e| Err(e.into()));
     tail.map(|tail| json!(tail))
         .map_err(|error| Status::internal(format!("the audit log cannot be read: {error}")))
 }
 
-/// The rotated ones, the oldest first.
+/// Lists the rotated files, oldest first.
 fn rotated(log: &Path) -> io::Result<Vec<PathBuf>> {
     let log = std::path::absolute(log)?;
     let stem = format!("{}-", log.file_stem().unwrap_or_default().to_string_lossy());
@@ -66,7 +66,8 @@ fn rotated(log: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(all)
 }
 
-/// With the digest of its first line, which has the id of a request. `None` while it has no whole line.
+/// Opens a file and returns the digest of its first line, which contains a request ID. Returns `None` if there is no
+/// complete line yet.
 fn open(path: &Path) -> io::Result<Option<(String, BufReader<File>)>> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -79,7 +80,7 @@ fn open(path: &Path) -> io::Result<Option<(String, BufReader<File>)>> {
 
 fn after(log: &Path, position: Position) -> io::Result<Tail> {
     let older = rotated(log)?;
-    // From the newest back to that of the position; and the one after it.
+    // Search from the newest file backwards for the position's file, and remember its successor.
     let (mut own, mut next) = (None, None);
     for path in [log].into_iter().chain(older.iter().rev().map(PathBuf::as_path)) {
         match open(path)? {
@@ -104,7 +105,7 @@ fn after(log: &Path, position: Position) -> io::Result<Tail> {
             }
             tail.lines.push_str(&String::from_utf8_lossy(&line));
             tail.position.offset += length;
-            if tail.lines.len() >= ENOUGH {
+            if tail.lines.len() >= TARGET_BYTES {
                 return Ok(Tail { has_more: true, ..tail });
             }
         }
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_gone_is_told() {
+    fn missing_file_is_reported_as_a_gap() {
         let dir = tempfile::tempdir().unwrap();
         let (log, mut position) = (dir.path().join("audit.log"), Position::default());
         for (line, has_gap) in [("one\n", false), ("two\n", true)] {

@@ -1,53 +1,54 @@
-//! Who is let in, and with what. Nobody is let in whom the journal does not have.
+//! Authentication, sessions and credentials. Access is granted only after the login is recorded in the journal.
 
 use crate::journal::{Entry, Outcome};
 use crate::oidc::{Attempt, Issuer};
 use crate::tickets::Tickets;
 use crate::users::{self, Verdict};
-use crate::{ADMINS, Supervisor, random};
+use crate::{ADMINS, Supervisor, SupervisorError, random};
 use jiff::Timestamp;
-use orlop_keys::wire::Wish;
+use orlop_apimachinery::ErrorChain;
+use orlop_keys::wire::CredentialsRequest;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-/// Failures after which the next try must wait.
-const FREE: u32 = 5;
-/// That wait doubles up to half an hour.
+/// The number of failures after which further attempts are delayed.
+const FREE_ATTEMPTS: u32 = 5;
+/// The initial delay. It doubles up to about half an hour.
 const FIRST_WAIT: Duration = Duration::from_secs(30);
-const FORGOTTEN: Duration = Duration::from_secs(3600);
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
 
-/// A status, and what the client is told.
+/// An HTTP status and the message for the client.
 pub(super) struct Refusal(pub(super) u16, pub(super) String);
 
-/// Somebody who has shown who he is.
+/// An authenticated user.
 #[derive(Clone)]
-pub(super) struct Person {
+pub(super) struct Identity {
     pub(super) name: String,
     pub(super) groups: Vec<String>,
     /// See [`users::stamp`]; `None` for a user of the issuer.
     stamp: Option<String>,
 }
 
-/// An `orlop login` that waits on the machine of the browser.
+/// An `orlop login` command that is waiting on the browser's host.
 #[derive(Clone)]
-pub(super) struct Waiting {
+pub(super) struct WaitingCli {
     pub(super) port: u16,
     pub(super) challenge: String,
 }
 
-/// Failed tries, by address and by user.
+/// Failed attempts, by address and by user.
 #[derive(Default)]
 struct Failures(HashMap<String, (u32, Instant)>);
 
 impl Failures {
     fn must_wait(&self, who: &str, now: Instant) -> bool {
         let Some((count, last)) = self.0.get(who) else { return false };
-        count.checked_sub(FREE).is_some_and(|more| now < *last + FIRST_WAIT * (1 << more.min(6)))
+        count.checked_sub(FREE_ATTEMPTS).is_some_and(|more| now < *last + FIRST_WAIT * (1 << more.min(6)))
     }
 
     fn add(&mut self, who: &str, now: Instant) {
-        self.0.retain(|_, (_, last)| now < *last + FORGOTTEN);
+        self.0.retain(|_, (_, last)| now < *last + FORGET_AFTER);
         let count = self.0.get(who).map_or(0, |(count, _)| *count);
         self.0.insert(who.to_owned(), (count + 1, now));
     }
@@ -55,33 +56,33 @@ impl Failures {
 
 #[derive(Default)]
 pub(crate) struct Logins {
-    /// Held for a whole try, so that tries at the same time are not more.
+    /// Held for a whole attempt, so that concurrent attempts cannot bypass the limit.
     failures: tokio::sync::Mutex<Failures>,
-    pub(super) sessions: Tickets<Person>,
-    attempts: Tickets<(Attempt, Option<Waiting>)>,
-    /// With the challenge of the command that is to fetch his credentials.
-    pub(super) tickets: Tickets<(Person, String)>,
+    pub(super) sessions: Tickets<Identity>,
+    attempts: Tickets<(Attempt, Option<WaitingCli>)>,
+    /// Completed browser logins, each with the challenge of the command that will fetch the credentials.
+    pub(super) tickets: Tickets<(Identity, String)>,
 }
 
-/// One client of IPv6 has a whole network.
-fn neighbourhood(from: Option<IpAddr>) -> String {
+/// Groups IPv6 addresses by /64, because one client controls a whole network.
+fn rate_limit_key(from: Option<IpAddr>) -> String {
     match from {
         Some(IpAddr::V6(ip)) => format!("from {}", Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64)),
         other => format!("from {other:?}"),
     }
 }
 
-fn failed(what: &str, error: &anyhow::Error) -> Refusal {
-    tracing::error!(error = format!("{error:#}"), "{what}");
+fn failed(what: &str, error: &dyn std::error::Error) -> Refusal {
+    tracing::error!(error = ErrorChain(error).to_string(), "{what}");
     Refusal(503, format!("{what}; the supervisor's log says why"))
 }
 
-fn again() -> Refusal {
-    Refusal(401, "this login has ended; begin again".to_owned())
+fn expired() -> Refusal {
+    Refusal(401, "this login has expired; log in again".to_owned())
 }
 
 impl Supervisor {
-    fn note(
+    fn record(
         &self,
         user: &str,
         by_password: bool,
@@ -95,12 +96,15 @@ impl Supervisor {
             address: from.map(|ip| ip.to_string()).unwrap_or_default(),
             outcome,
         };
-        entry.write(&self.config.directory).map_err(|error| failed("logins cannot be written down", &error))
+        entry.write(&self.config.directory).map_err(|error| failed("the login cannot be recorded", &error))
     }
 
-    async fn patient(&self, from: Option<IpAddr>) -> Result<tokio::sync::MutexGuard<'_, Failures>, Refusal> {
+    async fn check_rate_limit(
+        &self,
+        from: Option<IpAddr>,
+    ) -> Result<tokio::sync::MutexGuard<'_, Failures>, Refusal> {
         let failures = self.logins.failures.lock().await;
-        if failures.must_wait(&neighbourhood(from), Instant::now()) {
+        if failures.must_wait(&rate_limit_key(from), Instant::now()) {
             return Err(Refusal(
                 429,
                 "too many logins from your address have failed; try again later".to_owned(),
@@ -115,14 +119,15 @@ impl Supervisor {
         password: &str,
         code: &str,
         from: Option<IpAddr>,
-    ) -> Result<Person, Refusal> {
-        let mut failures = self.patient(from).await?;
-        let (data, said) = (self.config.directory.clone(), [name, password, code].map(str::to_owned));
+    ) -> Result<Identity, Refusal> {
+        let mut failures = self.check_rate_limit(from).await?;
+        let (data, entered) = (self.config.directory.clone(), [name, password, code].map(str::to_owned));
         let stamp = users::stamp(&data, name);
-        let judge = move || users::judge(&data, &said[0], &said[1], &said[2], Timestamp::now().as_second());
-        let verdict = tokio::task::spawn_blocking(judge).await.unwrap_or_else(|error| Err(error.into()));
+        let verify =
+            move || users::verify(&data, &entered[0], &entered[1], &entered[2], Timestamp::now().as_second());
+        let verdict = tokio::task::spawn_blocking(verify).await.unwrap_or_else(|error| Err(error.into()));
         let (now, own) = (Instant::now(), format!("user {name}"));
-        // Only who knows the password can make a user wait, and nobody is told which part was wrong.
+        // Only someone who knows the password can lock a user out, and the client is not told which factor was wrong.
         let (user, why) = match verdict.map_err(|error| failed("the users cannot be read", &error))? {
             Verdict::Unknown => ("", "no such user"),
             Verdict::WrongPassword => (name, "wrong password"),
@@ -133,30 +138,34 @@ impl Supervisor {
             }
             Verdict::Right(groups) => {
                 failures.0.remove(&own);
-                return Ok(Person { name: name.to_owned(), groups, stamp: Some(stamp.unwrap_or_default()) });
+                return Ok(Identity {
+                    name: name.to_owned(),
+                    groups,
+                    stamp: Some(stamp.unwrap_or_default()),
+                });
             }
         };
-        failures.add(&neighbourhood(from), now);
-        self.note(user, true, from, Outcome::Refused { why: why.to_owned() })?;
-        Err(Refusal(401, "the name, the password or the code is wrong; a code counts once".to_owned()))
+        failures.add(&rate_limit_key(from), now);
+        self.record(user, true, from, Outcome::Refused { why: why.to_owned() })?;
+        Err(Refusal(401, "the user name, password or code is wrong; each code works only once".to_owned()))
     }
 
     fn issuer(&self) -> Result<&Issuer, Refusal> {
         self.config
             .issuer
             .as_ref()
-            .ok_or_else(|| Refusal(404, "this supervisor knows no issuer; use a password".to_owned()))
+            .ok_or_else(|| Refusal(404, "this supervisor has no OIDC issuer; use a password".to_owned()))
     }
 
-    /// Where the browser goes, and the state that it comes back with.
+    /// Starts an OIDC login. Returns the redirect URL and the state that the browser will return with.
     pub(super) async fn begin_oidc(
         &self,
         back: &str,
-        waiting: Option<Waiting>,
+        waiting: Option<WaitingCli>,
     ) -> Result<(String, String), Refusal> {
         let (issuer, attempt) = (self.issuer()?, Attempt::new());
         let state =
-            self.logins.attempts.give((attempt.clone(), waiting.filter(|it| it.challenge.len() <= 64)));
+            self.logins.attempts.issue((attempt.clone(), waiting.filter(|it| it.challenge.len() <= 64)));
         let url = issuer.begin(&attempt, back, &state).await;
         Ok((url.map_err(|error| failed("the issuer cannot be used", &error))?, state))
     }
@@ -167,63 +176,68 @@ impl Supervisor {
         state: &str,
         code: &str,
         from: Option<IpAddr>,
-    ) -> Result<(Person, Option<Waiting>), Refusal> {
-        let (attempt, waiting) = self.logins.attempts.take(state).ok_or_else(again)?;
-        drop(self.patient(from).await?);
+    ) -> Result<(Identity, Option<WaitingCli>), Refusal> {
+        let (attempt, waiting) = self.logins.attempts.take(state).ok_or_else(expired)?;
+        drop(self.check_rate_limit(from).await?);
         let (user, why) = match self.issuer()?.finish(&attempt, back, code).await {
             Ok((name, true)) => {
-                return Ok((Person { name, groups: vec![ADMINS.to_owned()], stamp: None }, waiting));
+                return Ok((Identity { name, groups: vec![ADMINS.to_owned()], stamp: None }, waiting));
             }
-            Ok((name, false)) => (name, "none of the administrators".to_owned()),
-            Err(error) => (String::new(), format!("{error:#}").chars().take(300).collect()),
+            Ok((name, false)) => (name, "not an administrator".to_owned()),
+            Err(error) => (String::new(), ErrorChain(&error).to_string().chars().take(300).collect()),
         };
-        self.logins.failures.lock().await.add(&neighbourhood(from), Instant::now());
-        self.note(&user, false, from, Outcome::Refused { why })?;
+        self.logins.failures.lock().await.add(&rate_limit_key(from), Instant::now());
+        self.record(&user, false, from, Outcome::Refused { why })?;
         Err(Refusal(
             403,
-            "you are not let in here; `orlop supervisor logins` tells its operator why".to_owned(),
+            "access denied; the operator can see the reason with `orlop supervisor logins`".to_owned(),
         ))
     }
 
-    pub(super) fn by_ticket(&self, ticket: &str, verifier: &str) -> Result<Person, Refusal> {
+    pub(super) fn by_ticket(&self, ticket: &str, verifier: &str) -> Result<Identity, Refusal> {
         let found = self
             .logins
             .tickets
             .take(ticket)
             .filter(|(_, challenge)| *challenge == random::challenge(verifier));
-        found.map(|(person, _)| person).ok_or_else(again)
+        found.map(|(identity, _)| identity).ok_or_else(expired)
     }
 
-    pub(super) fn begin_session(&self, person: Person, from: Option<IpAddr>) -> Result<String, Refusal> {
-        self.note(&person.name, person.stamp.is_some(), from, Outcome::Page)?;
-        Ok(self.logins.sessions.give(person))
+    pub(super) fn begin_session(&self, identity: Identity, from: Option<IpAddr>) -> Result<String, Refusal> {
+        self.record(&identity.name, identity.stamp.is_some(), from, Outcome::Page)?;
+        Ok(self.logins.sessions.issue(identity))
     }
 
-    /// It ends with its user.
-    pub(super) fn session(&self, word: &str) -> Result<Person, Refusal> {
+    /// Looks up a session. A session ends when its user is removed or reset.
+    pub(super) fn session(&self, secret: &str) -> Result<Identity, Refusal> {
         let stands =
-            |it: &Person| it.stamp.is_none() || it.stamp == users::stamp(&self.config.directory, &it.name);
-        self.logins.sessions.look(word).filter(stands).ok_or_else(again)
+            |it: &Identity| it.stamp.is_none() || it.stamp == users::stamp(&self.config.directory, &it.name);
+        self.logins.sessions.get(secret).filter(stands).ok_or_else(expired)
     }
 
-    pub(super) async fn kubeconfig(&self, person: &Person, from: Option<IpAddr>) -> Result<String, Refusal> {
-        let Person { name, groups, stamp } = person.clone();
-        let wish = Wish { name, groups, hosts: Vec::new(), seconds: self.config.life.as_secs() };
+    pub(super) async fn kubeconfig(
+        &self,
+        identity: &Identity,
+        from: Option<IpAddr>,
+    ) -> Result<String, Refusal> {
+        let Identity { name, groups, stamp } = identity.clone();
+        let request =
+            CredentialsRequest { name, groups, hosts: Vec::new(), seconds: self.config.life.as_secs() };
         let issue = async {
-            let pair = self.link.issue(&wish).await?;
-            let described = orlop_pki::describe(&pair.certificate)
-                .ok_or_else(|| anyhow::anyhow!("it is no certificate"))?;
-            anyhow::Ok((pair, described.id, Timestamp::from_second(described.until)?))
+            let pair = self.link.issue(&request).await?;
+            let described = orlop_pki::describe(&pair.certificate).ok_or(SupervisorError::Response)?;
+            let until = Timestamp::from_second(described.until).map_err(|_| SupervisorError::Response)?;
+            Ok::<_, SupervisorError>((pair, described.id, until))
         };
         let (pair, id, until) =
-            issue.await.map_err(|error| failed("the masters give no credentials", &error))?;
-        self.note(
-            &wish.name,
+            issue.await.map_err(|error| failed("the masters did not issue credentials", &error))?;
+        self.record(
+            &request.name,
             stamp.is_some(),
             from,
-            Outcome::Credentials { id, groups: wish.groups, until },
+            Outcome::Credentials { id, groups: request.groups, until },
         )?;
-        Ok(self.link.kubeconfig(&wish.name, &pair))
+        Ok(self.link.kubeconfig(&request.name, &pair))
     }
 }
 
@@ -232,7 +246,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tries_that_fail_become_rare() {
+    fn failed_attempts_are_rate_limited() {
         let (mut failures, start) = (Failures::default(), Instant::now());
         let mut tries = 0;
         for minute in 0..365 * 24 * 60 {

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_code_decides_and_the_message_does_not() {
+    fn finding_depends_on_the_code_and_not_on_the_message() {
         for (code, expected) in [(Some(Code::StoreMissing), "store-missing"), (None, "node-failed")] {
             let run =
                 Run { error: Some("/srv/is corrupt: cannot listen on".to_owned()), code, ..Run::default() };
