@@ -1,7 +1,7 @@
-//! How long pods take to start, and what watches over each of them weighs.
+//! Measures pod start latency and the memory of each pod's shim.
 //!
-//! `cargo run --release -p orlop-container --example pod_start -- SHIM IMAGE.tar [PODS]`, as root. The
-//! image needs `/bin/sleep`. Everything is made in a temporary folder and removed again.
+//! Run it as root: `cargo run --release -p orlop-container --example pod_start -- SHIM IMAGE.tar [PODS]`. The image
+//! needs `/bin/sleep`. All state is kept in a temporary directory, which is removed afterwards.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -100,12 +100,12 @@ async fn bench(config: RuncConfig, archive: PathBuf, count: usize) -> Result<(),
         let (rss, pss) = memory(text.split(' ').next().unwrap_or_default().parse()?);
         sums = (sums.0 + rss, sums.1 + pss, sums.2 + 1);
     }
-    println!("supervision per pod: {} KiB resident, {} KiB proportional", sums.0 / sums.2, sums.1 / sums.2);
+    println!("shim per pod: {} KiB resident, {} KiB proportional", sums.0 / sums.2, sums.1 / sums.2);
     println!("this process: {} KiB resident", memory(i32::try_from(std::process::id())?).0);
     let begun = Instant::now();
     let all = (0..count).map(|n| start(&runtime, &image, pod(&format!("all-{n}"), &logs)));
     futures::future::try_join_all(all).await?;
-    println!("{count} pods at once: {:.2?} until all run", begun.elapsed());
+    println!("{count} pods at once: {:.2?} until all are running", begun.elapsed());
     let begun = Instant::now();
     for sandbox in runtime.list_pod_sandbox(PodSandboxFilter::default()).await? {
         runtime.remove_pod_sandbox(&sandbox.id).await?;

@@ -1,8 +1,8 @@
-//! cgroups v1 (hybrid too) and v2, driven through their file systems ("cgroupfs driver").
+//! Manages cgroups v1 (including hybrid mode) and v2 through their file systems: the cgroupfs driver.
 //!
-//! What to write is computed by pure functions ([`settings`]); [`Cgroups`] applies it. Paths are
-//! relative to the hierarchy's root (`/orlop/burstable/pod<uid>/<container id>`), never to the cgroup
-//! that this process happens to live in. Applying twice changes nothing. All calls block.
+//! Pure functions ([`settings`]) compute what to write, and [`Cgroups`] applies it idempotently. Paths are relative to
+//! the root of the hierarchy (`/orlop/burstable/pod<uid>/<container id>`), never to this process's own cgroup. All
+//! calls block.
 
 mod stats;
 
@@ -21,16 +21,16 @@ use crate::error::RuntimeError;
 pub const MIN_SHARES: u64 = 2;
 /// Largest `cpu.shares`.
 pub const MAX_SHARES: u64 = 262_144;
-/// CFS period of a full CPU's quota, µs.
+/// The CFS period, which equals the quota of one full CPU, in microseconds.
 pub const QUOTA_PERIOD: u64 = 100_000;
-/// Smallest CFS quota that the kernel takes, µs.
+/// The smallest CFS quota that the kernel accepts, in microseconds.
 pub const MIN_QUOTA: i64 = 1000;
-/// Longest wait for a cgroup's processes to be gone.
-const REMOVAL: Duration = Duration::from_secs(10);
-/// Controllers that pods are accounted and limited by.
+/// How long to wait for a cgroup's processes to exit.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The controllers that account for and limit pods.
 const POD_CONTROLLERS: [&str; 4] = ["cpu", "cpuacct", "memory", "pids"];
 
-/// Which interface the machine has.
+/// The cgroup version of the host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
     /// One hierarchy per controller (a v2 hierarchy without controllers may exist beside them).
@@ -52,8 +52,8 @@ pub fn milli_cpu_to_quota(milli: u64) -> i64 {
     i64::try_from(milli * QUOTA_PERIOD / 1000).unwrap_or(i64::MAX).max(MIN_QUOTA)
 }
 
-/// v2's `cpu.weight` for v1's `cpu.shares`: the curve of runc 1.3 and the kubelet since 1.35, on which
-/// 1024 shares are weight 100. 0 stays 0 (not set).
+/// Converts v1's `cpu.shares` to v2's `cpu.weight` with the formula of runc 1.3 and kubelet 1.35, which maps 1024
+/// shares to weight 100. 0 means unset and stays 0.
 pub fn shares_to_weight(shares: u64) -> u64 {
     match shares {
         0 => 0,
@@ -80,13 +80,13 @@ pub struct Setting {
     pub value: String,
 }
 
-/// Limit of memory and swap together. What has a limit for memory and none for this gets no swap, as the
-/// kubelet has it (`NoSwap`).
+/// Returns the combined limit for memory and swap. A memory limit without a combined limit means no swap, as with the
+/// kubelet's `NoSwap`.
 pub fn memory_and_swap(r: &LinuxContainerResources) -> i64 {
     if r.memory_swap_limit_in_bytes == 0 { r.memory_limit_in_bytes } else { r.memory_swap_limit_in_bytes }
 }
 
-/// The files that these limits come to, in the order to write them. Fields not set give none.
+/// Returns the files to write for these limits, in order. Unset fields are skipped.
 pub fn settings(version: Version, r: &LinuxContainerResources) -> Vec<Setting> {
     let mut out = Vec::new();
     let mut put = |controller, file: &str, value: String| {
@@ -132,7 +132,7 @@ pub fn settings(version: Version, r: &LinuxContainerResources) -> Vec<Setting> {
             if r.memory_swap_limit_in_bytes < 0 {
                 put("memory", "memory.swap.max", "max".to_owned());
             } else if memory_and_swap(r) != 0 {
-                // v1 counts memory and swap together, v2 swap alone.
+                // v1 limits memory and swap together, while v2 limits swap alone.
                 let swap = r.memory_swap_limit_in_bytes.saturating_sub(r.memory_limit_in_bytes.max(0));
                 put("memory", "memory.swap.max", swap.max(0).to_string());
             }
@@ -157,7 +157,7 @@ pub struct Mounts {
 }
 
 impl Mounts {
-    /// Reads the text of `/proc/self/mountinfo`. The first mount of a hierarchy counts.
+    /// Parses `/proc/self/mountinfo`. If a hierarchy is mounted several times, the first mount is used.
     pub fn parse(mountinfo: &str) -> Self {
         let mut found = Self { v1: BTreeMap::new(), unified: None };
         for line in mountinfo.lines() {
@@ -197,13 +197,13 @@ impl Mounts {
         found
     }
 
-    /// v1 as soon as the memory controller is there.
+    /// Returns v1 if the memory controller is mounted as a v1 hierarchy.
     pub fn version(&self) -> Version {
         if self.v1.contains_key("memory") || self.unified.is_none() { Version::V1 } else { Version::V2 }
     }
 }
 
-/// The cgroups of this machine.
+/// The cgroup hierarchies of this host.
 #[derive(Debug, Clone)]
 pub struct Cgroups {
     mounts: Mounts,
@@ -245,17 +245,17 @@ impl Cgroups {
         Ok(Self { mounts })
     }
 
-    /// Cgroups at other mount points, for tests.
+    /// Uses the given mount points, for tests.
     pub fn at(mounts: Mounts) -> Self {
         Self { mounts }
     }
 
-    /// Which interface is used.
+    /// Returns the cgroup version in use.
     pub fn version(&self) -> Version {
         self.mounts.version()
     }
 
-    /// The folder of a cgroup for a v1 controller (on v2 the one folder).
+    /// Returns a cgroup's directory for a v1 controller. On v2, all controllers share one directory.
     pub fn directory(&self, controller: &str, path: &str) -> Option<PathBuf> {
         let mount = match self.version() {
             Version::V1 => self.mounts.v1.get(controller)?,
@@ -264,7 +264,7 @@ impl Cgroups {
         Some(mount.join(path.trim_matches('/')))
     }
 
-    fn everywhere(&self, path: &str) -> Result<Vec<PathBuf>, RuntimeError> {
+    fn all_directories(&self, path: &str) -> Result<Vec<PathBuf>, RuntimeError> {
         let inner = relative(path)?;
         let mut directories: Vec<PathBuf> =
             self.mounts.v1.values().chain(&self.mounts.unified).map(|m| m.join(inner)).collect();
@@ -273,7 +273,7 @@ impl Cgroups {
         Ok(directories)
     }
 
-    /// Makes a cgroup, its parents included.
+    /// Creates a cgroup and its parents.
     ///
     /// # Errors
     /// `Io`, `InvalidArgument`.
@@ -337,18 +337,18 @@ impl Cgroups {
                 refused.push((file, setting.value));
             }
         }
-        // A limit for memory cannot be raised above the one for memory and swap, nor that lowered below it.
+        // The memory limit may never exceed the combined limit, so a rejected write can succeed after the other one.
         refused.iter().try_for_each(|(file, value)| write(file, value))
     }
 
-    /// Whether the kernel can limit swap, by the files of a cgroup that exists.
+    /// Whether the kernel can limit swap, judging by the files of an existing cgroup.
     pub fn limits_swap(&self, path: &str) -> bool {
         let file =
             if self.version() == Version::V1 { "memory.memsw.limit_in_bytes" } else { "memory.swap.max" };
         self.directory("memory", path).is_some_and(|directory| directory.join(file).exists())
     }
 
-    /// The file whose `oom_kill` line counts kills for lack of memory.
+    /// Returns the file whose `oom_kill` line counts OOM kills.
     pub fn oom_file(&self, path: &str) -> Option<PathBuf> {
         let file = if self.version() == Version::V1 { "memory.oom_control" } else { "memory.events" };
         Some(self.directory("memory", path)?.join(file))
@@ -357,7 +357,7 @@ impl Cgroups {
     /// Process ids in a cgroup and those below it.
     pub fn pids(&self, path: &str) -> Vec<i32> {
         let mut pids = Vec::new();
-        for directory in self.everywhere(path).unwrap_or_default() {
+        for directory in self.all_directories(path).unwrap_or_default() {
             collect_pids(&directory, &mut pids);
         }
         pids.sort_unstable();
@@ -365,7 +365,7 @@ impl Cgroups {
         pids
     }
 
-    /// Kills everything in a cgroup and below. True when something was there.
+    /// Kills all processes in a cgroup and its descendants. Returns true if there were any.
     pub fn kill(&self, path: &str) -> bool {
         if self.version() == Version::V2
             && let Some(directory) = self.directory("", path)
@@ -384,16 +384,16 @@ impl Cgroups {
         !pids.is_empty()
     }
 
-    /// Kills what is in a cgroup and removes it with all below it. Idempotent.
+    /// Kills all processes in a cgroup and removes it with its descendants. Idempotent.
     ///
     /// # Errors
-    /// `DeadlineExceeded` when its processes do not die, `Io`.
+    /// `DeadlineExceeded` if its processes do not exit, or `Io`.
     pub fn remove(&self, path: &str) -> Result<(), RuntimeError> {
-        let deadline = Instant::now() + REMOVAL;
+        let deadline = Instant::now() + REMOVAL_TIMEOUT;
         let mut pause = Duration::from_micros(500);
         loop {
             let mut busy = None;
-            for directory in self.everywhere(path)? {
+            for directory in self.all_directories(path)? {
                 match remove_tree(&directory) {
                     Ok(()) => {}
                     Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -414,16 +414,16 @@ impl Cgroups {
         }
     }
 
-    /// Removes what is empty of a cgroup and those below it. Kills nothing. Those of pods stay: one may be another
-    /// node's, and have its limits but no process yet.
+    /// Removes the empty cgroups in a subtree without killing anything. Pod cgroups are kept, because one may belong to
+    /// another node on this host and have its limits but no process yet.
     pub fn prune(&self, path: &str) {
-        for directory in self.everywhere(path).unwrap_or_default() {
+        for directory in self.all_directories(path).unwrap_or_default() {
             prune_tree(&directory);
         }
     }
 }
 
-/// Hands the controllers that pods need down to a v2 cgroup's children.
+/// Enables the controllers that pods need for the children of a v2 cgroup.
 fn delegate(directory: &Path) -> Result<(), RuntimeError> {
     let available = fs::read_to_string(directory.join("cgroup.controllers")).unwrap_or_default();
     let enabled = fs::read_to_string(directory.join("cgroup.subtree_control")).unwrap_or_default();
@@ -454,14 +454,14 @@ fn collect_pids(directory: &Path, pids: &mut Vec<i32>) {
 
 fn remove_tree(directory: &Path) -> io::Result<()> {
     match fs::remove_dir(directory) {
-        // A cgroup with children answers EBUSY too.
+        // A cgroup with children also returns EBUSY.
         Err(e) if e.raw_os_error() == Some(libc::EBUSY) => {
             for child in fs::read_dir(directory)?.flatten() {
                 match child
                     .file_type()
                     .and_then(|t| if t.is_dir() { remove_tree(&child.path()) } else { Ok(()) })
                 {
-                    // Somebody else removes the same.
+                    // It was removed concurrently.
                     Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                     other => other?,
                 }
@@ -480,7 +480,7 @@ fn prune_tree(directory: &Path) {
             prune_tree(&child.path());
         }
     }
-    // One that is in use refuses.
+    // This fails if the cgroup is in use.
     let _ = fs::remove_dir(directory);
 }
 
@@ -489,7 +489,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_and_quota_as_the_kubelet() {
+    fn shares_and_quota_match_the_kubelet() {
         assert_eq!(milli_cpu_to_shares(0), 2);
         assert_eq!(milli_cpu_to_shares(100), 102);
         assert_eq!(milli_cpu_to_shares(1000), 1024);
@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[test]
-    fn no_swap_unless_asked_for() {
+    fn swap_is_disabled_unless_requested() {
         let show = |version, memory, swap| -> Vec<String> {
             let r = LinuxContainerResources {
                 memory_limit_in_bytes: memory,
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn mounts_of_every_kind() {
+    fn parses_every_mount_layout() {
         let hybrid = "32 31 0:29 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n\
                       35 31 0:32 / /sys/fs/cgroup/memory rw shared:9 - cgroup cgroup rw,memory\n\
                       40 31 0:37 / /sys/fs/cgroup/systemd rw - cgroup cgroup rw,name=systemd\n\

@@ -1,7 +1,7 @@
-//! A pod network of CNI plugins, for the embedded driver.
+//! A pod network that runs CNI plugins, for the embedded driver.
 //!
-//! An attachment is recorded on disk before the first plugin runs, with the configuration that it is made with, and the
-//! record is removed after every plugin's DEL has succeeded. So neither a crash nor a new configuration leaks an address.
+//! An attachment is recorded on disk, with its configuration, before the first plugin runs. The record is removed after
+//! every plugin's DEL has succeeded, so neither a crash nor a configuration change leaks an address.
 
 mod config;
 mod plugin;
@@ -26,15 +26,15 @@ use crate::runc::blocking;
 use config::Network;
 
 const FORMAT: u32 = 1;
-/// Between two attempts to release what removed sandboxes still hold.
+/// The interval between attempts to release the attachments of removed sandboxes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Where CNI's files are.
+/// The locations of CNI's files.
 #[derive(Clone, Debug, Default)]
 pub struct CniConfig {
-    /// Network configurations. The first one by name is used.
+    /// The directory of network configurations. The first one by name is used.
     pub conf_dir: PathBuf,
-    /// Searched for plugins, in this order.
+    /// The directories to search for plugins, in order.
     pub bin_dirs: Vec<PathBuf>,
     /// The records of attachments.
     pub state_dir: PathBuf,
@@ -48,16 +48,16 @@ struct Attachment {
     netns: PathBuf,
     network: Network,
     bin_dirs: Vec<PathBuf>,
-    /// For `runtimeConfig`, by capability.
+    /// The values for `runtimeConfig`, by capability.
     capabilities: Map<String, Value>,
-    /// Of the last plugin, once all have succeeded.
+    /// The result of the last plugin, set once all plugins have succeeded.
     result: Option<Value>,
 }
 
 /// Locked while its plugins run; `None` once it is released.
 type Slot = Arc<tokio::sync::Mutex<Option<Attachment>>>;
 
-/// See the module.
+/// A [`PodNetwork`] that runs CNI plugins.
 pub struct CniNetwork {
     config: CniConfig,
     /// By sandbox ID, with the pod's UID.
@@ -88,7 +88,7 @@ impl CniNetwork {
         Ok(Self { config, attachments: Mutex::new(attachments) })
     }
 
-    /// Keeps releasing the attachments of sandboxes that are gone, until it is dropped.
+    /// Periodically releases the attachments of removed sandboxes, until the future is dropped.
     pub async fn run(&self) {
         loop {
             if let Err(error) = self.release_all(|attachment| !attachment.netns.exists()).await {
@@ -98,10 +98,10 @@ impl CniNetwork {
         }
     }
 
-    /// Releases every attachment, for a node that is reset.
+    /// Releases every attachment, when a node is reset.
     ///
     /// # Errors
-    /// The last failure, after all were tried.
+    /// Returns the last failure, after trying all attachments.
     pub async fn cleanup_all(&self) -> Result<(), NetworkError> {
         self.release_all(|_| true).await
     }

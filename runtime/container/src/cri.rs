@@ -1,15 +1,14 @@
-//! The container runtime as the node sees it, in the words of CRI v1 (`runtime.v1`).
+//! The node's interface to the container runtime, modeled on CRI v1 (`runtime.v1`).
 //!
-//! One trait, [`Runtime`], object safe, with two kinds of implementation: the embedded runc driver of
-//! this crate, and a client of a CRI socket. Field and method names are CRI's; what CRI makes
-//! of two round trips (a streaming URL, then a connection to it) is one call here, which returns the
-//! streams themselves.
+//! The object-safe [`Runtime`] trait has two implementations: this crate's embedded runc driver, and a client for a CRI
+//! socket. Field and method names follow CRI. Streaming calls, which take two round trips in CRI (get a URL, then
+//! connect to it), are a single call that returns the streams.
 //!
-//! Obligations of every implementation:
-//! - Every method is idempotent where CRI says so: stopping or removing what is stopped or gone is `Ok`.
-//! - Containers and sandboxes outlive the implementation: after a crash, a new one lists the same.
-//! - Changes are pushed through [`Runtime::get_container_events`]; nobody needs to poll.
-//! - Every method is safe to call concurrently, for the same id too.
+//! Every implementation must guarantee the following:
+//! - Methods are idempotent as in CRI: stopping or removing something that is already stopped or gone is `Ok`.
+//! - Containers and sandboxes outlive the implementation. After a crash, a new instance lists the same ones.
+//! - Changes are pushed through [`Runtime::get_container_events`], so callers do not need to poll.
+//! - All methods may be called concurrently, even for the same ID.
 //!
 //! Times are nanoseconds since the Unix epoch; 0 means "not yet".
 
@@ -32,7 +31,7 @@ pub use streams::*;
 /// Result of every runtime call.
 pub type Result<T, E = RuntimeError> = std::result::Result<T, E>;
 
-/// Output of a probe or hook that is kept, as by the kubelet.
+/// The number of output bytes kept from a probe or hook, the same as in the kubelet.
 pub const MAX_PROBE_OUTPUT: usize = 10 * 1024;
 
 // === the traits ===
@@ -43,17 +42,17 @@ pub trait Runtime: ImageService {
     /// Name and versions of the runtime.
     async fn version(&self) -> Result<VersionResponse>;
 
-    /// `RuntimeReady` and `NetworkReady`, with what to do when one is false.
+    /// Returns the `RuntimeReady` and `NetworkReady` conditions. A false condition includes advice for fixing it.
     async fn status(&self) -> Result<RuntimeStatus>;
 
     /// Creates and starts a pod sandbox: its namespaces, its cgroup, its network. On return it is ready.
     /// On error nothing is left behind. Returns the sandbox's id.
     async fn run_pod_sandbox(&self, config: PodSandboxConfig) -> Result<String>;
 
-    /// Kills every container of the sandbox and takes its network away. Idempotent.
+    /// Kills every container of the sandbox and tears down its network. Idempotent.
     async fn stop_pod_sandbox(&self, sandbox_id: &str) -> Result<()>;
 
-    /// Removes the sandbox and all its containers, by force when they run. Idempotent.
+    /// Removes the sandbox and all its containers, killing any that are running. Idempotent.
     async fn remove_pod_sandbox(&self, sandbox_id: &str) -> Result<()>;
 
     /// `NotFound` when there is no such sandbox.
@@ -69,7 +68,7 @@ pub trait Runtime: ImageService {
         resources: LinuxContainerResources,
     ) -> Result<()>;
 
-    /// Makes a container ready to start. The image must be present. Returns the container's id.
+    /// Creates a container without starting it, and returns its ID. The image must be present.
     async fn create_container(&self, sandbox_id: &str, config: ContainerConfig) -> Result<String>;
 
     /// Starts a created container. On error the container is `Exited` with code 128 and a reason, as
@@ -80,7 +79,7 @@ pub trait Runtime: ImageService {
     /// container has exited. Idempotent; a container that does not exist is `Ok`.
     async fn stop_container(&self, container_id: &str, timeout: Duration) -> Result<()>;
 
-    /// Removes a container, by force when it runs. Its log file stays. Idempotent.
+    /// Removes a container, killing it if it is running. Its log file is kept. Idempotent.
     async fn remove_container(&self, container_id: &str) -> Result<()>;
 
     /// Containers that match every field set in `filter`, in no particular order.
@@ -99,8 +98,8 @@ pub trait Runtime: ImageService {
     /// Reopens the log file after the node has renamed it. On return new lines go to the new file.
     async fn reopen_container_log(&self, container_id: &str) -> Result<()>;
 
-    /// Runs a command and collects its output (at most 16 MiB of each stream). Zero `timeout` means
-    /// none; when it passes, the command is killed and the answer is `DeadlineExceeded`.
+    /// Runs a command and collects up to 16 MiB of each output stream. A zero `timeout` means no timeout. When the
+    /// timeout expires, the command is killed and the result is `DeadlineExceeded`.
     async fn exec_sync(
         &self,
         container_id: &str,
@@ -108,8 +107,8 @@ pub trait Runtime: ImageService {
         timeout: Duration,
     ) -> Result<ExecSyncResponse>;
 
-    /// As [`Self::exec_sync`], for probes and hooks, of which many run at a time: output beyond [`MAX_PROBE_OUTPUT`] bytes
-    /// of each stream may be discarded.
+    /// Like [`Self::exec_sync`], but for probes and hooks, many of which run at once. Output beyond
+    /// [`MAX_PROBE_OUTPUT`] bytes per stream may be discarded.
     async fn exec_probe(
         &self,
         container_id: &str,
@@ -122,7 +121,7 @@ pub trait Runtime: ImageService {
     /// Runs a command with its streams. Dropping the session ends the command.
     async fn exec(&self, request: ExecRequest) -> Result<ExecSession>;
 
-    /// Joins the streams of the container's main process. Dropping the session leaves the container be.
+    /// Attaches to the streams of the container's main process. Dropping the session does not affect the container.
     async fn attach(&self, request: AttachRequest) -> Result<ExecSession>;
 
     /// Connects to a TCP port on the loopback of the sandbox's network namespace. One call, one connection.
@@ -140,18 +139,19 @@ pub trait Runtime: ImageService {
     /// Usage of all matching pods.
     async fn list_pod_sandbox_stats(&self, filter: PodSandboxFilter) -> Result<Vec<PodSandboxStats>>;
 
-    /// Limits a cgroup above those of pods, and makes it where it is missing. Not of CRI: how depends on the runtime.
+    /// Sets the limits of a parent cgroup of pods, creating it if necessary. This is not a CRI call, but its
+    /// implementation depends on the runtime.
     async fn limit_cgroup(&self, _path: &str, _resources: LinuxContainerResources) -> Result<()> {
         Ok(())
     }
 
-    /// What all processes below such a cgroup use.
+    /// Returns the usage of all processes under such a parent cgroup.
     fn cgroup_stats(&self, _path: &str) -> Option<CgroupStats> {
         None
     }
 
-    /// What happens from now on: at least every end. The stream ends when the consumer fell too far behind or
-    /// the runtime went away; the consumer then subscribes again and lists. Subscribe before listing.
+    /// Subscribes to future events, which include at least every exit. The stream ends if the consumer falls too far
+    /// behind or the runtime goes away. The consumer must then subscribe again and relist, in that order.
     fn get_container_events(&self) -> BoxStream<'static, ContainerEvent>;
 }
 
@@ -164,21 +164,22 @@ pub trait ImageService: Send + Sync + 'static {
     /// `None` when the image is not present. Accepts a tag, a digest reference or an image id.
     async fn image_status(&self, image: &ImageSpec) -> Result<Option<Image>>;
 
-    /// Pulls an image and returns its reference by id, to be used as `image_ref`. Without `auth`, the machine's credentials count.
+    /// Pulls an image and returns its reference by ID, to be used as `image_ref`. Without `auth`, the host's
+    /// credentials are used.
     async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String>;
 
-    /// How far a pull that is under way has come, where the runtime says.
+    /// Returns the progress of a running pull, if the runtime reports it.
     fn pull_progress(&self, _image: &ImageSpec) -> Option<PullProgress> {
         None
     }
 
-    /// A folder on the file system that holds the images, where that may be another than the node's.
+    /// Returns a directory on the image file system, if that may differ from the node's file system.
     async fn image_directory(&self) -> Option<PathBuf> {
         None
     }
 
-    /// Imports an archive: OCI layout or `docker save`, plain, gzip or zstd. Returns the references
-    /// that it brought. `Unimplemented` where the runtime has no such call.
+    /// Imports an OCI layout or `docker save` archive, either uncompressed or compressed with gzip or zstd. Returns the
+    /// imported references, or `Unimplemented` if the runtime cannot import.
     async fn import_image(&self, archive: PathBuf) -> Result<Vec<String>>;
 
     /// Removes the image and all its tags. Idempotent. Running containers keep their files.
@@ -188,7 +189,8 @@ pub trait ImageService: Send + Sync + 'static {
     async fn image_fs_info(&self) -> Result<ImageFsInfo>;
 }
 
-/// Joins pods to the pod network. Owned by this crate (the consumer); implemented over `host/node/network`.
+/// Connects pods to the pod network. This crate defines the trait as its consumer; the implementation uses
+/// `host/node/network`.
 #[async_trait]
 pub trait PodNetwork: Send + Sync + 'static {
     /// Gives the namespace at `netns` its interfaces and addresses (loopback is already up) and the
@@ -200,7 +202,7 @@ pub trait PodNetwork: Send + Sync + 'static {
         ports: &[PortMapping],
     ) -> Result<Vec<IpAddr>, NetworkError>;
 
-    /// As [`Self::attach`], for a network that needs more of the sandbox than its ports.
+    /// Like [`Self::attach`], for a network that needs more of the sandbox's configuration than its ports.
     async fn attach_sandbox(
         &self,
         pod: &PodKey,
@@ -210,16 +212,16 @@ pub trait PodNetwork: Send + Sync + 'static {
         self.attach(pod, netns, &config.port_mappings).await
     }
 
-    /// Takes back what `attach` gave. The namespace may be gone already. Idempotent.
+    /// Releases everything that `attach` allocated. The namespace may already be gone. Idempotent.
     async fn detach(&self, pod: &PodKey, netns: &std::path::Path) -> Result<(), NetworkError>;
 
-    /// `Err` with what to do when pods cannot be attached now (reported as `NetworkReady`).
+    /// Returns an error with advice if pods cannot be attached now. It is reported as `NetworkReady`.
     async fn ready(&self) -> Result<(), NetworkError> {
         Ok(())
     }
 }
 
-/// The pod network refused or failed.
+/// An error from a [`PodNetwork`] implementation.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct NetworkError {
@@ -237,7 +239,7 @@ impl NetworkError {
     }
 }
 
-/// Which pod (and which of its sandboxes) a network attachment is for.
+/// Identifies the pod and sandbox of a network attachment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PodKey {
     /// Pod namespace.

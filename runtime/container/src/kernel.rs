@@ -1,6 +1,6 @@
-//! Which kernel this machine runs.
+//! Detects the host kernel's version and security modules.
 
-/// Major and minor version; 0.0 where it does not say.
+/// Returns the major and minor version, or 0.0 if it is unknown.
 pub fn version() -> (u32, u32) {
     let release = nix::sys::utsname::uname().ok().map(|n| n.release().to_string_lossy().into_owned());
     release.and_then(|r| parse(&r)).unwrap_or((0, 0))
@@ -11,7 +11,7 @@ pub fn has_apparmor() -> bool {
     std::path::Path::new("/sys/kernel/security/apparmor").exists()
 }
 
-/// Whether it labels processes and files by SELinux.
+/// Whether SELinux is enabled.
 pub fn has_selinux() -> bool {
     std::path::Path::new("/sys/fs/selinux/enforce").exists()
 }
@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn releases() {
+    fn parses_kernel_releases() {
         assert_eq!(parse("6.18.44-cloud"), Some((6, 18)));
         assert_eq!(parse("4.4.0-210-generic"), Some((4, 4)));
         assert_eq!(parse("6.1-rc3"), Some((6, 1)));

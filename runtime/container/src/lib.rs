@@ -1,6 +1,7 @@
-//! The only crate that knows containers: CRI's vocabulary, two drivers, images, cgroups.
+//! The container runtime layer: CRI types, two drivers, images and cgroups.
 //!
-//! [`cri`] is the contract with the node; [`runc`] is the embedded driver behind it, [`remote`] the one for containerd and CRI-O.
+//! [`cri`] is the interface that the node uses. [`runc`] is the embedded driver, and [`remote`] is the driver for
+//! containerd and CRI-O.
 
 pub mod cgroups;
 pub mod cni;

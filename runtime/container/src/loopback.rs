@@ -6,17 +6,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-/// How long a connection inside the pod may take to be made.
-const CONNECT: Duration = Duration::from_secs(10);
+/// The timeout for connecting inside the pod.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Connects in that network namespace, or in the node's. It takes a thread of its own, which stays there.
+/// Connects in the given network namespace, or in the node's. Uses a dedicated thread, which never leaves the
+/// namespace.
 pub(crate) async fn connect(netns: Option<PathBuf>, port: u16) -> Result<Box<dyn Connection>> {
     let (answer, made) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .name("port-forward".to_owned())
         .stack_size(64 * 1024)
         .spawn(move || {
-            // The caller may have gone: nothing to tell then.
+            // The caller may have stopped waiting.
             let _ = answer.send(connect_in(netns.as_deref(), port));
         })
         .map_err(|e| RuntimeError::io("start a thread", e))?;
@@ -34,7 +35,7 @@ fn connect_in(netns: Option<&Path>, port: u16) -> io::Result<std::net::TcpStream
         let file = fs::File::open(netns)?;
         nix::sched::setns(&file, nix::sched::CloneFlags::CLONE_NEWNET)?;
     }
-    let to = |ip: IpAddr| std::net::TcpStream::connect_timeout(&SocketAddr::new(ip, port), CONNECT);
+    let to = |ip: IpAddr| std::net::TcpStream::connect_timeout(&SocketAddr::new(ip, port), CONNECT_TIMEOUT);
     let stream =
         to(Ipv4Addr::LOCALHOST.into()).or_else(|first| to(Ipv6Addr::LOCALHOST.into()).map_err(|_| first))?;
     stream.set_nonblocking(true)?;

@@ -1,4 +1,4 @@
-//! What is mounted where. Reading it never waits for the server of a mount.
+//! Reads the mount table. This never blocks on the server of a network mount.
 
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
@@ -13,18 +13,18 @@ fn read() -> io::Result<Vec<(PathBuf, bool)>> {
     Ok(fs::read("/proc/self/mountinfo")?.split(|byte| *byte == b'\n').filter_map(mount).collect())
 }
 
-/// Mount points at or below a folder, in the order in which they were mounted.
+/// Returns the mount points at or below a directory, in mount order.
 ///
 /// # Errors
-/// Where there is no `/proc`.
+/// Fails if `/proc` is not mounted.
 pub fn below(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(read()?.into_iter().map(|(point, _)| point).filter(|point| point.starts_with(directory)).collect())
 }
 
-/// Whether what is mounted below a folder propagates to other namespaces.
+/// Whether mounts below a directory propagate to other namespaces.
 ///
 /// # Errors
-/// Where there is no `/proc`.
+/// Fails if `/proc` is not mounted.
 pub fn is_shared(directory: &Path) -> io::Result<bool> {
     let above = read()?.into_iter().filter(|(point, _)| directory.starts_with(point));
     Ok(above.max_by_key(|(point, _)| point.as_os_str().len()).is_some_and(|(_, shared)| shared))

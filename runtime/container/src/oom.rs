@@ -4,7 +4,7 @@
 
 use std::{fs, io};
 
-/// `oom_score_adj` of Orlop itself, as of the kubelet.
+/// The `oom_score_adj` of Orlop itself, the same as the kubelet's.
 const HOST: i32 = -999;
 /// `oom_score_adj` of shims and pause processes, as with containerd.
 pub(crate) const SHIM: i32 = -998;

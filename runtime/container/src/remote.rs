@@ -1,7 +1,7 @@
-//! The driver for a runtime behind a socket that speaks CRI v1: containerd or CRI-O.
+//! The driver for a remote CRI v1 runtime, such as containerd or CRI-O.
 //!
-//! It keeps nothing on disk. What CRI wants to be told again or does not give back is in annotations, and a label says whose a pod
-//! is: those of a kubelet or of another node on the same socket are never seen.
+//! The driver keeps no state on disk. Annotations hold the data that CRI needs to be sent again or does not return. A
+//! label marks the owner of each pod, so the pods of a kubelet or of another node on the same socket are ignored.
 
 mod cni;
 mod decode;
@@ -41,33 +41,33 @@ const IMAGE: &str = "orlop.dev/image";
 const IMAGE_ID: &str = "orlop.dev/image-id";
 /// How long a call may take: the kubelet's `runtimeRequestTimeout`.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// The same for a question about the runtime itself.
-const BRIEF: Duration = Duration::from_secs(5);
-/// The same for what has no limit.
-const ENDLESS: Duration = Duration::from_secs(24 * 3600);
+/// The timeout for queries about the runtime itself.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for calls that should have no limit.
+const UNLIMITED_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// How to set the driver up.
+/// The driver's configuration.
 #[derive(Clone, Default)]
 pub struct RemoteConfig {
     /// Where the runtime listens.
     pub socket: PathBuf,
-    /// Tells this node's pods from others: a few letters and digits, the same at each start.
+    /// Distinguishes this node's pods from others. A short alphanumeric string that is stable across restarts.
     pub owner: String,
-    /// Of these only the credentials count: the runtime has its own mirrors and CAs.
+    /// Only the credentials are used, because the runtime has its own mirrors and CAs.
     pub registries: Registries,
     /// Every task of the driver is tracked here.
     pub tracker: TaskTracker,
-    /// Ends the driver's tasks. Containers run on.
+    /// Stops the driver's tasks. Containers keep running.
     pub cancel: CancellationToken,
 }
 
-/// See the module.
+/// A [`Runtime`](crate::cri::Runtime) that forwards calls to a CRI socket.
 pub struct RemoteRuntime {
     config: RemoteConfig,
     client: Client,
     facts: Facts,
     cgroups: PodCgroups,
-    /// Of the sandboxes that were asked about.
+    /// A cache of sandbox configurations, by sandbox ID.
     configs: Mutex<HashMap<String, Arc<PodSandboxConfig>>>,
     events: events::Events,
     /// When each image was first seen or last used, by its id.
@@ -75,13 +75,13 @@ pub struct RemoteRuntime {
 }
 
 impl RemoteRuntime {
-    /// Asks the runtime what it is, and follows its containers from then on.
+    /// Queries the runtime's version and features, and starts watching its containers.
     ///
     /// # Errors
-    /// `Unavailable` where nobody answers, `FailedPrecondition` where it is not in CRI v1.
+    /// `Unavailable` if the runtime is unreachable, or `FailedPrecondition` if it does not serve CRI v1.
     pub async fn open(config: RemoteConfig) -> Result<Arc<Self>> {
         let client = Client::new(&config.socket);
-        let facts = Facts::ask(&client).await?;
+        let facts = Facts::detect(&client).await?;
         let cgroups = PodCgroups::new(facts.uses_systemd)?;
         let (tracker, cancel) = (config.tracker.clone(), config.cancel.clone());
         let this = Arc::new(Self {
@@ -97,20 +97,20 @@ impl RemoteRuntime {
         Ok(this)
     }
 
-    /// Whether a runtime serves CRI v1 there. The containerd that Docker brings does not.
-    pub async fn answers(socket: &Path) -> bool {
-        Facts::ask(&Client::new(socket)).await.is_ok()
+    /// Whether a runtime serves CRI v1 at this socket. The containerd bundled with Docker does not.
+    pub async fn serves_cri(socket: &Path) -> bool {
+        Facts::detect(&Client::new(socket)).await.is_ok()
     }
 
-    /// The file of a network that the runtime has without us.
+    /// Returns the runtime's existing CNI configuration file, if it has one that is not ours.
     pub fn own_network(&self) -> Option<PathBuf> {
         self.cni().foreign()
     }
 
-    /// Makes `network` the runtime's: `shim` becomes a CNI plugin, which is served at `socket`.
+    /// Installs `network` as the runtime's pod network. `shim` is installed as a CNI plugin that calls `socket`.
     ///
     /// # Errors
-    /// `Io`; `FailedPrecondition` where another node does that.
+    /// `Io`, or `FailedPrecondition` if another node already provides the network.
     pub fn offer_network(&self, network: Arc<dyn PodNetwork>, shim: &Path, socket: &Path) -> Result<()> {
         let listener = self.cni().install(shim, socket)?;
         self.config
@@ -119,7 +119,7 @@ impl RemoteRuntime {
         Ok(())
     }
 
-    /// Takes back what [`Self::offer_network`] wrote. Idempotent.
+    /// Removes the files that [`Self::offer_network`] wrote. Idempotent.
     ///
     /// # Errors
     /// `Io`
@@ -127,10 +127,10 @@ impl RemoteRuntime {
         self.cni().uninstall()
     }
 
-    /// Removes all pods of this node, and its network. Images stay.
+    /// Removes all pods of this node and its network. Images are kept.
     ///
     /// # Errors
-    /// What the runtime says.
+    /// The runtime's error.
     pub async fn cleanup_all(&self) -> Result<()> {
         for some in self.list_pod_sandbox(PodSandboxFilter::default()).await?.chunks(8) {
             futures::future::try_join_all(some.iter().map(|sandbox| self.remove_pod_sandbox(&sandbox.id)))
@@ -142,7 +142,7 @@ impl RemoteRuntime {
 
     fn cni(&self) -> cni::Directories<'_> {
         cni::Directories {
-            programs: &self.facts.cni_programs,
+            bin_dir: &self.facts.cni_programs,
             networks: &self.facts.cni_networks,
             owner: &self.config.owner,
         }
@@ -162,7 +162,7 @@ impl RemoteRuntime {
     }
 
     /// A call about one sandbox or container, which may be gone.
-    async fn about<A: Message + Default>(
+    async fn call_about<A: Message + Default>(
         &self,
         method: &'static str,
         id: &str,
@@ -177,19 +177,18 @@ impl RemoteRuntime {
     }
 
     async fn by_id<A: Message + Default>(&self, method: &'static str, id: &str) -> Result<A> {
-        self.about(method, id, &wire::Text { text: id.to_owned() }, TIMEOUT).await
+        self.call_about(method, id, &wire::Text { text: id.to_owned() }, TIMEOUT).await
     }
 
-    /// What a sandbox was made of.
+    /// Returns the configuration that a sandbox was created with.
     async fn config_of(&self, id: &str) -> Result<Arc<PodSandboxConfig>> {
         if let Some(config) = self.configs.lock().get(id) {
             return Ok(config.clone());
         }
         let mut status = self.pod_sandbox_status(id).await?;
         let config = serde_json::from_str(&status.annotations.remove(CONFIG).unwrap_or_default());
-        let config = config.map_err(|e| {
-            RuntimeError::Internal(format!("the annotation {CONFIG} of sandbox {id} is damaged: {e}"))
-        })?;
+        let config = config
+            .map_err(|e| RuntimeError::json(format!("parse the annotation {CONFIG} of sandbox {id}"), e))?;
         let config =
             Arc::new(PodSandboxConfig { labels: status.labels, annotations: status.annotations, ..config });
         self.configs.lock().insert(id.to_owned(), config.clone());

@@ -1,9 +1,9 @@
-//! The embedded driver: pods of runc containers, without a daemon.
+//! The embedded driver, which runs pods with runc and needs no daemon.
 //!
-//! Each pod has a supervisor, the shim (`orlop-shim`), which holds its namespaces, launches its
-//! containers and outlives this process. [`RuncRuntime::open`] finds again whatever an earlier host left
-//! running. What is true is on disk and in the shims; this process keeps a copy in memory, which one
-//! task per pod keeps current from the shim's messages. Nothing polls.
+//! Each pod has a shim (`orlop-shim`) that holds its namespaces, launches its containers and outlives this process.
+//! [`RuncRuntime::open`] adopts the pods that a previous host process left running. The disk and the shims are the
+//! source of truth. This process keeps a copy in memory, which one task per pod updates from the shim's messages.
+//! Nothing polls.
 
 mod adopt;
 mod apparmor;
@@ -42,34 +42,34 @@ use records::{ContainerRecord, Directories, SandboxRecord};
 
 pub use cleanup::{cleanup_all, cleanup_pods};
 
-/// Events that a slow subscriber may be behind before its stream ends.
-const EVENTS: usize = 4096;
+/// The number of events that a subscriber may lag behind before its stream ends.
+const EVENT_BUFFER: usize = 4096;
 
-/// File that tells `cleanup_all` under which cgroup the pods' were.
+/// The file that records the parent cgroup of the pods, for `cleanup_all`.
 const CGROUP_ROOT: &str = "cgroup_root";
 
-/// How to set the driver up.
+/// The driver's configuration.
 #[derive(Clone)]
 pub struct RuncConfig {
-    /// Images, containers, records: on a disk that overlayfs can use.
+    /// The directory for images, containers and records. Its file system must support overlayfs.
     pub root: PathBuf,
-    /// Sockets and pins: on a tmpfs, one folder per cluster (`/run/orlop/<id>`).
+    /// The directory for sockets and pinned namespaces, on a tmpfs. Each cluster has its own (`/run/orlop/<id>`).
     pub run: PathBuf,
-    /// The `orlop-shim` program.
+    /// The `orlop-shim` binary.
     pub shim: PathBuf,
-    /// runc; `None` looks in `PATH`.
+    /// The runc binary. If `None`, it is looked up in `PATH`.
     pub runc: Option<PathBuf>,
-    /// Parent of the pods' cgroups where the node names none.
+    /// The parent of the pods' cgroups if the node does not specify one.
     pub cgroup_root: String,
-    /// The pod network; `None`: pods have loopback only.
+    /// The pod network. If `None`, pods have only a loopback interface.
     pub network: Option<Arc<dyn PodNetwork>>,
     /// How images are pulled.
     pub registries: Registries,
-    /// Other programs with runc's command line, by the handler that RuntimeClasses name.
+    /// Other runc-compatible binaries, by RuntimeClass handler name.
     pub handlers: BTreeMap<String, PathBuf>,
     /// Every task of the driver is tracked here.
     pub tracker: TaskTracker,
-    /// Ends the driver's tasks. Containers run on.
+    /// Stops the driver's tasks. Containers keep running.
     pub cancel: CancellationToken,
 }
 
@@ -91,7 +91,7 @@ impl RuncConfig {
     }
 }
 
-/// See the module. Clones share everything.
+/// The embedded runc driver. Clones share all state.
 #[derive(Clone)]
 pub struct RuncRuntime {
     pub(crate) inner: Arc<Inner>,
@@ -109,17 +109,17 @@ pub(crate) struct Inner {
     /// runc's path and version once found.
     pub(crate) runc: Mutex<Option<(PathBuf, String)>>,
     pub(crate) writable: Mutex<HashMap<String, crate::cri::FilesystemUsage>>,
-    /// The root is used by one driver at a time.
+    /// Ensures that only one driver uses the root directory at a time.
     _lock: std::fs::File,
 }
 
 /// A sandbox in memory.
 pub(crate) struct Sandbox {
     pub(crate) record: Mutex<SandboxRecord>,
-    /// Whether its shim is there.
+    /// Whether its shim is running.
     pub(crate) alive: watch::Sender<bool>,
-    /// One stop or removal at a time.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    /// Serializes stop and removal.
+    pub(crate) operation_lock: tokio::sync::Mutex<()>,
 }
 
 impl Sandbox {
@@ -127,7 +127,7 @@ impl Sandbox {
         Arc::new(Self {
             record: Mutex::new(record),
             alive: watch::Sender::new(alive),
-            turn: tokio::sync::Mutex::new(()),
+            operation_lock: tokio::sync::Mutex::new(()),
         })
     }
 
@@ -136,7 +136,7 @@ impl Sandbox {
     }
 }
 
-/// Where a container is in its life.
+/// The lifecycle phase of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Phase {
     Created,
@@ -148,8 +148,8 @@ pub(crate) enum Phase {
 pub(crate) struct Container {
     pub(crate) record: Mutex<ContainerRecord>,
     pub(crate) phase: watch::Sender<Phase>,
-    /// One start, stop or removal at a time.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    /// Serializes start, stop and removal.
+    pub(crate) operation_lock: tokio::sync::Mutex<()>,
     /// Keeps its image's layers.
     _lease: Lease,
 }
@@ -159,7 +159,7 @@ impl Container {
         Arc::new(Self {
             record: Mutex::new(record),
             phase: watch::Sender::new(phase),
-            turn: tokio::sync::Mutex::new(()),
+            operation_lock: tokio::sync::Mutex::new(()),
             _lease: lease,
         })
     }
@@ -174,7 +174,7 @@ pub(crate) fn now() -> i64 {
     i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX)
 }
 
-/// 64 random hexadecimal digits, as container ids are everywhere.
+/// Returns 64 random hexadecimal digits, the conventional form of a container ID.
 fn new_id() -> Result<String, RuntimeError> {
     use std::io::Read;
     let mut bytes = [0u8; 32];
@@ -184,22 +184,22 @@ fn new_id() -> Result<String, RuntimeError> {
     Ok(hex::encode(bytes))
 }
 
-/// Runs what blocks on a thread that may.
+/// Runs `work` on the blocking thread pool.
 pub(crate) async fn blocking<T, F>(work: F) -> Result<T, RuntimeError>
 where
     T: Send + 'static,
     F: FnOnce() -> Result<T, RuntimeError> + Send + 'static,
 {
-    tokio::task::spawn_blocking(work).await.map_err(|e| RuntimeError::Internal(e.to_string()))?
+    tokio::task::spawn_blocking(work).await.map_err(RuntimeError::Task)?
 }
 
 impl RuncRuntime {
-    /// Opens the driver over its folders and adopts what runs there. Succeeds without runc, too:
-    /// `status` then says what to install.
+    /// Opens the driver on its directories and adopts the pods that are running there. This succeeds even without runc,
+    /// in which case `status` reports what to install.
     ///
     /// # Errors
-    /// `FailedPrecondition` when another process uses `root`; `Unavailable` without cgroups; `Io`;
-    /// `NewerFormat` if a later release wrote the records.
+    /// `FailedPrecondition` if another process uses `root`; `Unavailable` without cgroups; `Io`; `NewerFormat` if a
+    /// later release wrote the records.
     pub async fn open(config: RuncConfig) -> Result<Self, RuntimeError> {
         let directories = Directories { root: config.root.clone(), run: config.run.clone() };
         let (lock, store, cgroups, runc) = blocking({
@@ -214,7 +214,7 @@ impl RuncRuntime {
                         .create(directory)
                         .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
                 }
-                // Containers' files are nobody else's business.
+                // Other users must not read the containers' files.
                 let _ = std::fs::set_permissions(&directories.run, std::fs::Permissions::from_mode(0o711));
                 for directory in ["sandboxes", "containers"] {
                     let directory = directories.root.join(directory);
@@ -227,7 +227,7 @@ impl RuncRuntime {
                     cgroup_root,
                     orlop_durable::PUBLIC,
                 )
-                .map_err(|e| RuntimeError::io("note the cgroup root", e))?;
+                .map_err(|e| RuntimeError::io("record the cgroup root", e))?;
                 let store = ImageStore::open(&directories.root.join("images"))?;
                 let cgroups = Cgroups::detect()?;
                 let runc = facts::find_runc(wanted.as_deref()).ok();
@@ -244,7 +244,7 @@ impl RuncRuntime {
             cgroups,
             sandboxes: Mutex::default(),
             containers: Mutex::default(),
-            events: broadcast::Sender::new(EVENTS),
+            events: broadcast::Sender::new(EVENT_BUFFER),
             runc: Mutex::new(runc),
             writable: Mutex::default(),
             _lock: lock,
@@ -253,12 +253,12 @@ impl RuncRuntime {
         Ok(Self { inner })
     }
 
-    /// The image store, for what CRI has no call for.
+    /// Returns the image store, for operations that CRI lacks.
     pub fn images(&self) -> &Arc<ImageStore> {
         &self.inner.store
     }
 
-    /// The machine's cgroups: the node makes and limits its QoS cgroups with it.
+    /// Returns the host's cgroups, which the node uses to create and limit its QoS cgroups.
     pub fn cgroups(&self) -> &Cgroups {
         &self.inner.cgroups
     }
@@ -271,7 +271,7 @@ fn take_lock(root: &Path) -> Result<std::fs::File, RuntimeError> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(std::fs::TryLockError::WouldBlock) => Err(RuntimeError::FailedPrecondition(format!(
-            "{} is in use by another process: stop it, or use another data folder",
+            "{} is in use by another process: stop it, or use another data directory",
             root.display()
         ))),
         Err(std::fs::TryLockError::Error(e)) => Err(RuntimeError::io(format!("lock {}", path.display()), e)),
@@ -295,11 +295,11 @@ impl Inner {
         all.into_iter().filter(|c| c.record.lock().sandbox_id == sandbox_id).collect()
     }
 
-    /// Tells the subscribers. `container_id` is the sandbox's own id for the sandbox itself.
-    pub(crate) fn tell(&self, sandbox_id: &str, container_id: &str, kind: ContainerEventType) {
+    /// Publishes an event to subscribers. For a sandbox event, `container_id` is the sandbox's ID.
+    pub(crate) fn publish(&self, sandbox_id: &str, container_id: &str, kind: ContainerEventType) {
         let Ok(sandbox) = self.sandbox(sandbox_id) else { return };
         let pod = sandbox.record.lock().config.metadata.clone();
-        // No subscriber is no error.
+        // Having no subscribers is not an error.
         let _ = self.events.send(ContainerEvent {
             container_id: container_id.to_owned(),
             container_event_type: kind,
@@ -309,7 +309,7 @@ impl Inner {
         });
     }
 
-    /// The program for pods that name this handler.
+    /// Returns the binary for pods that use this handler.
     pub(crate) fn handler(&self, name: &str) -> Result<PathBuf, RuntimeError> {
         match self.config.handlers.get(name) {
             Some(program) => Ok(program.clone()),

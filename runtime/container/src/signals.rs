@@ -1,4 +1,4 @@
-//! Signals in all ways that images and pods write them: `SIGTERM`, `term`, `15`, `SIGRTMIN+3`.
+//! Parses signals in every notation that images and pods use: `SIGTERM`, `term`, `15`, `SIGRTMIN+3`.
 
 use std::str::FromStr;
 
@@ -6,16 +6,16 @@ use nix::sys::signal::Signal;
 
 use crate::error::RuntimeError;
 
-/// First and last real-time signal as programs know them; C libraries keep the two before for themselves.
+/// The first and last real-time signals that programs can use. C libraries reserve the two before them.
 const RTMIN: i32 = 34;
 const RTMAX: i32 = 64;
 /// Up to here names count from `SIGRTMIN`, then down from `SIGRTMAX`.
 const LAST_FROM_MIN: i32 = 49;
 
-/// The number of a signal; SIGTERM where nothing is written.
+/// Returns the number of a signal, or SIGTERM if `text` is empty.
 ///
 /// # Errors
-/// `InvalidArgument` where there is none of that name or number.
+/// `InvalidArgument` for an unknown name or number.
 pub(crate) fn number(text: &str) -> Result<i32, RuntimeError> {
     let upper = text.to_uppercase();
     let name = upper.strip_prefix("SIG").unwrap_or(&upper);
@@ -50,7 +50,7 @@ fn real_time(name: &str) -> Option<i32> {
     }
 }
 
-/// The name of a signal, in Kubernetes' spelling; a number where it has no name.
+/// Returns the name of a signal as Kubernetes spells it, or its number if it has no name.
 pub(crate) fn name(number: i32) -> String {
     match (Signal::try_from(number), number) {
         (Ok(signal), _) => signal.as_str().to_owned(),
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_spelling() {
+    fn parses_every_notation() {
         for (text, expected) in [
             ("", 15),
             ("TERM", 15),
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_read_again() {
+    fn names_round_trip() {
         assert_eq!(
             [name(15), name(37), name(50), name(64)],
             ["SIGTERM", "SIGRTMIN+3", "SIGRTMAX-14", "SIGRTMAX"]

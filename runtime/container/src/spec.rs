@@ -1,8 +1,8 @@
-//! The OCI runtime specification of a container: a pure function of what CRI, the image and the sandbox
-//! say. Defaults (capabilities, masked paths, mounts) are containerd's.
+//! Builds the OCI runtime specification of a container, as a pure function of its CRI configuration, image and sandbox.
+//! The defaults for capabilities, masked paths and mounts are containerd's.
 //!
-//! The network, IPC and UTS namespaces are not named: runc is launched by the sandbox's shim, which
-//! lives in them, and a container inherits them from there.
+//! The specification omits the network, IPC and UTS namespaces. The sandbox's shim runs in them and launches runc, so
+//! containers inherit them.
 
 pub mod seccomp;
 pub mod user;
@@ -117,11 +117,11 @@ pub struct DeviceNode {
     pub uid: u32,
     /// Group.
     pub gid: u32,
-    /// Some of `rwm`.
+    /// A subset of `rwm`.
     pub access: String,
 }
 
-/// What this machine allows.
+/// The capabilities and limits of the host.
 #[derive(Debug, Clone)]
 pub struct HostFacts {
     /// cgroup interface.
@@ -144,7 +144,7 @@ impl HostFacts {
             .is_some_and(|bit| self.capabilities & (1 << bit) != 0)
     }
 
-    /// Lowering one's score takes CAP_SYS_RESOURCE; without it the request is degraded to our own.
+    /// Lowering the score requires CAP_SYS_RESOURCE. Without it, the container gets this process's score instead.
     pub fn possible_oom_score_adj(&self, wanted: i32) -> i32 {
         let wanted = wanted.clamp(-1000, 1000);
         if self.may("CAP_SYS_RESOURCE") { wanted } else { wanted.max(self.oom_score_adj) }
@@ -154,9 +154,9 @@ impl HostFacts {
 /// Everything that a container's specification depends on.
 #[derive(Debug)]
 pub struct SpecInput<'a> {
-    /// What the node asked for.
+    /// The container's CRI configuration.
     pub config: &'a ContainerConfig,
-    /// What the image says.
+    /// The image's configuration.
     pub image: &'a RunConfig,
     /// The user, already looked up in the image.
     pub user: &'a ContainerUser,
@@ -164,22 +164,22 @@ pub struct SpecInput<'a> {
     pub rootfs: &'a Path,
     /// `/…/pod<uid>/<container id>`.
     pub cgroup_path: &'a str,
-    /// `HOSTNAME`; empty: not set.
+    /// The value of `HOSTNAME`, which is not set if this is empty.
     pub hostname: &'a str,
-    /// Folder that becomes `/dev/shm`; `None`: the node's own.
+    /// The directory to mount at `/dev/shm`, or `None` for the node's own.
     pub shm: Option<&'a Path>,
     /// `/etc/resolv.conf` and the like: (file on the node, path in the container), used unless the
     /// config mounts something there.
     pub files: &'a [(std::path::PathBuf, &'static str)],
     /// Pid of the process whose pid namespace is joined (`Pod`, `Target`).
     pub pid_of: i32,
-    /// All device nodes of the machine, for privileged containers.
+    /// All device nodes of the host, for privileged containers.
     pub host_devices: &'a [DeviceNode],
-    /// Devices asked for, looked up on the node.
+    /// The requested devices, as found on the node.
     pub devices: &'a [DeviceNode],
     /// Content of a localhost seccomp profile.
     pub seccomp_profile: Option<Value>,
-    /// This machine.
+    /// The host's capabilities and limits.
     pub host: &'a HostFacts,
 }
 
@@ -202,7 +202,7 @@ pub fn arguments(config: &ContainerConfig, image: &RunConfig) -> Result<Vec<Stri
     Ok(all)
 }
 
-/// The image's environment with the container's over it.
+/// Merges the container's environment over the image's.
 fn environment(input: &SpecInput<'_>) -> Vec<String> {
     let mut env: Vec<String> = Vec::new();
     let mut positions: HashMap<String, usize> = HashMap::new();
@@ -289,7 +289,7 @@ fn mounts(input: &SpecInput<'_>) -> Vec<Value> {
         |path: &str| input.config.mounts.iter().any(|m| m.container_path.trim_end_matches('/') == path);
     let mut list = Vec::new();
     let mut add = |destination: &str, kind: &str, source: &str, options: &[&str]| {
-        // The pod's own mount wins over a default one.
+        // The pod's own mount overrides a default one.
         if !asked(destination) {
             list.push(
                 json!({"destination": destination, "type": kind, "source": source, "options": options}),
@@ -313,7 +313,7 @@ fn mounts(input: &SpecInput<'_>) -> Vec<Value> {
         add(destination, "bind", &source.to_string_lossy(), &["rbind", "rprivate", "rw"]);
     }
     let mut own: Vec<_> = input.config.mounts.iter().collect();
-    // Outer before inner, whatever order they were written in.
+    // Mount parents before children, regardless of their order in the pod.
     own.sort_by_key(|m| m.container_path.split('/').filter(|p| !p.is_empty()).count());
     for mount in own {
         let propagation = match mount.propagation {
@@ -369,7 +369,7 @@ fn resources(input: &SpecInput<'_>) -> Value {
         Version::V1 if memory_and_swap(r) != 0 => memory["swap"] = json!(memory_and_swap(r)),
         Version::V1 => {}
         Version::V2 => {
-            // Of a container that runs out of memory nothing stays: half a service helps nobody.
+            // An OOM kill terminates the whole container, because a partly killed service is of no use.
             unified.entry("memory.oom.group".to_owned()).or_insert_with(|| "1".to_owned());
             if with_swap != 0 {
                 memory["swap"] = json!(with_swap);
@@ -415,10 +415,10 @@ fn devices(input: &SpecInput<'_>) -> Vec<Value> {
     hosts.iter().chain(extra).map(show).collect()
 }
 
-/// The content of `config.json`.
+/// Builds the content of `config.json`.
 ///
 /// # Errors
-/// `InvalidArgument` for what no container can be made of.
+/// `InvalidArgument` if the configuration does not describe a valid container.
 pub fn build(input: &SpecInput<'_>) -> Result<Value, RuntimeError> {
     let (config, context) = (input.config, &input.config.security_context);
     let caps = capabilities(config, input.host)?;
@@ -460,12 +460,15 @@ pub fn build(input: &SpecInput<'_>) -> Result<Value, RuntimeError> {
             }
             SecurityProfile::Localhost(path) => {
                 linux["seccomp"] = input.seccomp_profile.clone().ok_or_else(|| {
-                    RuntimeError::InvalidArgument(format!("seccomp profile {} is not there", path.display()))
+                    RuntimeError::InvalidArgument(format!(
+                        "seccomp profile {} does not exist",
+                        path.display()
+                    ))
                 })?;
             }
         }
     }
-    // Mounts that travel need a root that lets them.
+    // Mount propagation requires a root with matching propagation.
     let shared = config.mounts.iter().any(|m| m.propagation == MountPropagation::Bidirectional);
     let slave = config.mounts.iter().any(|m| m.propagation == MountPropagation::HostToContainer);
     if shared {

@@ -32,7 +32,7 @@ pub(crate) fn remove_at(parent: BorrowedFd<'_>, name: &OsStr) -> nix::Result<()>
     let name = CString::new(name.as_bytes()).map_err(|_| Errno::EINVAL)?;
     match unlinkat(parent, name.as_c_str(), UnlinkatFlags::NoRemoveDir) {
         Err(Errno::EISDIR) => {}
-        other => return or_gone(other),
+        other => return ignore_not_found(other),
     }
     let emptied = openat(parent, name.as_c_str(), DIRECTORY, Mode::empty()).and_then(|top| {
         let mut removal = Removal { top: top.as_fd(), moved: 0 };
@@ -44,16 +44,16 @@ pub(crate) fn remove_at(parent: BorrowedFd<'_>, name: &OsStr) -> nix::Result<()>
             }
         }
     });
-    or_gone(emptied.and_then(|()| unlinkat(parent, name.as_c_str(), UnlinkatFlags::RemoveDir)))
+    ignore_not_found(emptied.and_then(|()| unlinkat(parent, name.as_c_str(), UnlinkatFlags::RemoveDir)))
 }
 
-fn or_gone(result: nix::Result<()>) -> nix::Result<()> {
+fn ignore_not_found(result: nix::Result<()>) -> nix::Result<()> {
     if result == Err(Errno::ENOENT) { Ok(()) } else { result }
 }
 
 struct Removal<'a> {
     top: BorrowedFd<'a>,
-    /// Counts the attempts to move a directory to the top, and names it there.
+    /// The number of attempts to move a directory to the top, which also provides its new name.
     moved: u64,
 }
 
@@ -62,7 +62,7 @@ impl Removal<'_> {
         for entry in Dir::openat(directory, ".", DIRECTORY, Mode::empty())?.iter() {
             let entry = entry?;
             if entry.file_name() != c"." && entry.file_name() != c".." {
-                or_gone(self.remove(directory, entry.file_name(), depth))?;
+                ignore_not_found(self.remove(directory, entry.file_name(), depth))?;
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Usage that no cgroup counts: of folders and of networks. All calls block.
+//! Measures the usage that cgroups do not account for: directories and networks. All calls block.
 
 use crate::cri::{FilesystemUsage, NetworkInterfaceUsage};
 use crate::runc::now;
@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Bytes and inodes below a folder, on its own file system. Hard links count once.
+/// Counts the bytes and inodes under a directory, without crossing file systems. Hard links count once.
 pub fn measure(directory: &Path) -> FilesystemUsage {
     let mut usage =
         FilesystemUsage { timestamp: now(), mountpoint: directory.to_owned(), ..Default::default() };
@@ -29,7 +29,7 @@ pub fn measure(directory: &Path) -> FilesystemUsage {
     usage
 }
 
-/// The interfaces in the network of a process.
+/// Returns the interfaces in a process's network namespace.
 pub fn network_of(pid: impl std::fmt::Display) -> Vec<NetworkInterfaceUsage> {
     interfaces(&fs::read_to_string(format!("/proc/{pid}/net/dev")).unwrap_or_default())
 }

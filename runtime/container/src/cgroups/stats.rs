@@ -1,4 +1,4 @@
-//! What the processes of a cgroup use.
+//! Reads the resource usage of a cgroup.
 
 use super::{Cgroups, Version};
 use crate::cri::{CpuUsage, IoUsage, MemoryUsage};
@@ -13,14 +13,15 @@ pub struct CgroupStats {
     pub cpu: CpuUsage,
     /// Memory.
     pub memory: MemoryUsage,
-    /// Of each disk.
+    /// I/O per disk.
     pub io: Vec<IoUsage>,
     /// Processes and threads.
     pub pids: u64,
 }
 
 impl Cgroups {
-    /// Usage; zeros where the kernel gives no number. `None` when the cgroup does not exist.
+    /// Returns the usage, with zeros for values that the kernel does not report, or `None` if the cgroup does not
+    /// exist.
     pub fn stats(&self, path: &str, now: i64) -> Option<CgroupStats> {
         let memory = self.directory("memory", path)?;
         if !memory.is_dir() {
@@ -110,7 +111,8 @@ fn read_number(path: &Path) -> Option<u64> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// By the numbers of devices. `v2` has lines as `8:0 rbytes=1 wios=2`; `bytes` and `requests` of v1 as `8:0 Read 1`.
+/// Parses I/O usage by device number. `v2` has lines like `8:0 rbytes=1 wios=2`. The v1 inputs, `bytes` and `requests`,
+/// have lines like `8:0 Read 1`.
 fn io(v2: &str, bytes: &str, requests: &str) -> BTreeMap<String, IoUsage> {
     let mut devices: BTreeMap<String, IoUsage> = BTreeMap::new();
     let v1 = |text: &str, unit| {
@@ -142,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_versions_count_disks_alike() {
+    fn v1_and_v2_report_the_same_disk_usage() {
         let usage = IoUsage { read_bytes: 1, write_bytes: 2, reads: 3, writes: 4, ..IoUsage::default() };
         let wanted = BTreeMap::from([("8:0".to_owned(), usage)]);
         assert_eq!(io("8:0 rbytes=1 wbytes=2 rios=3 wios=4 dbytes=9\n", "", ""), wanted);

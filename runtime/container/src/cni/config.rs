@@ -3,16 +3,29 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use orlop_apimachinery::quantity::Quantity;
+use orlop_apimachinery::{ErrorChain, Quantity};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::cri::{NetworkError, PodSandboxConfig, PortMapping, Protocol};
 
-/// The versions of the specification that can be asked for, oldest first.
+/// The supported versions of the specification, oldest first.
 const VERSIONS: [&str; 7] = ["0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
-/// Bits per second that a bandwidth annotation may have.
+/// The valid range of a bandwidth annotation, in bits per second.
 const BANDWIDTH: std::ops::RangeInclusive<i64> = 1000..=1_000_000_000_000_000;
+
+/// The reason that a network configuration file is unusable.
+#[derive(Debug, thiserror::Error)]
+enum ConfigError {
+    #[error(transparent)]
+    Read(#[from] std::io::Error),
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("cniVersion {version:?} is not supported")]
+    UnsupportedVersion { version: String },
+    #[error("it lists no plugins")]
+    NoPlugins,
+}
 
 /// A chain of plugins.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,27 +50,28 @@ impl Network {
                 directory.display()
             ))
         })?;
-        let read = fs::read(&file).map_err(|e| e.to_string());
-        read.and_then(|bytes| Self::parse(&bytes))
-            .map_err(|why| NetworkError::new(format!("invalid CNI configuration {}: {why}", file.display())))
+        let read = fs::read(&file).map_err(ConfigError::Read);
+        read.and_then(|bytes| Self::parse(&bytes)).map_err(|e| {
+            NetworkError::new(format!("invalid CNI configuration {}: {}", file.display(), ErrorChain(&e)))
+        })
     }
 
-    /// A list of plugins, or the configuration of one.
-    fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let mut value: Value = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+    /// Parses a plugin list or the configuration of a single plugin.
+    fn parse(bytes: &[u8]) -> Result<Self, ConfigError> {
+        let mut value: Value = serde_json::from_slice(bytes)?;
         if value.is_object() && value.get("plugins").is_none() {
             value["plugins"] = json!([value]);
         }
-        let mut network = Self::deserialize(&value).map_err(|e| e.to_string())?;
+        let mut network = Self::deserialize(&value)?;
         let offered = value["cniVersions"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let offered: Vec<&str> = offered.chain([network.cni_version.as_str()]).collect();
         if let Some(newest) = VERSIONS.into_iter().rfind(|version| offered.contains(version)) {
             network.cni_version = newest.to_owned();
         } else if !network.cni_version.is_empty() {
-            return Err(format!("cniVersion {:?} is not supported", network.cni_version));
+            return Err(ConfigError::UnsupportedVersion { version: network.cni_version });
         }
         if network.plugins.is_empty() {
-            return Err("it lists no plugins".to_owned());
+            return Err(ConfigError::NoPlugins);
         }
         Ok(network)
     }

@@ -1,4 +1,4 @@
-//! Runs the plugins of an attachment, as the CNI specification says.
+//! Runs the plugins of an attachment according to the CNI specification.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -14,9 +14,9 @@ use super::Attachment;
 use crate::cri::NetworkError;
 
 const INTERFACE: &str = "eth0";
-/// For one call of one plugin.
+/// The timeout for one call to one plugin.
 const TIMEOUT: Duration = Duration::from_secs(120);
-/// Characters of a plugin's error that are reported.
+/// The maximum number of characters of a plugin's error to report.
 const MAX_MESSAGE: usize = 1000;
 
 type Conf = Map<String, Value>;
@@ -48,7 +48,7 @@ pub(super) async fn add(attachment: &Attachment) -> Result<Value, NetworkError> 
     Ok(result.unwrap_or_default())
 }
 
-/// Runs the chain backwards. A plugin that fails does not keep the others from releasing what they hold.
+/// Runs the chain in reverse. A failing plugin does not prevent the others from releasing their resources.
 pub(super) async fn del(attachment: &Attachment) -> Result<(), NetworkError> {
     let previous = attachment.result.as_ref().filter(|_| attachment.network.del_has_result());
     let mut result = Ok(());
@@ -86,7 +86,7 @@ async fn call(
         "IgnoreUnknown=1;K8S_POD_NAMESPACE={};K8S_POD_NAME={};K8S_POD_INFRA_CONTAINER_ID={};K8S_POD_UID={}",
         pod.namespace, pod.name, pod.sandbox_id, pod.uid
     );
-    // DEL is told of a namespace that is gone by an empty path.
+    // If the namespace is gone, DEL gets an empty path.
     let has_netns =
         command == "ADD" || statfs(netns).is_ok_and(|found| found.filesystem_type() == NSFS_MAGIC);
     let mut child = Command::new(find(conf, bin_dirs)?)
@@ -106,7 +106,7 @@ async fn call(
     let (stdin, input) = (child.stdin.take(), input(attachment, conf, previous).to_string());
     let write = async move {
         if let Some(mut stdin) = stdin {
-            // A plugin that does not read it says why by its exit code.
+            // A plugin that exits without reading its input reports the failure through its exit code.
             let _ = stdin.write_all(input.as_bytes()).await;
         }
     };
@@ -143,7 +143,7 @@ pub(super) fn addresses(result: &Value) -> Result<Vec<IpAddr>, NetworkError> {
     all.dedup_by_key(|ip| ip.is_ipv6());
     if all.is_empty() {
         return Err(NetworkError::new(format!(
-            "the CNI plugins gave {INTERFACE} no address; check their ipam section"
+            "the CNI plugins assigned no address to {INTERFACE}; check their ipam section"
         )));
     }
     Ok(all)

@@ -50,7 +50,7 @@ impl Node {
         CniNetwork::open(config).unwrap()
     }
 
-    /// Those since the last time, and their inputs.
+    /// Returns the calls since the previous check, and their inputs.
     fn calls(&self) -> (Vec<String>, Vec<Value>) {
         let text = fs::read_to_string(self.path("calls")).unwrap_or_default();
         self.write("calls", "");

@@ -1,4 +1,4 @@
-//! Versions, sandboxes and containers, in CRI's words.
+//! The CRI types for versions, sandboxes and containers.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -22,16 +22,17 @@ pub struct VersionResponse {
 /// CRI's RuntimeStatus.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuntimeStatus {
-    /// `RuntimeReady` and `NetworkReady`, perhaps more.
+    /// `RuntimeReady`, `NetworkReady` and possibly others.
     pub conditions: Vec<RuntimeCondition>,
-    /// What it can do on this machine.
+    /// The optional features that the runtime supports on this host.
     pub features: RuntimeFeatures,
 }
 
-/// What not every runtime does. One that does not know a field ignores it, so nobody may send it one.
+/// Optional runtime features. A runtime silently ignores fields that it does not know, so callers must not set a field
+/// whose feature is missing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuntimeFeatures {
-    /// What RuntimeClasses may name.
+    /// The handlers that RuntimeClasses may name.
     pub handlers: Vec<String>,
     /// [`NamespaceOption::users`]
     pub user_namespaces: bool,
@@ -53,11 +54,11 @@ impl RuntimeStatus {
 pub struct RuntimeCondition {
     /// [`RUNTIME_READY`] or [`NETWORK_READY`].
     pub r#type: String,
-    /// Whether it holds.
+    /// Whether the condition is true.
     pub status: bool,
-    /// CamelCase reason when it does not.
+    /// A CamelCase reason, if the condition is false.
     pub reason: String,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
 }
 
@@ -81,7 +82,7 @@ pub struct PodSandboxMetadata {
     pub attempt: u32,
 }
 
-/// CRI's PodSandboxConfig, the Linux part folded in.
+/// CRI's PodSandboxConfig, merged with its Linux part.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PodSandboxConfig {
@@ -89,20 +90,20 @@ pub struct PodSandboxConfig {
     pub metadata: PodSandboxMetadata,
     /// The handler of the pod's RuntimeClass; empty for the default one.
     pub runtime_handler: String,
-    /// Host name in the pod; empty with the host's network.
+    /// The pod's hostname; empty with host networking.
     pub hostname: String,
-    /// Folder that the containers' `log_path` is relative to. Created when missing.
+    /// The directory that the containers' `log_path` is relative to. Created if missing.
     pub log_directory: PathBuf,
-    /// When set, the runtime writes `/etc/resolv.conf` for containers that bring no mount for it.
+    /// If set, the runtime writes `/etc/resolv.conf` for containers that do not mount their own.
     pub dns_config: Option<DnsConfig>,
-    /// Host ports, handed on to the pod network.
+    /// Host ports, which are passed to the pod network.
     pub port_mappings: Vec<PortMapping>,
-    /// For filters.
+    /// Labels that list filters can match.
     pub labels: BTreeMap<String, String>,
     /// Opaque to the runtime.
     pub annotations: BTreeMap<String, String>,
-    /// The pod's cgroup (`/<root>/<qos>/pod<uid>`), under which the containers' are made. The runtime
-    /// makes it, applies `resources`, and removes it with the sandbox. Empty: `/orlop/pod<uid>`.
+    /// The pod's cgroup (`/<root>/<qos>/pod<uid>`), the parent of its containers' cgroups. The runtime creates it,
+    /// applies `resources`, and removes it with the sandbox. Defaults to `/orlop/pod<uid>` if empty.
     pub cgroup_parent: String,
     /// Limits of the pod's cgroup (the sum of its containers, where bounded).
     pub resources: LinuxContainerResources,
@@ -116,9 +117,9 @@ pub struct PodSandboxConfig {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SandboxSecurityContext {
-    /// Which namespaces the pod has for itself.
+    /// Which namespaces the pod shares with the node.
     pub namespace_options: NamespaceOption,
-    /// The pod's own label.
+    /// The pod's SELinux label.
     pub selinux_options: Option<SeLinuxOption>,
     /// Sandbox may run privileged containers.
     pub privileged: bool,
@@ -132,9 +133,9 @@ pub enum NamespaceMode {
     Pod,
     /// One for each container (pid only).
     Container,
-    /// The node's.
+    /// Shared with the node.
     Node,
-    /// That of another container of the pod (pid only; `target_id`).
+    /// Shared with the container `target_id` of the same pod (PID only).
     Target,
 }
 
@@ -150,14 +151,14 @@ pub struct NamespaceOption {
     pub ipc: NamespaceMode,
     /// Container whose pid namespace is joined when `pid` is `Target`.
     pub target_id: String,
-    /// With a user namespace of the pod's own: the first of the [`USERS`] ids of the node that are its users and groups.
+    /// For a pod with its own user namespace: the first of the [`USERS`] host IDs that its users and groups map to.
     pub users: Option<u32>,
 }
 
-/// Ids in a pod's user namespace.
+/// The number of IDs in a pod's user namespace.
 pub const USERS: u32 = 1 << 16;
 
-/// CRI's SELinuxOption; an empty part is the default one.
+/// CRI's SELinuxOption. Empty fields use the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SeLinuxOption {
@@ -226,7 +227,7 @@ pub struct PortMapping {
 pub enum PodSandboxState {
     /// Containers can be created in it.
     Ready,
-    /// Stopped, or its supervisor died: remove it and make another.
+    /// The sandbox was stopped or its shim died. Remove it and create a new one.
     NotReady,
 }
 
@@ -241,9 +242,9 @@ pub struct PodSandboxStatus {
     pub state: PodSandboxState,
     /// Unix nanoseconds.
     pub created_at: i64,
-    /// The pod's addresses, the primary first; empty with the host's network.
+    /// The pod's addresses, primary first; empty with host networking.
     pub ips: Vec<IpAddr>,
-    /// Namespace modes it was made with.
+    /// The namespace modes that it was created with.
     pub namespace_options: NamespaceOption,
     /// Labels from the config.
     pub labels: BTreeMap<String, String>,
@@ -277,7 +278,7 @@ pub struct PodSandboxFilter {
     pub id: Option<String>,
     /// State.
     pub state: Option<PodSandboxState>,
-    /// All these labels.
+    /// Labels that must all match.
     pub label_selector: BTreeMap<String, String>,
 }
 
@@ -298,33 +299,33 @@ pub struct ContainerMetadata {
 pub struct ImageSpec {
     /// Tag, digest reference or image id.
     pub image: String,
-    /// What the user wrote in the pod.
+    /// The image name as written in the pod.
     pub user_specified_image: String,
     /// Opaque to the runtime.
     pub annotations: BTreeMap<String, String>,
 }
 
 impl ImageSpec {
-    /// The image that the user wrote.
+    /// Creates a spec from the image name in a pod.
     pub fn new(image: impl Into<String>) -> Self {
         let image = image.into();
         Self { user_specified_image: image.clone(), image, annotations: BTreeMap::new() }
     }
 }
 
-/// CRI's ContainerConfig, the Linux part folded in.
+/// CRI's ContainerConfig, merged with its Linux part.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ContainerConfig {
     /// Identity.
     pub metadata: ContainerMetadata,
-    /// Which image.
+    /// The image to run.
     pub image: ImageSpec,
-    /// The pod's `command`; empty: the image's entrypoint.
+    /// The pod's `command`. If empty, the image's entrypoint is used.
     pub command: Vec<String>,
-    /// The pod's `args`; empty: the image's cmd, unless `command` is set.
+    /// The pod's `args`. If empty, the image's cmd is used, unless `command` is set.
     pub args: Vec<String>,
-    /// Empty: the image's, else `/`.
+    /// The working directory. Defaults to the image's, or `/`.
     pub working_dir: String,
     /// Added to the image's environment, overriding it.
     pub envs: Vec<KeyValue>,
@@ -334,23 +335,23 @@ pub struct ContainerConfig {
     pub devices: Vec<Device>,
     /// Devices by their names in the Container Device Interface.
     pub cdi_devices: Vec<String>,
-    /// For filters.
+    /// Labels that list filters can match.
     pub labels: BTreeMap<String, String>,
     /// Opaque to the runtime.
     pub annotations: BTreeMap<String, String>,
-    /// Log file relative to the sandbox's `log_directory`; empty: output is thrown away.
+    /// The log file, relative to the sandbox's `log_directory`. If empty, output is discarded.
     pub log_path: String,
     /// Keep stdin open for attach.
     pub stdin: bool,
-    /// Close stdin when the first attached client goes.
+    /// Close stdin when the first attached client disconnects.
     pub stdin_once: bool,
-    /// Give it a terminal.
+    /// Allocate a terminal.
     pub tty: bool,
     /// cgroup limits.
     pub resources: LinuxContainerResources,
     /// Identity and privileges.
     pub security_context: ContainerSecurityContext,
-    /// Overrides the image's stop signal ("SIGTERM", "TERM" or a number); empty: the image's, else SIGTERM.
+    /// Overrides the stop signal ("SIGTERM", "TERM" or a number). Defaults to the image's, or SIGTERM.
     pub stop_signal: String,
 }
 
@@ -385,16 +386,16 @@ pub struct Mount {
     pub host_path: PathBuf,
     /// Read-only.
     pub readonly: bool,
-    /// Also the mounts below it are read-only.
+    /// Make its submounts read-only too.
     pub recursive_read_only: bool,
-    /// Its files are to get the SELinux label of the container.
+    /// Relabel its files with the container's SELinux label.
     pub selinux_relabel: bool,
     /// Propagation.
     pub propagation: MountPropagation,
-    /// An image to mount in place of `host_path`: read-only, and nothing in it can be executed. It must be present.
+    /// An image to mount instead of `host_path`, read-only and without execute permission. It must be present.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
-    /// Path in that image; empty for all of it.
+    /// The path to mount from that image; empty for the whole image.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub image_sub_path: String,
 }
@@ -407,7 +408,7 @@ pub struct Device {
     pub container_path: String,
     /// Path on the node.
     pub host_path: PathBuf,
-    /// Some of `rwm`.
+    /// A subset of `rwm`.
     pub permissions: String,
 }
 
@@ -423,7 +424,7 @@ pub struct LinuxContainerResources {
     pub cpu_shares: u64,
     /// Bytes; negative: unlimited.
     pub memory_limit_in_bytes: i64,
-    /// Bytes of memory and swap together; on v2 converted.
+    /// The combined limit for memory and swap in bytes; converted on v2.
     pub memory_swap_limit_in_bytes: i64,
     /// −1000 to 1000. Lowering below the host's own needs CAP_SYS_RESOURCE and is skipped without it.
     pub oom_score_adj: i32,
@@ -431,9 +432,10 @@ pub struct LinuxContainerResources {
     pub cpuset_cpus: String,
     /// NUMA node list.
     pub cpuset_mems: String,
-    /// Not in CRI: processes at most; negative: unlimited. The kubelet sets it on the pod's cgroup.
+    /// The maximum number of processes; negative means unlimited. Not part of CRI: the kubelet sets it on the pod's
+    /// cgroup.
     pub pids_limit: i64,
-    /// Raw v2 files, written last. Refused on v1.
+    /// Raw v2 files, written last. Rejected on v1.
     pub unified: BTreeMap<String, String>,
 }
 
@@ -447,7 +449,7 @@ pub struct ContainerSecurityContext {
     pub privileged: bool,
     /// Namespaces (pid can differ per container).
     pub namespace_options: NamespaceOption,
-    /// Numeric user; wins over `run_as_username`.
+    /// Numeric user; takes precedence over `run_as_username`.
     pub run_as_user: Option<i64>,
     /// Numeric group.
     pub run_as_group: Option<i64>,
@@ -457,9 +459,9 @@ pub struct ContainerSecurityContext {
     pub readonly_rootfs: bool,
     /// supplementalGroups and fsGroup.
     pub supplemental_groups: Vec<i64>,
-    /// Whether groups of the user in the image's `/etc/group` count too.
+    /// Whether the user's groups in the image's `/etc/group` are added.
     pub supplemental_groups_policy: SupplementalGroupsPolicy,
-    /// Not `allowPrivilegeEscalation`.
+    /// The inverse of `allowPrivilegeEscalation`.
     pub no_new_privs: bool,
     /// `/proc` paths hidden; empty with `Unmasked` or privileged. `None`: the default list.
     pub masked_paths: Option<Vec<String>>,
@@ -467,9 +469,9 @@ pub struct ContainerSecurityContext {
     pub readonly_paths: Option<Vec<String>>,
     /// seccomp.
     pub seccomp: SecurityProfile,
-    /// AppArmor, where the pod says something of it. The path of a profile is its name.
+    /// The AppArmor profile, if the pod sets one. The path of a `Localhost` profile is its name.
     pub apparmor: Option<SecurityProfile>,
-    /// SELinux, where the pod says something of it.
+    /// The SELinux options, if the pod sets any.
     pub selinux_options: Option<SeLinuxOption>,
 }
 
@@ -514,7 +516,7 @@ pub enum ContainerState {
     Running,
     /// Finished; exit code and time are set.
     Exited,
-    /// Cannot be told (its supervisor is gone and left no record).
+    /// The state is unknown because the shim died without leaving a record.
     Unknown,
 }
 
@@ -527,7 +529,7 @@ pub struct Container {
     pub pod_sandbox_id: String,
     /// Identity.
     pub metadata: ContainerMetadata,
-    /// What was asked for.
+    /// The requested image.
     pub image: ImageSpec,
     /// Image reference by digest, else id.
     pub image_ref: String,
@@ -560,7 +562,7 @@ pub struct ContainerStatus {
     pub finished_at: i64,
     /// 128 + signal when killed by one; 128 with reason StartError; 255 when unknown.
     pub exit_code: i32,
-    /// What was asked for.
+    /// The requested image.
     pub image: ImageSpec,
     /// Image reference by digest, else id (for `imageID`).
     pub image_ref: String,
@@ -568,7 +570,7 @@ pub struct ContainerStatus {
     pub image_id: String,
     /// `Completed`, `Error`, `OOMKilled`, `StartError`, `ContainerStatusUnknown`; empty while not exited.
     pub reason: String,
-    /// For people.
+    /// A human-readable message.
     pub message: String,
     /// Labels from the config.
     pub labels: BTreeMap<String, String>,
@@ -608,6 +610,6 @@ pub struct ContainerFilter {
     pub state: Option<ContainerState>,
     /// Sandbox.
     pub pod_sandbox_id: Option<String>,
-    /// All these labels.
+    /// Labels that must all match.
     pub label_selector: BTreeMap<String, String>,
 }

@@ -1,4 +1,4 @@
-//! Exec and attach, events, usage and images, in CRI's words.
+//! The CRI types for exec, attach, events, usage and images.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,32 +24,32 @@ pub struct ExecSyncResponse {
 /// CRI's ExecRequest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExecRequest {
-    /// In which container.
+    /// The container to run the command in.
     pub container_id: String,
     /// Command and arguments.
     pub cmd: Vec<String>,
-    /// Give it a terminal; stdout and stderr are then one stream, stdout.
+    /// Allocate a terminal. stderr is then merged into stdout.
     pub tty: bool,
-    /// Wire stdin.
+    /// Connect stdin.
     pub stdin: bool,
-    /// Wire stdout.
+    /// Connect stdout.
     pub stdout: bool,
-    /// Wire stderr; must be false with `tty`.
+    /// Connect stderr; must be false with `tty`.
     pub stderr: bool,
 }
 
 /// CRI's AttachRequest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AttachRequest {
-    /// To which container.
+    /// The container to attach to.
     pub container_id: String,
     /// The container has a terminal.
     pub tty: bool,
-    /// Wire stdin.
+    /// Connect stdin.
     pub stdin: bool,
-    /// Wire stdout.
+    /// Connect stdout.
     pub stdout: bool,
-    /// Wire stderr.
+    /// Connect stderr.
     pub stderr: bool,
 }
 
@@ -62,9 +62,9 @@ pub struct TerminalSize {
     pub height: u16,
 }
 
-/// The streams of an exec or attach. Streams that were not asked for are `None`.
+/// The streams of an exec or attach. Streams that were not requested are `None`.
 pub struct ExecSession {
-    /// Shutting it down gives the process end of file.
+    /// Shutting it down sends EOF to the process.
     pub stdin: Option<Box<dyn AsyncWrite + Send + Unpin>>,
     /// Ends when the process has closed it.
     pub stdout: Option<Box<dyn AsyncRead + Send + Unpin>>,
@@ -98,7 +98,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 /// CRI's ContainerEventType.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContainerEventType {
-    /// Made.
+    /// Created.
     Created,
     /// Started.
     Started,
@@ -108,7 +108,7 @@ pub enum ContainerEventType {
     Deleted,
 }
 
-/// CRI's ContainerEventResponse, without the statuses: ask for those that you need.
+/// CRI's ContainerEventResponse, without the statuses. Callers fetch the statuses that they need.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerEvent {
     /// Container id, or the sandbox's own id for events of the sandbox itself.
@@ -119,12 +119,12 @@ pub struct ContainerEvent {
     pub created_at: i64,
     /// Sandbox id.
     pub pod_sandbox_id: String,
-    /// Which pod.
+    /// The pod's identity.
     pub pod: PodSandboxMetadata,
 }
 
 impl ContainerEvent {
-    /// Whether it tells of the sandbox itself.
+    /// Whether the event is about the sandbox itself.
     pub fn is_sandbox(&self) -> bool {
         self.container_id == self.pod_sandbox_id
     }
@@ -135,28 +135,28 @@ impl ContainerEvent {
 /// CRI's CpuUsage.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CpuUsage {
-    /// When read.
+    /// When the values were read.
     pub timestamp: i64,
     /// CPU time used since creation, ns.
     pub usage_core_nano_seconds: u64,
-    /// The part in user mode, ns; `None` where it is not known.
+    /// CPU time in user mode, in nanoseconds; `None` if unknown.
     pub user_nano_seconds: Option<u64>,
-    /// The part in the kernel, likewise.
+    /// CPU time in the kernel, in nanoseconds; `None` if unknown.
     pub system_nano_seconds: Option<u64>,
     /// Periods in which it ran under a quota.
     pub periods: u64,
-    /// Those in which it used the quota up.
+    /// Periods in which it was throttled.
     pub throttled_periods: u64,
-    /// How long it waited then, ns.
+    /// Total throttled time, in nanoseconds.
     pub throttled_nano_seconds: u64,
 }
 
 /// CRI's MemoryUsage, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemoryUsage {
-    /// When read.
+    /// When the values were read.
     pub timestamp: i64,
-    /// Usage less inactive file pages: what eviction and `kubectl top` look at.
+    /// Usage minus inactive file pages. Eviction and `kubectl top` use this value.
     pub working_set_bytes: u64,
     /// What is left of the limit; 0 without a limit.
     pub available_bytes: u64,
@@ -172,7 +172,7 @@ pub struct MemoryUsage {
     pub page_faults: u64,
     /// Major page faults.
     pub major_page_faults: u64,
-    /// Processes that the OOM killer has killed; `None` where it is not known.
+    /// The number of OOM kills; `None` if unknown.
     pub oom_kills: Option<u64>,
 }
 
@@ -181,7 +181,7 @@ pub struct MemoryUsage {
 pub struct FilesystemUsage {
     /// When measured.
     pub timestamp: i64,
-    /// Folder measured.
+    /// The directory that was measured.
     pub mountpoint: PathBuf,
     /// Bytes used.
     pub used_bytes: u64,
@@ -198,9 +198,9 @@ pub struct IoUsage {
     pub read_bytes: u64,
     /// Bytes written.
     pub write_bytes: u64,
-    /// Requests to read.
+    /// Read requests.
     pub reads: u64,
-    /// Requests to write.
+    /// Write requests.
     pub writes: u64,
 }
 
@@ -219,7 +219,7 @@ pub struct ContainerStats {
     pub cpu: CpuUsage,
     /// Memory.
     pub memory: MemoryUsage,
-    /// Of each disk.
+    /// I/O per disk.
     pub io: Vec<IoUsage>,
     /// Writable layer, as it was at most a minute ago; `None` until first measured.
     pub writable_layer: Option<FilesystemUsage>,
@@ -242,11 +242,11 @@ pub struct NetworkInterfaceUsage {
     pub tx_errors: u64,
     /// Packets received.
     pub rx_packets: u64,
-    /// Packets dropped on their way in.
+    /// Inbound packets dropped.
     pub rx_dropped: u64,
     /// Packets sent.
     pub tx_packets: u64,
-    /// Packets dropped on their way out.
+    /// Outbound packets dropped.
     pub tx_dropped: u64,
 }
 
@@ -267,7 +267,7 @@ pub struct PodSandboxStats {
     pub pids: u64,
     /// Interfaces of the pod's network namespace, without loopback; empty with the host's.
     pub network: Vec<NetworkInterfaceUsage>,
-    /// The containers that run.
+    /// The running containers.
     pub containers: Vec<ContainerStats>,
 }
 
@@ -284,19 +284,20 @@ pub struct Image {
     pub repo_digests: Vec<String>,
     /// Bytes of the compressed layers and the config.
     pub size: u64,
-    /// Numeric user of the image, when it is one (for `runAsNonRoot`).
+    /// The image's user, if it is numeric (for `runAsNonRoot`).
     pub uid: Option<i64>,
-    /// User name of the image, when it is one.
+    /// The image's user, if it is a name.
     pub username: String,
     /// Never removed by garbage collection.
     pub pinned: bool,
-    /// When it was last pulled, imported, or used by a container. Not of CRI: 0 where the runtime does not say.
+    /// When the image was last pulled, imported or used by a container; 0 if the runtime does not report it. Not part
+    /// of CRI.
     pub used_at: i64,
-    /// `os/architecture`, where the image says that it is for other machines. Not of CRI.
+    /// The image's `os/architecture`, if it differs from the host's. Not part of CRI.
     pub foreign_platform: Option<String>,
 }
 
-/// How far a pull has come.
+/// The progress of a pull.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PullProgress {
     /// Bytes that have arrived.
@@ -305,7 +306,7 @@ pub struct PullProgress {
     pub total: u64,
 }
 
-/// CRI's AuthConfig. Its `Debug` shows no secret.
+/// CRI's AuthConfig. Its `Debug` output omits secrets.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AuthConfig {
     /// User name.

@@ -1,7 +1,7 @@
-//! Imports an image archive: OCI layout or `docker save`, the archive and its layers plain, gzip or zstd.
+//! Imports an OCI layout or `docker save` archive. The archive and its layers may be uncompressed, gzip or zstd.
 //!
-//! The archive is read once, as a stream; its files land under numbers in a temporary folder, so no name
-//! from the archive ever becomes a path on the node.
+//! The archive is read once, as a stream. Its files are stored under sequential numbers in a temporary directory, so no
+//! name from the archive ever becomes a path on the node.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -21,10 +21,10 @@ const NAME_ANNOTATIONS: [&str; 2] = ["io.containerd.image.name", "org.opencontai
 /// Manifests and configurations are small.
 const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
 
-/// Imports every image of the archive; returns their names (or ids, where they have none).
+/// Imports every image in the archive. Returns their names, or the ID of an unnamed image.
 ///
 /// # Errors
-/// `InvalidImage`, `Io`. Images imported before the failing one stay.
+/// `InvalidImage`, `Io`. Images imported before the failure are kept.
 pub fn import(store: &ImageStore, archive: &Path) -> Result<Vec<String>, RuntimeError> {
     let file = File::open(archive).map_err(|e| RuntimeError::io(format!("open {}", archive.display()), e))?;
     let directory = store.temporary();
@@ -49,7 +49,7 @@ fn clean(path: &[u8]) -> String {
     text.split('/').filter(|p| !p.is_empty() && *p != ".").collect::<Vec<_>>().join("/")
 }
 
-/// Where a link in the archive points, as a path in the archive.
+/// Resolves the target of a link to a path within the archive.
 fn resolve(from: &str, link: &str) -> String {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
@@ -118,7 +118,7 @@ impl Extracted {
         let got = digest_of(&bytes);
         if got != descriptor.digest {
             return Err(RuntimeError::InvalidImage(format!(
-                "blob {} has the content of {got}",
+                "blob {} does not match its digest: got {got}",
                 descriptor.digest
             )));
         }
@@ -136,7 +136,7 @@ impl Extracted {
             }
             if names.is_empty() {
                 return Err(RuntimeError::InvalidImage(
-                    "the archive has no image for this machine".to_owned(),
+                    "the archive has no image for this platform".to_owned(),
                 ));
             }
             Ok(names)
@@ -216,7 +216,7 @@ impl Extracted {
         let diff_ids = &parsed.rootfs.diff_ids;
         if diff_ids.len() != layers.len() {
             return Err(RuntimeError::InvalidImage(format!(
-                "the configuration names {} layers, the manifest {}",
+                "the configuration lists {} layers, but the manifest lists {}",
                 diff_ids.len(),
                 layers.len()
             )));
@@ -252,13 +252,15 @@ pub(crate) fn verify(path: &Path, digest: &str) -> Result<(), RuntimeError> {
     io::copy(&mut file, &mut hash).map_err(damaged)?;
     let got = format!("sha256:{}", hex::encode(hash.finalize()));
     if got != digest {
-        return Err(RuntimeError::InvalidImage(format!("blob {digest} has the content of {got}")));
+        return Err(RuntimeError::InvalidImage(format!(
+            "blob {digest} does not match its digest: got {got}"
+        )));
     }
     Ok(())
 }
 
-/// The name that a layout gives an image. A bare word is a tag, as OCI has it; the archive's file name
-/// is then the repository.
+/// Returns an image's name from the layout's annotations. As in OCI, a bare word is a tag, and the archive's file name
+/// is then used as the repository.
 fn annotated_name(descriptor: &Descriptor, archive: &Path) -> Result<Option<ImageName>, RuntimeError> {
     for annotation in NAME_ANNOTATIONS {
         let Some(name) = descriptor.annotations.get(annotation) else { continue };

@@ -1,4 +1,4 @@
-//! WebAssembly modules that lie in registries as OCI artifacts: a manifest with one layer.
+//! Pulls WebAssembly modules that are stored in registries as single-layer OCI artifacts.
 
 mod publish;
 
@@ -15,17 +15,17 @@ use crate::error::RuntimeError;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
-/// Media types of a layer that is a module.
-const MODULES: [&str; 2] = ["application/wasm", "application/vnd.wasm.content.layer.v1+wasm"];
+/// The media types of a module layer.
+const MODULE_MEDIA_TYPES: [&str; 2] = ["application/wasm", "application/vnd.wasm.content.layer.v1+wasm"];
 
-/// A module as it was pulled.
+/// A pulled module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Artifact {
     /// Digest of the manifest.
     pub digest: String,
     /// The bytes of the layer.
     pub module: Vec<u8>,
-    /// Of the manifest and, where the same is not there, of the layer.
+    /// The annotations of the manifest and the layer. The manifest's take precedence.
     pub annotations: BTreeMap<String, String>,
 }
 
@@ -37,7 +37,7 @@ struct Manifest {
     annotations: BTreeMap<String, String>,
 }
 
-/// One name in a registry, and the way there.
+/// A reference in a registry, with a client for that registry.
 struct Remote {
     name: ImageName,
     client: Client,
@@ -51,15 +51,15 @@ impl Remote {
     }
 }
 
-/// Pulls the module that `reference` names, `oci://` before it or not. A layer of more than `most` bytes is refused.
+/// Pulls the module at `reference`, which may start with `oci://`. Rejects a layer of more than `max_bytes` bytes.
 ///
 /// # Errors
-/// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`; `InvalidImage` where the manifest has not exactly
-/// one layer with a module, or bytes are not those of their digest.
+/// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`, or `InvalidImage` if the manifest does not have exactly one
+/// module layer or the content does not match its digest.
 pub async fn pull_module(
     reference: &str,
     registries: &Registries,
-    most: u64,
+    max_bytes: u64,
 ) -> Result<Artifact, RuntimeError> {
     let Remote { name, client } = Remote::new(reference, registries)?;
     let source = Source { client: &client, repository: &name.path, image: &name };
@@ -67,37 +67,38 @@ pub async fn pull_module(
     let digest = digest_of(&bytes);
     let (layer, annotations) = choose(&name, &bytes)?;
     let too_large = || {
-        let message = format!("the module {} of {name} has more than {most} bytes", layer.digest);
+        let message = format!("the module {} of {name} has more than {max_bytes} bytes", layer.digest);
         RuntimeError::InvalidImage(message)
     };
-    if layer.size > most {
+    if layer.size > max_bytes {
         return Err(too_large());
     }
     let (mut stream, mut module) = (BlobStream::new(&client, &name.path, &layer, 0), Vec::new());
     while let Some(chunk) = stream.next().await.map_err(|e| e.for_image(&name))? {
         module.extend_from_slice(&chunk);
-        if module.len() as u64 > most {
+        if module.len() as u64 > max_bytes {
             return Err(too_large());
         }
     }
     let found = digest_of(&module);
     if found != layer.digest {
-        let message = format!("the module {} of {name} has the content of {found}", layer.digest);
+        let message = format!("the module {} of {name} does not match its digest: got {found}", layer.digest);
         return Err(RuntimeError::InvalidImage(message));
     }
     Ok(Artifact { digest, module, annotations })
 }
 
-/// The one layer that is a module, and the annotations.
+/// Returns the single module layer and the annotations.
 fn choose(name: &ImageName, manifest: &[u8]) -> Result<(Descriptor, BTreeMap<String, String>), RuntimeError> {
     let invalid = |message: String| RuntimeError::InvalidImage(message);
     let manifest: Manifest = serde_json::from_slice(manifest)
         .map_err(|e| invalid(format!("cannot read the manifest of {name}: {e}")))?;
-    let mut modules = manifest.layers.into_iter().filter(|l| MODULES.contains(&l.media_type.as_str()));
+    let mut modules =
+        manifest.layers.into_iter().filter(|l| MODULE_MEDIA_TYPES.contains(&l.media_type.as_str()));
     let (Some(layer), None) = (modules.next(), modules.next()) else {
         return Err(invalid(format!(
-            "{name} is no WebAssembly artifact: its manifest must have one layer of type {}",
-            MODULES.join(" or ")
+            "{name} is not a WebAssembly artifact: its manifest must have one layer of type {}",
+            MODULE_MEDIA_TYPES.join(" or ")
         )));
     };
     if !super::reference::is_digest(&layer.digest) {
@@ -127,7 +128,11 @@ mod tests {
         assert_eq!((found.digest.as_str(), found.size), (digest.as_str(), 3));
         assert_eq!(annotations["a"], "manifest");
         assert_eq!(annotations["b"], "layer");
-        for layers in [vec![], vec![layer("text/plain")], vec![layer(MODULES[0]), layer(MODULES[1])]] {
+        for layers in [
+            vec![],
+            vec![layer("text/plain")],
+            vec![layer(MODULE_MEDIA_TYPES[0]), layer(MODULE_MEDIA_TYPES[1])],
+        ] {
             assert!(of(layers).unwrap_err().to_string().contains("one layer of type application/wasm"));
         }
         assert!(choose(&name, b"{").is_err());

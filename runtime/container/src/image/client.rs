@@ -11,6 +11,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use orlop_apimachinery::ErrorChain;
 use parking_lot::Mutex;
 use reqwest::header::{
     ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION,
@@ -46,8 +47,32 @@ pub(super) enum RegistryError {
     Network { url: String, message: String },
     #[error("{url}: {status}{detail}")]
     Status { url: String, status: StatusCode, detail: String },
-    #[error("{0}")]
-    Protocol(String),
+    #[error("invalid registry address {host}")]
+    Address {
+        host: String,
+        #[source]
+        source: <Url as std::str::FromStr>::Err,
+    },
+    #[error("{url}: invalid JSON")]
+    Json {
+        url: String,
+        #[source]
+        source: serde_json::Error,
+    },
+    #[error("{url}: too many redirects")]
+    TooManyRedirects { url: String },
+    #[error("{url}: no valid Location header")]
+    NoLocation { url: String },
+    #[error("{url} has more than {limit} bytes")]
+    TooLarge { url: String, limit: usize },
+    #[error("{url}: the Content-Range does not match the request")]
+    ContentRange { url: String },
+    #[error("{url} returned no token")]
+    NoToken { url: String },
+    #[error("the registry token contains invalid characters")]
+    InvalidToken,
+    #[error("there are more than {limit} {kind}")]
+    TooManyNames { kind: &'static str, limit: usize },
 }
 
 type Result<T> = std::result::Result<T, RegistryError>;
@@ -92,7 +117,7 @@ impl RegistryError {
     }
 
     pub(super) fn for_image(&self, name: &ImageName) -> RuntimeError {
-        let (image, message) = (name.to_string(), self.to_string());
+        let (image, message) = (name.to_string(), ErrorChain(self).to_string());
         if matches!(self, Self::Network { .. }) || matches!(self.status(), Some(500..)) {
             RuntimeError::RegistryUnavailable { image, message }
         } else {
@@ -141,7 +166,7 @@ impl Client {
         };
         let scheme = if endpoint.plain { "http" } else { "https" };
         let base = Url::parse(&format!("{scheme}://{host}/v2/"))
-            .map_err(|e| RegistryError::Protocol(format!("invalid registry address {host}: {e}")))?;
+            .map_err(|source| RegistryError::Address { host: host.to_owned(), source })?;
         let builder = || {
             reqwest::Client::builder()
                 .tls_backend_preconfigured(endpoint.tls.clone())
@@ -207,9 +232,8 @@ impl Client {
             None => self.request(Method::GET, "_catalog", "registry:catalog:*".to_owned()),
         };
         request.url.query_pairs_mut().extend_pairs(query);
-        serde_json::from_slice(&self.document(&request).await?).map_err(|e| {
-            RegistryError::Protocol(format!("{}: invalid JSON: {e}", without_query(&request.url)))
-        })
+        serde_json::from_slice(&self.document(&request).await?)
+            .map_err(|source| RegistryError::Json { url: without_query(&request.url), source })
     }
 
     /// Uploads a blob in one piece and returns its digest.
@@ -321,7 +345,7 @@ impl Client {
             }
             url = next;
         }
-        Err(RegistryError::Protocol(format!("{}: too many redirects", without_query(&request.url))))
+        Err(RegistryError::TooManyRedirects { url: without_query(&request.url) })
     }
 }
 
@@ -338,9 +362,9 @@ fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
 }
 
 fn location(response: &Response) -> Result<Url> {
-    header(response, LOCATION.as_str()).and_then(|to| response.url().join(to).ok()).ok_or_else(|| {
-        RegistryError::Protocol(format!("{}: no valid Location header", without_query(response.url())))
-    })
+    header(response, LOCATION.as_str())
+        .and_then(|to| response.url().join(to).ok())
+        .ok_or_else(|| RegistryError::NoLocation { url: without_query(response.url()) })
 }
 
 async fn read(mut response: Response, limit: usize) -> Result<Vec<u8>> {
@@ -348,10 +372,7 @@ async fn read(mut response: Response, limit: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|e| RegistryError::network(&url, e))? {
         if bytes.len() + chunk.len() > limit {
-            return Err(RegistryError::Protocol(format!(
-                "{} has more than {limit} bytes",
-                without_query(&url)
-            )));
+            return Err(RegistryError::TooLarge { url: without_query(&url), limit });
         }
         bytes.extend_from_slice(&chunk);
     }

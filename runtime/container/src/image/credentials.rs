@@ -30,7 +30,7 @@ struct Entry {
 }
 
 impl Keyring {
-    /// Reads a `config.json`. Why it cannot is not told: that might quote a password.
+    /// Parses a `config.json`. The error is not reported because it might quote a password.
     pub fn parse(json: &[u8]) -> Option<Self> {
         serde_json::from_slice(json.strip_prefix(b"\xef\xbb\xbf").unwrap_or(json)).ok()
     }
@@ -40,12 +40,12 @@ impl Keyring {
         serde_json::from_slice(json).ok().map(|auths| Self { auths })
     }
 
-    /// Those for an image, the most specific first.
+    /// Returns the credentials for an image, most specific first.
     pub fn lookup(&self, image: &ImageName) -> Vec<AuthConfig> {
         let all = self.auths.iter().map(|(key, entry)| (scope(key), entry));
         let mut found: Vec<_> = all.filter(|(scope, _)| covers(*scope, image)).collect();
         found.sort_by_key(|((host, path), _)| (std::cmp::Reverse(path.len()), host.contains('*')));
-        // An empty entry stands for what a credential helper keeps.
+        // An empty entry is a placeholder for credentials that a credential helper stores.
         found
             .into_iter()
             .map(|(_, entry)| entry.clone().into())
@@ -87,7 +87,7 @@ impl From<Entry> for AuthConfig {
     }
 }
 
-/// What is in [`AuthConfig::auth`].
+/// Decodes [`AuthConfig::auth`].
 pub(super) fn user_and_password(auth: &str) -> Option<(String, String)> {
     let plain =
         String::from_utf8(base64::engine::general_purpose::STANDARD.decode(auth.trim()).ok()?).ok()?;
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_go_to_their_registry_alone() {
+    fn credentials_match_only_their_registry() {
         let keyring = Keyring::parse(
             br#"{"auths": {
             "*.example.com": {"username": "any"}, "https://a.example.com/v2/": {"auth": "aG9zdDpw"},

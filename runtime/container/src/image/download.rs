@@ -122,7 +122,7 @@ impl Downloader {
     }
 }
 
-/// Appends what the file lacks of the blob.
+/// Appends the missing part of the blob to the file.
 async fn append(
     path: &Path,
     Source { client, repository, image }: Source<'_>,

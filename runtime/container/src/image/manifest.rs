@@ -21,7 +21,7 @@ pub struct Descriptor {
     /// Bytes.
     #[serde(default)]
     pub size: u64,
-    /// For which machine, in an index.
+    /// The target platform, in an index.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub platform: Option<Platform>,
     /// Names, in the index of a layout.
@@ -29,7 +29,7 @@ pub struct Descriptor {
     pub annotations: BTreeMap<String, String>,
 }
 
-/// For which machine.
+/// The platform that an image is built for.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, PartialEq, Eq)]
 #[serde(default)]
 pub struct Platform {
@@ -44,7 +44,7 @@ pub struct Platform {
     pub variant: String,
 }
 
-/// An index or a manifest: whichever list it has tells.
+/// An index or a manifest, distinguished by which list is set.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Manifest {
@@ -81,7 +81,8 @@ pub struct ImageConfig {
 }
 
 impl ImageConfig {
-    /// `os/architecture`, where it names another than this machine's. It may run all the same: labels are often wrong.
+    /// Returns `os/architecture` if it differs from the host's. The image may still run, because these labels are often
+    /// wrong.
     pub(super) fn foreign_platform(&self) -> Option<String> {
         let fits = self.architecture == architecture()
             || matches!((architecture(), &*self.architecture), (_, "") | ("amd64", "386") | ("arm64", "arm"));
@@ -111,7 +112,7 @@ pub struct RunConfig {
     /// Name or number.
     #[serde(alias = "stopSignal", deserialize_with = "null_is_default")]
     pub stop_signal: String,
-    /// Folders that want a volume.
+    /// The directories that the image declares as volumes.
     #[serde(alias = "volumes", deserialize_with = "null_is_default")]
     pub volumes: BTreeMap<String, serde_json::Value>,
 }
@@ -147,7 +148,7 @@ where
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// This machine's architecture in Go's words.
+/// Returns the host's architecture as a GOARCH value.
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

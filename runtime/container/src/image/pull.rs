@@ -1,7 +1,7 @@
-//! Pulls images from registries (OCI distribution), each blob checked against its digest on the way.
+//! Pulls images from OCI registries, verifying each blob against its digest as it arrives.
 //!
-//! Registries on loopback and those listed as insecure are spoken to over plain HTTP. Failures of the
-//! network are tried again; what the registry refuses is not.
+//! Registries on loopback and those listed as insecure use plain HTTP. Network failures are retried, but rejections by
+//! the registry are not.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -19,22 +19,24 @@ use super::store::{ImageStore, NewImage, digest_of};
 use crate::cri::{AuthConfig, PullProgress};
 use crate::error::RuntimeError;
 use crate::runc::blocking;
+use orlop_apimachinery::ErrorChain;
 
 /// Layers downloaded at once, as with containerd.
 const PARALLEL: usize = 3;
 
-/// Pulls into a store. Different images come side by side, and a layer that several pulls want comes once.
+/// Pulls images into a store. Different images are pulled concurrently, and a layer that several pulls need is
+/// downloaded once.
 pub struct Puller {
     store: Arc<ImageStore>,
     registries: Registries,
     downloader: Downloader,
     /// By diff id.
     layers: Mutex<HashMap<String, Weak<Download>>>,
-    /// What is missing of an image, by its name.
+    /// The pending layers of each image, by image name.
     images: Mutex<HashMap<String, Weak<Vec<Arc<Download>>>>>,
 }
 
-/// A layer that somebody waits for.
+/// A layer download that at least one pull is waiting for.
 #[derive(Default)]
 struct Download {
     turn: tokio::sync::Mutex<()>,
@@ -42,7 +44,7 @@ struct Download {
     size: u64,
 }
 
-/// The entry that somebody else still holds, or a new one.
+/// Returns the existing entry if it is still in use, or inserts a new one.
 fn shared<T>(all: &Mutex<HashMap<String, Weak<T>>>, key: &str, new: impl FnOnce() -> T) -> Arc<T> {
     let mut all = all.lock();
     all.retain(|_, entry| entry.strong_count() > 0);
@@ -52,32 +54,36 @@ fn shared<T>(all: &Mutex<HashMap<String, Weak<T>>>, key: &str, new: impl FnOnce(
 }
 
 impl Puller {
-    /// Touches nothing yet.
+    /// Creates a puller without performing any I/O.
     pub fn new(store: Arc<ImageStore>, registries: Registries) -> Self {
         let downloader = Downloader::new(store.clone());
         Self { store, registries, downloader, layers: Mutex::default(), images: Mutex::default() }
     }
 
-    /// How far the pull of an image has come; `None` until its size is known.
+    /// Returns the progress of a pull, or `None` until its size is known.
     pub fn progress(&self, image: &str) -> Option<PullProgress> {
         let layers = self.images.lock().get(&ImageName::parse(image).ok()?.to_string())?.upgrade()?;
         let sum = |of: fn(&Arc<Download>) -> u64| layers.iter().map(of).fold(0, u64::saturating_add);
         Some(PullProgress { current: sum(|l| l.arrived.load(Relaxed)), total: sum(|l| l.size) })
     }
 
-    /// Pulls an image and returns its id.
+    /// Pulls an image and returns its ID.
     ///
     /// # Errors
-    /// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`, `InvalidImage`, `Io`. Nothing half-done is
-    /// visible; layers that did arrive are used by the next try.
+    /// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`, `InvalidImage`, `Io`. A partial image is never visible.
+    /// The next attempt reuses the layers that were downloaded.
     pub async fn pull(&self, image: &str, auth: Option<AuthConfig>) -> Result<String, RuntimeError> {
         let name = ImageName::parse(image)?;
         let mut refusals = String::new();
         for mirror in self.registries.mirrors_of(&name)? {
             match self.pull_from(&mirror, &name).await {
                 Err(error) if !matches!(error, RuntimeError::Io { .. }) => {
-                    tracing::warn!(image, mirror = mirror.name.domain, %error, "a mirror failed, asking on");
-                    refusals.push_str(&format!("; at the mirror {}: {error}", mirror.name.domain));
+                    tracing::warn!(image, mirror = mirror.name.domain, %error, "a mirror failed; trying the next source");
+                    refusals.push_str(&format!(
+                        "; at the mirror {}: {}",
+                        mirror.name.domain,
+                        ErrorChain(&error)
+                    ));
                 }
                 done => return done,
             }
@@ -151,7 +157,7 @@ impl Puller {
         let diff_ids = parsed.rootfs.diff_ids;
         if diff_ids.len() != manifest.layers.len() {
             return Err(RuntimeError::InvalidImage(format!(
-                "the configuration names {} layers, the manifest {}",
+                "the configuration lists {} layers, but the manifest lists {}",
                 diff_ids.len(),
                 manifest.layers.len()
             )));
@@ -199,7 +205,7 @@ pub(super) async fn fetch_manifest(source: Source<'_>, reference: &str) -> Resul
     let bytes = client.manifest(repository, reference).await.map_err(|e| e.for_image(image))?;
     let digest = digest_of(&bytes);
     if is_digest(reference) && digest != reference {
-        let message = format!("manifest {reference} of {image} has the content of {digest}");
+        let message = format!("manifest {reference} of {image} does not match its digest: got {digest}");
         return Err(RuntimeError::InvalidImage(message));
     }
     Ok(bytes)

@@ -20,10 +20,10 @@ pub struct ImageName {
 }
 
 impl ImageName {
-    /// Parses what a user wrote.
+    /// Parses and normalizes an image name.
     ///
     /// # Errors
-    /// `InvalidImageName`, worded as the kubelet words it.
+    /// `InvalidImageName`, with the kubelet's message.
     pub fn parse(text: &str) -> Result<Self, RuntimeError> {
         let fail = |message: &str| RuntimeError::InvalidImageName {
             image: text.to_owned(),
@@ -86,7 +86,7 @@ impl ImageName {
         self.tag.as_ref().map(|tag| format!("{}/{}:{tag}", self.domain, self.path))
     }
 
-    /// What a registry is asked for: the digest, or else the tag.
+    /// Returns the reference to request from a registry: the digest if there is one, otherwise the tag.
     pub(super) fn reference(&self) -> &str {
         self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
     }
@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn normalises_as_docker() {
+    fn normalizes_like_docker() {
         let digest = format!("sha256:{}", "a".repeat(64));
         let cases = [
             ("busybox", "docker.io/library/busybox:latest".to_owned()),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_docker_refuses() {
+    fn rejects_the_names_that_docker_rejects() {
         let hex = "a".repeat(64);
         for bad in [
             "",

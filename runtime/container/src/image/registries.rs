@@ -1,4 +1,4 @@
-//! How this machine reaches registries. Files are read at each pull, so that a new password or CA needs no restart.
+//! The host's registry configuration. Files are reread at each pull, so a new password or CA needs no restart.
 
 use super::credentials::Keyring;
 use super::reference::ImageName;
@@ -11,20 +11,20 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// How much of a file is read.
-const MOST: u64 = 4 << 20;
+/// The maximum number of bytes to read from a file.
+const MAX_FILE_BYTES: u64 = 4 << 20;
 
-/// See the module.
+/// Mirrors, CAs and credentials for registries.
 #[derive(Clone, Debug, Default)]
 pub struct Registries {
-    /// Those (`host:port`) that are spoken to over plain HTTP, besides those on loopback.
+    /// The registries (`host:port`) that use plain HTTP, in addition to those on loopback.
     pub insecure: Vec<String>,
-    /// Asked in their order, before the registry itself.
+    /// Mirrors, which are tried in order before the registry itself.
     pub mirrors: Vec<Mirror>,
     /// Directories with `HOST/*.crt`, the CAs of that registry in addition to the host's, and with `HOST/NAME.cert`
     /// and `HOST/NAME.key`, a client certificate.
     pub certificates: Vec<PathBuf>,
-    /// Files of `docker login`. The first that knows a registry counts; one that is missing knows none.
+    /// Files written by `docker login`. The first file with an entry for a registry is used. Missing files are skipped.
     pub credentials: Vec<PathBuf>,
 }
 
@@ -34,7 +34,7 @@ pub struct Mirror {
     of: String,
     plain: bool,
     domain: String,
-    /// Empty, or with a `/` at its end.
+    /// Either empty or ending in `/`.
     prefix: String,
 }
 
@@ -57,14 +57,14 @@ impl std::str::FromStr for Mirror {
             })
         };
         parse().ok_or(
-            "write REGISTRY=URL without a password, such as registry.example=https://mirror.example:5000",
+            "expected REGISTRY=URL without a password, such as registry.example=https://mirror.example:5000",
         )
     }
 }
 
-/// One place that may have an image.
+/// A registry or mirror from which an image may be pulled.
 pub(super) struct Endpoint {
-    /// What it is called there.
+    /// The image's name at this endpoint.
     pub(super) name: ImageName,
     pub(super) plain: bool,
     pub(super) tls: ClientConfig,
@@ -75,9 +75,9 @@ pub(super) struct Endpoint {
 }
 
 impl Registries {
-    /// With the CAs and credentials that Docker and Podman keep for this user.
+    /// Uses the CAs and credentials that Docker and Podman store for this user.
     #[must_use]
-    pub fn of_machine() -> Self {
+    pub fn from_host() -> Self {
         let docker = std::env::var_os("DOCKER_CONFIG")
             .map(PathBuf::from)
             .or(std::env::home_dir().map(|home| home.join(".docker")));
@@ -91,12 +91,12 @@ impl Registries {
     /// The image's own registry.
     pub(super) fn origin(&self, name: &ImageName) -> Result<Endpoint> {
         let mut endpoint = self.endpoint(name.clone(), self.insecure.contains(&name.domain))?;
-        // Who gives a CA for a registry on loopback means TLS.
+        // A CA for a registry on loopback implies that it uses TLS.
         endpoint.plain |= is_loopback(&name.domain) && !endpoint.has_own_ca;
         Ok(endpoint)
     }
 
-    /// Its mirrors, each with its own credentials.
+    /// Returns the mirrors for an image, each with its own credentials.
     pub(super) fn mirrors_of(&self, name: &ImageName) -> Result<Vec<Endpoint>> {
         let there = |m: &Mirror| ImageName {
             domain: m.domain.clone(),
@@ -124,7 +124,7 @@ impl Registries {
             let pem = read(file).map_err(|e| RuntimeError::io(format!("read {}", file.display()), e))?;
             trust = trust.and(ServerTrust::from_pem(&pem).map_err(|_| {
                 let file = file.display();
-                RuntimeError::Unavailable(format!("{file} has no certificate in PEM: correct or remove it"))
+                RuntimeError::Unavailable(format!("{file} contains no PEM certificate: correct or remove it"))
             })?);
         }
         let with_client_certificate = with_extension("cert").find_map(|file| {
@@ -136,29 +136,42 @@ impl Registries {
         });
         let tls = match with_client_certificate {
             Some(tls) => tls,
-            None => trust.config().map_err(|e| RuntimeError::Internal(e.to_string()))?,
+            None => trust.config().map_err(RuntimeError::Tls)?,
         };
         let has_own_ca = with_extension("crt").next().is_some();
         Ok(Endpoint { auth: self.credentials_of(&name), name, plain, tls, has_own_ca, mirror_of: None })
     }
 
-    /// What the machine has for an image.
+    /// Returns the host's credentials for an image.
     pub(crate) fn credentials_of(&self, name: &ImageName) -> Option<AuthConfig> {
         self.credentials.iter().find_map(|file| {
             let keyring = Keyring::parse(&read(file).ok()?);
             if keyring.is_none() {
-                tracing::warn!(path = %file.display(), "a file of registry credentials is malformed; log in again");
+                tracing::warn!(path = %file.display(), "a registry credentials file is malformed; log in again");
             }
             keyring?.lookup(name).into_iter().next()
         })
     }
 }
 
-fn mutual_tls(trust: &ServerTrust, certificate: &Path) -> Result<ClientConfig, Box<dyn std::error::Error>> {
+/// The reason that a registry's client certificate is unusable.
+#[derive(Debug, thiserror::Error)]
+enum ClientCertificateError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error(transparent)]
+    Certificate(#[from] rustls::pki_types::pem::Error),
+    #[error("no private key in PEM format")]
+    Key,
+    #[error(transparent)]
+    Tls(#[from] rustls::Error),
+}
+
+fn mutual_tls(trust: &ServerTrust, certificate: &Path) -> Result<ClientConfig, ClientCertificateError> {
     let chain = CertificateDer::pem_slice_iter(&read(certificate)?).collect::<Result<_, _>>()?;
     // The parser's error could quote the key.
     let key = PrivateKeyDer::from_pem_slice(&read(&certificate.with_extension("key"))?)
-        .map_err(|_| "no private key in PEM format")?;
+        .map_err(|_| ClientCertificateError::Key)?;
     Ok(trust.builder()?.with_client_auth_cert(chain, key)?)
 }
 
@@ -174,7 +187,7 @@ pub(super) fn is_loopback(domain: &str) -> bool {
 
 fn read(file: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    fs::File::open(file)?.take(MOST).read_to_end(&mut bytes)?;
+    fs::File::open(file)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 

@@ -1,10 +1,13 @@
-//! The images on this node: an index, small blobs (manifests, configurations) and unpacked layers.
+//! The node's image store: an index, small blobs (manifests and configurations) and unpacked layers.
 //!
 //! Layout: `index.json`, `blobs/sha256/<hex>`, `layers/<24 hex of the diff id>/`, `tmp/`.
 //!
-//! Invariants: whatever has its final name is complete (written under `tmp/`, synced, renamed); the
-//! index names only what is there; a layer is removed only when neither the index nor a [`Lease`] wants
-//! it. Compressed layers are not kept once unpacked. All calls block.
+//! Invariants:
+//! - Anything under its final name is complete: it is written under `tmp/`, synced and renamed.
+//! - The index refers only to content that exists.
+//! - A layer is removed only if neither the index nor a [`Lease`] refers to it.
+//!
+//! Compressed layers are not kept after unpacking. All calls block.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, File};
@@ -28,7 +31,7 @@ use crate::{record, tree};
 /// Version of `index.json`.
 const INDEX_VERSION: u32 = 1;
 
-/// One image, as the index has it.
+/// An image's entry in the index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ImageRecord {
     /// Digest of the configuration.
@@ -43,8 +46,8 @@ pub struct ImageRecord {
     pub config: RunConfig,
     /// Compressed bytes.
     pub size: u64,
-    /// It came from an archive at least once: no registry may have it. Not known of images that the first
-    /// release has brought.
+    /// Whether the image was ever imported from an archive, in which case no registry may have it. `None` for images
+    /// stored by the first release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported: Option<bool>,
     /// See [`Image::foreign_platform`].
@@ -53,12 +56,12 @@ pub struct ImageRecord {
 }
 
 impl ImageRecord {
-    /// What `imageID` shows: by digest when known, else the id.
+    /// Returns the value for `imageID`: the reference by digest if known, otherwise the ID.
     pub fn image_ref(&self) -> String {
         self.repo_digests.first().cloned().unwrap_or_else(|| self.id.clone())
     }
 
-    /// CRI's view. `used_at`: see [`Image::used_at`].
+    /// Converts the record to CRI's type. For `used_at`, see [`Image::used_at`].
     fn to_cri(&self, used_at: i64) -> Image {
         let user = self.config.user.split(':').next().unwrap_or_default();
         let uid = user.parse::<i64>().ok();
@@ -68,10 +71,10 @@ impl ImageRecord {
             repo_tags: self.repo_tags.clone(),
             repo_digests: self.repo_digests.clone(),
             size: self.size,
-            // No user at all is root, which `runAsNonRoot` must be told.
+            // An image without a user runs as root, and the `runAsNonRoot` check must see that.
             uid: if user.is_empty() { Some(0) } else { uid },
             username,
-            // It could perhaps not be pulled again.
+            // An imported image might be impossible to pull again.
             pinned: self.imported != Some(false),
             foreign_platform: self.foreign_platform.clone(),
             used_at,
@@ -88,11 +91,11 @@ struct IndexFile {
 #[derive(Default)]
 struct State {
     images: BTreeMap<String, Arc<ImageRecord>>,
-    /// Layers wanted by containers and by imports under way, with how often.
+    /// Reference counts of the layers that containers and running imports use.
     leases: HashMap<String, usize>,
 }
 
-/// See the module.
+/// The images and layers on this node.
 pub struct ImageStore {
     root: PathBuf,
     state: Arc<Mutex<State>>,
@@ -101,7 +104,7 @@ pub struct ImageStore {
     serial: AtomicU64,
 }
 
-/// Keeps layers from being removed for as long as it lives.
+/// Prevents layers from being removed until it is dropped.
 pub struct Lease {
     layers: Vec<String>,
     state: Arc<Mutex<State>>,
@@ -127,13 +130,13 @@ pub struct NewImage<'a> {
     pub config: &'a [u8],
     /// The manifest's bytes, when there is one.
     pub manifest: Option<&'a [u8]>,
-    /// `name:tag` to give it; taken away from the image that has it now.
+    /// The tags (`name:tag`) to assign. Each is removed from the image that has it now.
     pub tags: Vec<String>,
-    /// `name@digest` to give it.
+    /// The digests (`name@digest`) to assign.
     pub digests: Vec<String>,
     /// Compressed bytes.
     pub size: u64,
-    /// It comes from an archive.
+    /// Whether the image comes from an archive.
     pub imported: bool,
 }
 
@@ -148,10 +151,10 @@ pub fn digest_of(bytes: &[u8]) -> String {
 }
 
 impl ImageStore {
-    /// Opens the store, throwing away what a crash left half-done.
+    /// Opens the store and discards incomplete files left by a crash. If the index is corrupt, the store starts empty.
     ///
     /// # Errors
-    /// `Io` when the directory cannot be used; `NewerFormat`. With a damaged index the store starts empty.
+    /// `Io` if the directory is unusable, or `NewerFormat`.
     pub fn open(root: &Path) -> Result<Self, RuntimeError> {
         let fail = |what: &Path| {
             let what = what.display().to_string();
@@ -174,28 +177,28 @@ impl ImageStore {
             if image.layers.iter().all(|layer| store.has_layer(layer)) {
                 store.state.lock().images.insert(image.id.clone(), image);
             } else {
-                tracing::warn!(image = %image.id, "an image has lost a layer; it must be pulled or imported again");
+                tracing::warn!(image = %image.id, "an image is missing a layer; it must be pulled or imported again");
             }
         }
         Ok(store)
     }
 
-    /// Folder that holds the layers' folders.
+    /// Returns the parent directory of the unpacked layers.
     pub fn layers_dir(&self) -> PathBuf {
         self.root.join("layers")
     }
 
-    /// The folder of the whole store.
+    /// Returns the store's root directory.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// Folder names (below [`Self::layers_dir`]) for these diff ids, in overlayfs' order: highest first.
+    /// Returns the directory names (under [`Self::layers_dir`]) for these diff IDs, in overlayfs order: highest first.
     pub fn lower_dirs(layers: &[String]) -> Vec<String> {
         if layers.is_empty() {
             return vec!["empty".to_owned()];
         }
-        // The kernel takes no folder twice, and one below itself would show nothing more.
+        // The kernel rejects duplicate directories, and the lower duplicate would add nothing anyway.
         let mut seen = HashSet::new();
         layers.iter().rev().map(|l| short(l)).filter(|l| seen.insert(*l)).map(str::to_owned).collect()
     }
@@ -205,21 +208,21 @@ impl ImageStore {
         self.state.lock().images.values().cloned().collect()
     }
 
-    /// An image as CRI has it.
+    /// Converts an image to CRI's type.
     pub fn to_cri(&self, image: &ImageRecord) -> Image {
         let changed = fs::metadata(self.blob_path(&image.id)).and_then(|m| m.modified()).ok();
         let used_at = changed.and_then(|at| jiff::Timestamp::try_from(at).ok());
         image.to_cri(used_at.map_or(0, |at| i64::try_from(at.as_nanosecond()).unwrap_or(0)))
     }
 
-    /// Notes that an image was brought or used just now: as the time of its configuration's blob, which costs no
-    /// write of the index.
+    /// Records that an image was just pulled, imported or used. The time is stored as the mtime of its configuration
+    /// blob, which avoids rewriting the index.
     pub fn touch(&self, id: &str) {
         let touched =
             File::open(self.blob_path(id)).and_then(|f| f.set_modified(std::time::SystemTime::now()));
         match touched {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::debug!(image = id, %error, "the use of an image could not be noted");
+                tracing::debug!(image = id, %error, "failed to record the use of an image");
             }
             _ => {}
         }
@@ -259,7 +262,7 @@ impl ImageStore {
         Ok(found.cloned())
     }
 
-    /// Keeps these layers, whether they exist yet or not.
+    /// Takes a lease on these layers, whether or not they exist yet.
     pub fn lease(&self, layers: &[String]) -> Lease {
         let mut state = self.state.lock();
         for layer in layers {
@@ -278,7 +281,7 @@ impl ImageStore {
                 .find(name)?
                 .ok_or_else(|| RuntimeError::NotFound { kind: "image", id: name.to_owned() })?;
             let lease = self.lease(&image.layers);
-            // Removed between the two steps: look again.
+            // If the image was removed between the two steps, look it up again.
             if self.state.lock().images.contains_key(&image.id) {
                 self.touch(&image.id);
                 return Ok((image, lease));
@@ -296,8 +299,8 @@ impl ImageStore {
         self.root.join("tmp").join(self.serial.fetch_add(1, Ordering::Relaxed).to_string())
     }
 
-    /// Unpacks a layer (plain, gzip or zstd), checks it against its diff id, and gives it its place.
-    /// The caller holds a lease on it.
+    /// Unpacks a layer (plain, gzip or zstd), verifies it against its diff ID and installs it. The caller must hold a
+    /// lease on it.
     ///
     /// # Errors
     /// `InvalidImage`, `Io`. Nothing is left behind.
@@ -321,7 +324,9 @@ impl ImageStore {
         fs::create_dir(partial).map_err(fail)?;
         let got = unpack(layer, partial)?;
         if got != diff_id {
-            return Err(RuntimeError::InvalidImage(format!("layer {diff_id} has the content of {got}")));
+            return Err(RuntimeError::InvalidImage(format!(
+                "layer {diff_id} does not match its digest: got {got}"
+            )));
         }
         self.install_layer(diff_id, partial)
     }
@@ -351,7 +356,7 @@ impl ImageStore {
         let directory = File::open(partial).map_err(fail)?;
         nix::unistd::syncfs(&directory).map_err(|e| fail(e.into()))?;
         match orlop_durable::rename(partial, self.root.join("layers").join(short(diff_id))) {
-            // Another import was faster with the same layer.
+            // A concurrent import installed the same layer first.
             Err(e) if matches!(e.raw_os_error(), Some(libc::ENOTEMPTY | libc::EEXIST)) => {
                 orlop_durable::sync_parent(self.root.join("layers/empty")).map_err(fail)?;
                 tree::remove(partial).map_err(fail)
@@ -372,10 +377,10 @@ impl ImageStore {
         self.root.join("blobs/sha256").join(digest.strip_prefix("sha256:").unwrap_or(digest))
     }
 
-    /// Enters an image whose layers are all there (and leased by the caller). Moves tags to it.
+    /// Adds an image to the index and moves its tags to it. All its layers must exist and be leased by the caller.
     ///
     /// # Errors
-    /// `InvalidImage` when the configuration cannot be read or a layer is missing, `Io`.
+    /// `InvalidImage` if the configuration is invalid or a layer is missing, or `Io`.
     pub fn commit(&self, new: NewImage<'_>) -> Result<Arc<ImageRecord>, RuntimeError> {
         let config: ImageConfig = serde_json::from_slice(new.config)
             .map_err(|e| RuntimeError::InvalidImage(format!("cannot read the image's configuration: {e}")))?;
@@ -419,7 +424,8 @@ impl ImageStore {
 
     fn save(&self, images: BTreeMap<String, Arc<ImageRecord>>) -> Result<(), RuntimeError> {
         let index = IndexFile { version: INDEX_VERSION, images: images.values().cloned().collect() };
-        let bytes = serde_json::to_vec_pretty(&index).map_err(|e| RuntimeError::Internal(e.to_string()))?;
+        let bytes =
+            serde_json::to_vec_pretty(&index).map_err(|e| RuntimeError::json("encode the image index", e))?;
         replace(&self.root.join("index.json"), &bytes)?;
         self.state.lock().images = images;
         Ok(())
@@ -440,13 +446,13 @@ impl ImageStore {
         self.collect()
     }
 
-    /// Removes the layers and blobs that nothing wants any more.
+    /// Removes unreferenced layers and blobs.
     ///
     /// # Errors
     /// `Io`.
     pub fn collect(&self) -> Result<(), RuntimeError> {
         let fail = |e: std::io::Error| RuntimeError::io("collect unused image layers", e);
-        // New images cannot come in between; layers that an import has leased are seen as wanted.
+        // The lock keeps new images out. Layers that an import has leased count as referenced.
         let _writer = self.writer.lock();
         let mut doomed = Vec::new();
         {
@@ -462,7 +468,7 @@ impl ImageStore {
                 let entry = entry.map_err(fail)?;
                 let name = entry.file_name();
                 if name.to_str().is_some_and(|n| n != "empty" && !wanted.contains(n)) {
-                    // Out of the way under the lock, so that nobody can come to want it meanwhile.
+                    // Rename it while holding the lock, so that nothing can start to use it.
                     let to = self.temporary();
                     fs::rename(entry.path(), &to).map_err(fail)?;
                     doomed.push(to);
@@ -487,7 +493,7 @@ impl ImageStore {
             }
         }
         if !doomed.is_empty() {
-            // The layers lose their names on disk before they lose files: a half-removed one must not look complete.
+            // Persist the renames before deleting files, so that a partly removed layer never looks complete.
             orlop_durable::sync_parent(self.root.join("layers/empty")).map_err(fail)?;
         }
         doomed.iter().try_for_each(|path| tree::remove(path)).map_err(fail)

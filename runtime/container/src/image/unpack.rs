@@ -1,12 +1,12 @@
-//! Unpacks one layer into a folder that overlayfs can use as a lower directory.
+//! Unpacks one layer into a directory that overlayfs can use as a lower directory.
 //!
-//! The archive is hostile until shown otherwise. Every path is resolved by the kernel with the layer's
-//! folder as the root (`openat2`, `RESOLVE_IN_ROOT`), the last component is never followed, a `..` that
-//! leaves the layer is refused, and nothing that already exists is written through: it is replaced.
+//! The archive is untrusted. The kernel resolves every path with the layer's directory as the root (`openat2` with
+//! `RESOLVE_IN_ROOT`), the last component is never followed, a `..` that leaves the layer is rejected, and existing
+//! files are replaced rather than written through.
 //!
-//! Whiteouts become what overlayfs understands: a character device 0:0 hides a name, the attribute
-//! `trusted.overlay.opaque` hides a whole lower folder. Other `trusted.*` attributes are dropped, for
-//! overlayfs would obey them.
+//! Whiteouts are converted to overlayfs's form: a 0:0 character device hides a name, and the attribute
+//! `trusted.overlay.opaque` hides a whole lower directory. Other `trusted.*` attributes are dropped because overlayfs
+//! would interpret them.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -39,11 +39,11 @@ const MAX_ZSTD_WINDOW_LOG: u32 = 29;
 /// Memory for directory times that are not set yet. Beyond it they are set early, and may change again.
 const MAX_PENDING_TIMES_BYTES: usize = 16 << 20;
 
-/// Unpacks a tar stream (plain, gzip or zstd) into the empty folder `target` and returns the digest of
-/// the uncompressed stream.
+/// Unpacks a tar stream (plain, gzip or zstd) into the empty directory `target`, and returns the digest of the
+/// uncompressed stream.
 ///
 /// # Errors
-/// `InvalidImage` when the archive is damaged or hostile, `Io` when the disk fails.
+/// `InvalidImage` if the archive is corrupt or malicious, or `Io` if the disk fails.
 pub fn unpack(layer: impl Read, target: &Path) -> Result<String, RuntimeError> {
     let mut hashing = Hashing { inner: decompress(layer)?, hash: Sha256::new() };
     let root =
@@ -51,25 +51,25 @@ pub fn unpack(layer: impl Read, target: &Path) -> Result<String, RuntimeError> {
             .map_err(|e| RuntimeError::io(format!("open {}", target.display()), e))?;
     let mut unpacker = Unpacker { root, parent: None, times: Vec::new(), times_bytes: 0 };
     let mut reader = TarReader::new(&mut hashing);
-    while let Some(entry) = reader.next_entry().map_err(damaged)? {
+    while let Some(entry) = reader.next_entry().map_err(unreadable)? {
         unpacker.entry(&entry, &mut reader)?;
     }
     unpacker.finish();
-    // What follows the archive's end belongs to the digest too.
-    io::copy(&mut hashing, &mut io::sink()).map_err(damaged)?;
+    // Bytes after the end of the archive are part of the digest too.
+    io::copy(&mut hashing, &mut io::sink()).map_err(unreadable)?;
     Ok(format!("sha256:{}", hex::encode(hashing.hash.finalize())))
 }
 
-/// Undoes gzip or zstd, told by the first bytes.
+/// Detects gzip or zstd from the first bytes and decompresses the stream.
 ///
 /// # Errors
-/// `InvalidImage` when even those cannot be read.
+/// `InvalidImage` if those bytes cannot be read.
 pub fn decompress<'a>(stream: impl Read + 'a) -> Result<Box<dyn Read + 'a>, RuntimeError> {
     let mut stream = BufReader::with_capacity(64 * 1024, stream);
     let mut magic = [0u8; 4];
     let mut got = 0;
     while got < magic.len() {
-        match stream.read(&mut magic[got..]).map_err(damaged)? {
+        match stream.read(&mut magic[got..]).map_err(unreadable)? {
             0 => break,
             count => got += count,
         }
@@ -79,19 +79,19 @@ pub fn decompress<'a>(stream: impl Read + 'a) -> Result<Box<dyn Read + 'a>, Runt
         [0x1f, 0x8b, ..] => Box::new(flate2::read::MultiGzDecoder::new(whole)),
         // The second is a skippable frame.
         [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => {
-            let mut decoder = zstd::stream::read::Decoder::new(whole).map_err(damaged)?;
-            decoder.window_log_max(MAX_ZSTD_WINDOW_LOG).map_err(damaged)?;
+            let mut decoder = zstd::stream::read::Decoder::new(whole).map_err(unreadable)?;
+            decoder.window_log_max(MAX_ZSTD_WINDOW_LOG).map_err(unreadable)?;
             Box::new(decoder)
         }
         _ => Box::new(whole),
     })
 }
 
-fn damaged(error: io::Error) -> RuntimeError {
+fn unreadable(error: io::Error) -> RuntimeError {
     RuntimeError::InvalidImage(format!("cannot read the layer: {error}"))
 }
 
-fn refused(path: &Path, why: &str) -> RuntimeError {
+fn rejected(path: &Path, why: &str) -> RuntimeError {
     RuntimeError::InvalidImage(format!("layer entry \"{}\" refused: {why}", path.display()))
 }
 
@@ -110,9 +110,9 @@ impl<R: Read> Read for Hashing<R> {
 
 struct Unpacker {
     root: OwnedFd,
-    /// The folder of the last entry: archives come in that order.
+    /// Caches the directory of the previous entry, because archives group their entries by directory.
     parent: Option<(OsString, OwnedFd)>,
-    /// Folders' times are set last, when nothing is added to them any more.
+    /// Directory times are set last, because adding an entry changes them.
     times: Vec<(OsString, TimeSpec)>,
     times_bytes: usize,
 }
@@ -148,14 +148,14 @@ impl Unpacker {
             .flags(flags | OFlag::O_CLOEXEC)
             .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
         let path = if path.is_empty() { OsStr::new(".") } else { path };
-        // EAGAIN: something was renamed meanwhile; nothing of ours is, so once more is enough.
+        // EAGAIN means a concurrent rename. We rename nothing ourselves, so retrying is enough.
         match openat2(&self.root, path, how) {
             Err(nix::Error::EAGAIN) => openat2(&self.root, path, how),
             other => other,
         }
     }
 
-    /// Opens the folder that an entry goes into, making what is missing.
+    /// Opens an entry's parent directory, creating any missing components.
     fn directory(&mut self, parts: &[&OsStr], shown: &Path) -> Result<&OwnedFd, RuntimeError> {
         let path = join(parts);
         if self.parent.as_ref().is_none_or(|(last, _)| *last != path) {
@@ -215,7 +215,7 @@ impl Unpacker {
         let mode = Mode::from_bits_truncate(entry.mode);
         let (uid, gid) = (Uid::from_raw(entry.uid), Gid::from_raw(entry.gid));
         let shown = Path::new(OsStr::from_bytes(&entry.path)).to_path_buf();
-        let parts = components(&entry.path).ok_or_else(|| refused(&shown, "it leads out of the layer"))?;
+        let parts = components(&entry.path).ok_or_else(|| rejected(&shown, "its path leaves the layer"))?;
         let Some((name, parents)) = parts.split_last() else {
             // The layer's root itself.
             fchown(&self.root, Some(uid), Some(gid)).map_err(|e| io_at(&shown, e))?;
@@ -228,22 +228,22 @@ impl Unpacker {
         let target = match kind {
             EntryType::Link => {
                 let parts = components(&entry.link)
-                    .ok_or_else(|| refused(&shown, "its link leads out of the layer"))?;
+                    .ok_or_else(|| rejected(&shown, "its link target is outside the layer"))?;
                 let (last, directories) =
-                    parts.split_last().ok_or_else(|| refused(&shown, "it links to the root"))?;
+                    parts.split_last().ok_or_else(|| rejected(&shown, "it links to the root"))?;
                 let directory = self.beneath(&join(directories), OFlag::O_PATH | OFlag::O_DIRECTORY);
-                let directory =
-                    directory.map_err(|_| refused(&shown, "the folder of its link does not exist"))?;
+                let directory = directory
+                    .map_err(|_| rejected(&shown, "the directory of its link target does not exist"))?;
                 Some((directory, (*last).to_owned()))
             }
             _ => None,
         };
         if kind != EntryType::Regular {
-            // A folder may be replaced by a link: what is cached may not be what the path names.
+            // A directory may be replaced by a link, which would make the cached parent stale.
             self.parent = None;
         }
         let directory = self.directory(parents, &shown)?;
-        let was = make_room(directory, name, kind == EntryType::Directory, &shown)?;
+        let was = remove_existing(directory, name, kind == EntryType::Directory, &shown)?;
         let fail = |e: nix::Error| io_at(&shown, e);
         match kind {
             EntryType::Regular => {
@@ -253,7 +253,7 @@ impl Unpacker {
                 let mut file = File::from(fd);
                 io::copy(contents, &mut file).map_err(|e| match e.raw_os_error() {
                     Some(_) => RuntimeError::io(format!("write {}", shown.display()), e),
-                    None => damaged(e),
+                    None => unreadable(e),
                 })?;
                 fchown(&file, Some(uid), Some(gid)).map_err(fail)?;
                 fchmod(&file, mode).map_err(fail)?;
@@ -261,7 +261,7 @@ impl Unpacker {
                 set_time(directory, name, mtime);
             }
             EntryType::Directory => {
-                if was != Was::Directory {
+                if was != Existing::Directory {
                     mkdirat(directory, *name, Mode::from_bits_truncate(0o700)).map_err(fail)?;
                 }
                 let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -269,11 +269,11 @@ impl Unpacker {
                 fchown(&made, Some(uid), Some(gid)).map_err(fail)?;
                 fchmod(&made, mode).map_err(fail)?;
                 set_xattrs(&made, entry).map_err(fail)?;
-                if was == Was::Directory {
+                if was == Existing::Directory {
                     // Fails if an earlier entry listed it too.
                     let _ = made.remove_xattr(UNLISTED);
                 }
-                if was == Was::Whiteout {
+                if was == Existing::Whiteout {
                     made.set_xattr(OPAQUE, b"y")
                         .map_err(|e| RuntimeError::io(format!("mark {} opaque", shown.display()), e))?;
                 }
@@ -286,7 +286,7 @@ impl Unpacker {
             }
             EntryType::Symlink => {
                 if entry.link.is_empty() {
-                    return Err(refused(&shown, "it links to nothing"));
+                    return Err(rejected(&shown, "its link target is empty"));
                 }
                 symlinkat(OsStr::from_bytes(&entry.link), directory, *name).map_err(fail)?;
                 fchownat(directory, *name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
@@ -297,8 +297,8 @@ impl Unpacker {
                 if let Some((from, last)) = target {
                     linkat(&from, last.as_os_str(), directory, *name, AtFlags::empty()).map_err(
                         |e| match e {
-                            nix::Error::ENOENT => refused(&shown, "what it links to does not exist"),
-                            nix::Error::EPERM => refused(&shown, "it links to a folder"),
+                            nix::Error::ENOENT => rejected(&shown, "its link target does not exist"),
+                            nix::Error::EPERM => rejected(&shown, "it links to a directory"),
                             other => io_at(&shown, other),
                         },
                     )?;
@@ -316,7 +316,7 @@ impl Unpacker {
                 fchmodat(directory, *name, mode, FchmodatFlags::FollowSymlink).map_err(fail)?;
                 set_time(directory, name, mtime);
             }
-            _ => return Err(refused(&shown, "entries of its type are not supported")),
+            _ => return Err(rejected(&shown, "entries of its type are not supported")),
         }
         Ok(())
     }
@@ -327,19 +327,19 @@ impl Unpacker {
             let made = directory
                 .try_clone()
                 .map(File::from)
-                .map_err(|e| RuntimeError::io("copy a descriptor", e))?;
+                .map_err(|e| RuntimeError::io("duplicate a file descriptor", e))?;
             return made
                 .set_xattr(OPAQUE, b"y")
                 .map_err(|e| RuntimeError::io(format!("mark {} opaque", shown.display()), e));
         }
         if hidden.as_bytes().starts_with(b".wh.") {
-            // aufs' own book-keeping.
+            // These are aufs metadata files.
             return Ok(());
         }
         if hidden.is_empty() || hidden == "." || hidden == ".." {
-            return Err(refused(shown, "it hides nothing that can exist"));
+            return Err(rejected(shown, "it is a whiteout for an invalid name"));
         }
-        // What this layer itself has brought stays: a whiteout hides lower layers only.
+        // A whiteout hides only lower layers, so an entry from this layer is kept.
         if fstatat(directory, hidden, AtFlags::AT_SYMLINK_NOFOLLOW).is_ok() {
             return Ok(());
         }
@@ -349,7 +349,7 @@ impl Unpacker {
     fn finish(&mut self) {
         self.times_bytes = 0;
         for (path, mtime) in std::mem::take(&mut self.times).into_iter().rev() {
-            // Best effort: a folder may have been replaced since.
+            // Best effort: the directory may have been replaced since.
             if let Ok(fd) = self.beneath(&path, OFlag::O_DIRECTORY | OFlag::O_RDONLY) {
                 let _ = nix::sys::stat::futimens(&fd, &mtime, &mtime);
             }
@@ -358,33 +358,33 @@ impl Unpacker {
 }
 
 #[derive(PartialEq, Eq)]
-enum Was {
+enum Existing {
     Nothing,
     Directory,
     Whiteout,
 }
 
-/// Removes what is in the way of a new entry. A folder stays when a folder comes.
-fn make_room(
+/// Removes any existing file at the path of a new entry. A directory is kept if the new entry is also one.
+fn remove_existing(
     directory: &OwnedFd,
     name: &OsStr,
     is_directory: bool,
     shown: &Path,
-) -> Result<Was, RuntimeError> {
+) -> Result<Existing, RuntimeError> {
     let stat = match fstatat(directory, name, AtFlags::AT_SYMLINK_NOFOLLOW) {
-        Err(nix::Error::ENOENT) => return Ok(Was::Nothing),
+        Err(nix::Error::ENOENT) => return Ok(Existing::Nothing),
         other => other.map_err(|e| io_at(shown, e))?,
     };
     if is_kind(&stat, SFlag::S_IFDIR) {
         if is_directory {
-            return Ok(Was::Directory);
+            return Ok(Existing::Directory);
         }
         crate::tree::remove_at(directory.as_fd(), name).map_err(|e| io_at(shown, e))?;
-        return Ok(Was::Nothing);
+        return Ok(Existing::Nothing);
     }
     unlinkat(directory, name, UnlinkatFlags::NoRemoveDir).map_err(|e| io_at(shown, e))?;
     let whiteout = is_kind(&stat, SFlag::S_IFCHR) && stat.st_rdev == 0;
-    Ok(if whiteout { Was::Whiteout } else { Was::Nothing })
+    Ok(if whiteout { Existing::Whiteout } else { Existing::Nothing })
 }
 
 fn is_kind(stat: &FileStat, kind: SFlag) -> bool {
@@ -414,8 +414,8 @@ fn io_at(path: &Path, error: nix::Error) -> RuntimeError {
 
 fn not_a_directory(path: &Path, error: nix::Error) -> RuntimeError {
     match error {
-        nix::Error::ENOTDIR => refused(path, "its path goes through something that is not a folder"),
-        nix::Error::ELOOP => refused(path, "its path goes through too many links"),
+        nix::Error::ENOTDIR => rejected(path, "a component of its path is not a directory"),
+        nix::Error::ELOOP => rejected(path, "its path has too many levels of symbolic links"),
         other => io_at(path, other),
     }
 }

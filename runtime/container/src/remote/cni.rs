@@ -1,6 +1,6 @@
-//! Our own pod network for a runtime that has none: a CNI plugin in its folders, and the server that the plugin asks.
+//! Provides Orlop's pod network to a runtime that has none, by installing a CNI plugin and serving its calls.
 //!
-//! The plugin is a copy of `orlop-shim`, whose module `cni` says what the two send.
+//! The plugin is a copy of `orlop-shim`, whose `cni` module documents the protocol.
 
 use crate::cri::{PodKey, PodNetwork, PortMapping, Protocol, Result, RuntimeError};
 use serde_json::{Value, json};
@@ -12,14 +12,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
-/// The runtime takes the first file by name.
+/// The runtime uses the first file by name.
 const NETWORK: &str = "99-orlop.conflist";
-/// Most bytes of a request.
-const MOST: u64 = 4 << 20;
+/// The maximum request size in bytes.
+const MAX_REQUEST_BYTES: u64 = 4 << 20;
 
-/// Where the runtime looks.
+/// The runtime's CNI directories.
 pub(super) struct Directories<'a> {
-    pub(super) programs: &'a Path,
+    pub(super) bin_dir: &'a Path,
     pub(super) networks: &'a Path,
     pub(super) owner: &'a str,
 }
@@ -37,7 +37,7 @@ impl Directories<'_> {
         files.filter(is_network).filter(|file| !file.ends_with(NETWORK)).min()
     }
 
-    /// The plugin that our file names now.
+    /// Returns the plugin that our configuration file currently names.
     fn installed(&self) -> Option<String> {
         let network: Value = serde_json::from_slice(&fs::read(self.networks.join(NETWORK)).ok()?).ok()?;
         network["plugins"][0]["type"].as_str().map(str::to_owned)
@@ -46,20 +46,20 @@ impl Directories<'_> {
     pub(super) fn install(&self, shim: &Path, socket: &Path) -> Result<UnixListener> {
         let served = self
             .installed()
-            .and_then(|plugin| fs::read_link(self.programs.join(plugin).with_extension("sock")).ok());
+            .and_then(|plugin| fs::read_link(self.bin_dir.join(plugin).with_extension("sock")).ok());
         if served.is_some_and(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok()) {
             return Err(RuntimeError::FailedPrecondition(
-                "another node gives this runtime its network: stop it, or say --runtime runc".to_owned(),
+                "another node already provides the pod network for this runtime: stop that node, or use --runtime runc".to_owned(),
             ));
         }
-        let program = self.programs.join(self.plugin());
+        let program = self.bin_dir.join(self.plugin());
         let network = json!({"cniVersion": "0.3.1", "name": "orlop", "plugins": [{"type": self.plugin(), "capabilities": {"portMappings": true}}]});
         let install = || -> io::Result<_> {
             let listener = orlop_grpc::listen(socket)?;
             replace(&program, |to| fs::copy(shim, to).map(drop))?;
             replace(&program.with_extension("sock"), |to| std::os::unix::fs::symlink(socket, to))?;
-            // An empty one is left by a power cut.
-            let loopback = self.programs.join("loopback");
+            // A power failure can leave an empty file.
+            let loopback = self.bin_dir.join("loopback");
             if !fs::metadata(&loopback).is_ok_and(|found| found.len() > 0) {
                 replace(&loopback, |to| fs::hard_link(&program, to))?;
             }
@@ -69,8 +69,8 @@ impl Directories<'_> {
         install().map_err(|e| {
             RuntimeError::io(
                 format!(
-                    "put the pod network into {} and {}",
-                    self.programs.display(),
+                    "install the pod network in {} and {}",
+                    self.bin_dir.display(),
                     self.networks.display()
                 ),
                 e,
@@ -78,9 +78,9 @@ impl Directories<'_> {
         })
     }
 
-    /// `loopback` stays: another network may have come to rely on it.
+    /// Keeps `loopback`, because another network may now depend on it.
     pub(super) fn uninstall(&self) -> Result<()> {
-        let program = self.programs.join(self.plugin());
+        let program = self.bin_dir.join(self.plugin());
         let network = (self.installed() == Some(self.plugin())).then(|| self.networks.join(NETWORK));
         let mut files = network
             .into_iter()
@@ -114,7 +114,7 @@ pub(super) async fn serve(listener: UnixListener, network: Arc<dyn PodNetwork>) 
 
 async fn answer(mut stream: UnixStream, network: Arc<dyn PodNetwork>) -> io::Result<()> {
     let mut request = String::new();
-    (&mut stream).take(MOST).read_to_string(&mut request).await?;
+    (&mut stream).take(MAX_REQUEST_BYTES).read_to_string(&mut request).await?;
     let [command, id, netns, args, config] = request.splitn(5, '\n').collect::<Vec<_>>()[..] else {
         return Ok(());
     };
@@ -149,7 +149,7 @@ async fn answer(mut stream: UnixStream, network: Arc<dyn PodNetwork>) -> io::Res
 
 fn ports(config: &Value) -> Vec<PortMapping> {
     let port = |mapping: &Value| {
-        // containerd begins the names with capitals.
+        // containerd capitalizes the field names.
         let field = |name| {
             mapping
                 .as_object()?

@@ -1,10 +1,10 @@
-//! What a runtime answers, in our types.
+//! Converts the runtime's responses to our types.
 
 use super::{CONFIG, IMAGE, IMAGE_ID, SANDBOX, wire};
 use crate::cri::*;
 use orlop_grpc::Map;
 
-pub(super) fn noted(annotations: &Map, name: &str) -> String {
+pub(super) fn annotation(annotations: &Map, name: &str) -> String {
     annotations.get(name).cloned().unwrap_or_default()
 }
 
@@ -36,7 +36,7 @@ const fn state(state: i32) -> ContainerState {
 }
 
 fn image(annotations: &Map) -> ImageSpec {
-    ImageSpec { image: noted(annotations, IMAGE_ID), ..ImageSpec::new(noted(annotations, IMAGE)) }
+    ImageSpec { image: annotation(annotations, IMAGE_ID), ..ImageSpec::new(annotation(annotations, IMAGE)) }
 }
 
 pub(super) fn sandbox(s: wire::PodSandbox) -> PodSandbox {
@@ -51,7 +51,8 @@ pub(super) fn sandbox(s: wire::PodSandbox) -> PodSandbox {
 }
 
 pub(super) fn sandbox_status(s: wire::PodSandboxStatus) -> PodSandboxStatus {
-    let config: PodSandboxConfig = serde_json::from_str(&noted(&s.annotations, CONFIG)).unwrap_or_default();
+    let config: PodSandboxConfig =
+        serde_json::from_str(&annotation(&s.annotations, CONFIG)).unwrap_or_default();
     let namespace_options = config.security_context.namespace_options;
     let network = s.network.filter(|_| namespace_options.network == NamespaceMode::Pod).unwrap_or_default();
     let ips = std::iter::once(&network.ip).chain(network.additional_ips.iter().map(|ip| &ip.text));
@@ -82,7 +83,7 @@ pub(super) fn container(c: wire::Container) -> Container {
     }
 }
 
-/// Without mounts, limits, process and signal, which the node does not ask for.
+/// Omits mounts, limits, PID and stop signal, which the node does not need.
 pub(super) fn container_status(c: wire::ContainerStatus) -> ContainerStatus {
     let user = |wire::LinuxContainerUser { uid, gid, supplemental_groups }| ContainerUser {
         uid,
@@ -91,7 +92,7 @@ pub(super) fn container_status(c: wire::ContainerStatus) -> ContainerStatus {
     };
     ContainerStatus {
         id: c.id,
-        pod_sandbox_id: noted(&c.annotations, SANDBOX),
+        pod_sandbox_id: annotation(&c.annotations, SANDBOX),
         metadata: metadata(c.metadata),
         state: state(c.state),
         created_at: c.created_at,
@@ -100,7 +101,7 @@ pub(super) fn container_status(c: wire::ContainerStatus) -> ContainerStatus {
         exit_code: c.exit_code,
         image: image(&c.annotations),
         image_ref: c.image_ref,
-        image_id: noted(&c.annotations, IMAGE_ID),
+        image_id: annotation(&c.annotations, IMAGE_ID),
         reason: c.reason,
         message: c.message,
         labels: c.labels,

@@ -1,4 +1,4 @@
-//! Sandboxes and containers as a runtime is told them. The variants of our enumerations are in CRI's order.
+//! Converts sandboxes and containers to CRI messages. The variants of our enums are in CRI's order.
 
 use super::wire::{self, Number, Text};
 use crate::cri::*;
@@ -93,7 +93,7 @@ pub(super) fn sandbox(c: PodSandboxConfig, cgroup_parent: String) -> wire::PodSa
 
 fn security(s: ContainerSecurityContext) -> wire::SecurityContext {
     let Capability { add_capabilities, drop_capabilities } = s.capabilities;
-    // The runtime puts `CAP_` before each, and says nothing of one that it does not know.
+    // The runtime adds the `CAP_` prefix itself, and silently ignores unknown names.
     let bare = |names: Vec<String>| {
         names.iter().map(|name| name.to_uppercase().trim_start_matches("CAP_").to_owned()).collect()
     };

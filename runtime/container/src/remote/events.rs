@@ -1,4 +1,5 @@
-//! Tells of containers and sandboxes that end. Not every runtime sends events, so what runs is listed, as the kubelet does.
+//! Reports the exits of containers and sandboxes. Not every runtime sends events, so this relists periodically, as the
+//! kubelet does.
 
 use super::{RemoteRuntime, wire};
 use crate::cri::*;
@@ -13,9 +14,9 @@ use tokio::sync::broadcast;
 const RELIST: Duration = Duration::from_secs(1);
 
 pub(super) struct Events {
-    /// What was last seen running, with the id of its sandbox.
+    /// The containers and sandboxes last seen running, each with its sandbox ID.
     running: Mutex<HashMap<String, String>>,
-    /// `None` ends all streams.
+    /// Sending `None` ends all streams.
     sender: broadcast::Sender<Option<ContainerEvent>>,
 }
 
@@ -24,8 +25,8 @@ impl Events {
         Self { running: Mutex::default(), sender: broadcast::Sender::new(1024) }
     }
 
-    /// Somebody was told that this runs, and is to hear of its end.
-    pub(super) fn runs(&self, id: &str, sandbox: &str) {
+    /// Records that a caller saw this ID running, so that its exit is reported.
+    pub(super) fn mark_running(&self, id: &str, sandbox: &str) {
         self.running.lock().insert(id.to_owned(), sandbox.to_owned());
     }
 
@@ -45,9 +46,9 @@ impl RemoteRuntime {
             let result = self.relist().await;
             match (&result, was_away) {
                 (Err(error), false) => {
-                    tracing::warn!(%error, "the container runtime does not answer; pods go on")
+                    tracing::warn!(%error, "the container runtime is not responding; pods keep running")
                 }
-                // Whoever asked in vain meanwhile looks again.
+                // Ending the streams makes subscribers relist after the outage.
                 (Ok(()), true) => drop(self.events.sender.send(None)),
                 _ => {}
             }
@@ -74,7 +75,7 @@ impl RemoteRuntime {
             self.events.running.lock().remove(&container_id);
             if let Some(pod) = config.map(|config| config.metadata.clone()) {
                 let (container_event_type, created_at) = (ContainerEventType::Stopped, crate::runc::now());
-                // No subscriber is no error.
+                // Having no subscribers is not an error.
                 let _ = self.events.sender.send(Some(ContainerEvent {
                     container_id,
                     container_event_type,

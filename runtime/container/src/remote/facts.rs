@@ -1,6 +1,7 @@
-//! What a runtime is and can do. Older versions of containerd tell most of it only by showing their configuration.
+//! Detects a runtime's version and features. Older versions of containerd reveal most features only through their
+//! configuration.
 
-use super::{BRIEF, error, path_of, wire};
+use super::{QUERY_TIMEOUT, error, path_of, wire};
 use crate::cri::{
     ContainerConfig, Result, RuntimeError, RuntimeFeatures, SupplementalGroupsPolicy, VersionResponse,
 };
@@ -8,7 +9,7 @@ use orlop_grpc::{Client, Code};
 use serde_json::Value;
 use std::path::PathBuf;
 
-/// As they were when the node started.
+/// The runtime's version and features at the time the node started.
 pub(super) struct Facts {
     pub(super) version: VersionResponse,
     pub(super) features: RuntimeFeatures,
@@ -20,17 +21,18 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub(super) async fn ask(client: &Client) -> Result<Self> {
-        let version = client.call(&path_of("Version"), &(), BRIEF).await.map_err(|status| match status.code() {
+    pub(super) async fn detect(client: &Client) -> Result<Self> {
+        let version = client.call(&path_of("Version"), &(), QUERY_TIMEOUT).await.map_err(|status| match status.code() {
             Code::Unimplemented => RuntimeError::FailedPrecondition(format!(
-                "{} does not serve CRI v1: that takes CRI-O, or containerd 1.6 or newer without \"cri\" among its disabled_plugins",
+                "{} does not serve CRI v1: use CRI-O, or containerd 1.6 or newer without \"cri\" in its disabled_plugins",
                 client.socket().display()
             )),
             _ => error("Version", &status),
         })?;
-        let status = client.call(&path_of("Status"), &wire::StatusRequest { verbose: true }, BRIEF).await;
+        let status =
+            client.call(&path_of("Status"), &wire::StatusRequest { verbose: true }, QUERY_TIMEOUT).await;
         let config: wire::RuntimeConfigResponse =
-            client.call(&path_of("RuntimeConfig"), &(), BRIEF).await.unwrap_or_default();
+            client.call(&path_of("RuntimeConfig"), &(), QUERY_TIMEOUT).await.unwrap_or_default();
         Ok(Self::new(
             version,
             &status.map_err(|status| error("Status", &status))?,
@@ -82,7 +84,7 @@ impl Facts {
         }
     }
 
-    /// Refuses what the runtime would leave out without a word.
+    /// Rejects a container that uses a feature which the runtime would silently ignore.
     pub(super) fn check(&self, config: &ContainerConfig) -> Result<()> {
         let VersionResponse { runtime_name: name, runtime_version: version, .. } = &self.version;
         let release: Vec<u32> = version.split('.').take(2).filter_map(|n| n.parse().ok()).collect();
@@ -93,7 +95,7 @@ impl Facts {
         let wanted = [
             ("an image as a volume", mounts().any(|m| m.image.is_some()), since([2, 1], [1, 31])),
             ("subPath in an image", mounts().any(|m| !m.image_sub_path.is_empty()), since([2, 2], [1, 33])),
-            ("a device of CDI", !config.cdi_devices.is_empty(), since([2, 0], [1, 28])),
+            ("a CDI device", !config.cdi_devices.is_empty(), since([2, 0], [1, 28])),
             (
                 "recursiveReadOnly",
                 mounts().any(|m| m.recursive_read_only),
@@ -127,7 +129,7 @@ mod tests {
     use crate::cri::{ImageSpec, Mount};
 
     #[test]
-    fn what_a_version_lacks_is_refused() {
+    fn rejects_features_that_the_version_lacks() {
         let mount = Mount { image: Some(ImageSpec::new("data")), ..Mount::default() };
         let config = ContainerConfig { mounts: vec![mount], ..ContainerConfig::default() };
         for (name, version, can) in [

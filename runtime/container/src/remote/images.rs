@@ -1,16 +1,17 @@
-//! The driver as CRI's ImageService.
+//! Implements CRI's ImageService for the remote driver.
 
-use super::{BRIEF, ENDLESS, RemoteRuntime, decode, encode, wire};
+use super::{QUERY_TIMEOUT, RemoteRuntime, UNLIMITED_TIMEOUT, decode, encode, wire};
 use crate::cri::*;
 use crate::image::reference::{ImageName, is_digest};
 use crate::runc::{blocking, now};
 use async_trait::async_trait;
+use orlop_apimachinery::ErrorChain;
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// With its whole name, which CRI-O would guess otherwise.
+/// Builds a request with the fully qualified name, which CRI-O would otherwise guess.
 fn request(image: &ImageSpec) -> Result<wire::ImageRequest> {
     let is_id = image.image.starts_with("sha256:") || is_digest(&format!("sha256:{}", image.image));
     let name = if is_id { image.image.clone() } else { ImageName::parse(&image.image)?.to_string() };
@@ -27,7 +28,7 @@ impl RemoteRuntime {
     ) -> Image {
         let is_sandbox = ImageName::parse(&self.facts.sandbox_image)
             .is_ok_and(|name| repo_tags.contains(&name.to_string()));
-        // One without a digest was imported: no registry would bring it back.
+        // An image without a digest was imported, and could not be pulled again.
         let pinned = pinned || is_sandbox || repo_digests.is_empty();
         let used_at = *self.used.lock().entry(id.clone()).or_insert_with(now);
         Image {
@@ -50,10 +51,10 @@ impl ImageService for RemoteRuntime {
         if let Some(wanted) = filter {
             return Ok(self.image_status(&wanted).await?.into_iter().collect());
         }
-        let wire::Images { images } = self.call_within("ListImages", &(), BRIEF).await?;
-        // Also those of others, which the node does not see.
+        let wire::Images { images } = self.call_within("ListImages", &(), QUERY_TIMEOUT).await?;
+        // This includes the containers of other owners, which the node does not see.
         let wire::ListContainersResponse { containers } =
-            self.call_within("ListContainers", &(), BRIEF).await?;
+            self.call_within("ListContainers", &(), QUERY_TIMEOUT).await?;
         let used: HashSet<String> =
             containers.into_iter().flat_map(|c| [c.image_ref, c.image.unwrap_or_default().image]).collect();
         Ok(images
@@ -73,11 +74,13 @@ impl ImageService for RemoteRuntime {
         let auth = auth.map(|AuthConfig { username, password, auth, identity_token, registry_token }| {
             wire::AuthConfig { username, password, auth, identity_token, registry_token }
         });
-        let pulled =
-            self.call_within("PullImage", &wire::ImageRequest { auth, ..request(image)? }, ENDLESS).await;
-        pulled
-            .map(|wire::Text { text }| text)
-            .map_err(|e| RuntimeError::ImagePull { image: name.to_string(), message: e.to_string() })
+        let pulled = self
+            .call_within("PullImage", &wire::ImageRequest { auth, ..request(image)? }, UNLIMITED_TIMEOUT)
+            .await;
+        pulled.map(|wire::Text { text }| text).map_err(|e| RuntimeError::ImagePull {
+            image: name.to_string(),
+            message: ErrorChain(&e).to_string(),
+        })
     }
 
     async fn import_image(&self, archive: PathBuf) -> Result<Vec<String>> {
@@ -86,8 +89,8 @@ impl ImageService for RemoteRuntime {
         }
         let socket = self.config.socket.clone();
         let names = blocking(move || import(&socket, &archive)).await?;
-        // Its CRI hears of them a moment later.
-        let until = Instant::now() + BRIEF;
+        // The images appear in containerd's CRI service after a short delay.
+        let until = Instant::now() + QUERY_TIMEOUT;
         for name in &names {
             while matches!(self.image_status(&ImageSpec::new(name)).await, Ok(None)) && Instant::now() < until
             {
@@ -120,7 +123,7 @@ impl ImageService for RemoteRuntime {
     }
 }
 
-/// CRI has no call for it; containerd's own client does it. Blocks.
+/// Imports through containerd's `ctr`, because CRI has no import call. Blocks.
 fn import(socket: &Path, archive: &Path) -> Result<Vec<String>> {
     let file = std::fs::File::open(archive)
         .map_err(|e| RuntimeError::io(format!("open {}", archive.display()), e))?;
@@ -137,7 +140,7 @@ fn import(socket: &Path, archive: &Path) -> Result<Vec<String>> {
     let mut child =
         ctr.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(failed)?;
     let stdin = child.stdin.take();
-    // Where the archive cannot be read it ends early, and ctr says so.
+    // If the archive cannot be read, the input ends early and ctr reports the error.
     std::thread::spawn(move || {
         std::io::copy(&mut crate::image::unpack::decompress(file).ok()?, &mut stdin?).ok()
     });

@@ -1,4 +1,4 @@
-//! The cgroups of pods, which CRI leaves to its client. Where the runtime asks systemd for those of containers, they are slices.
+//! Manages pod cgroups, which CRI leaves to its client. If the runtime uses the systemd cgroup driver, they are slices.
 
 use crate::cgroups::{self, CgroupStats, Cgroups, QUOTA_PERIOD, Version};
 use crate::cri::{LinuxContainerResources, Result, RuntimeError};
@@ -16,17 +16,17 @@ impl PodCgroups {
         Ok(Self { files: Cgroups::detect()?, uses_systemd })
     }
 
-    /// Where a cgroup that the node names really is.
+    /// Maps the node's name for a cgroup to its actual path.
     pub(super) fn path(&self, name: &str) -> String {
         if self.uses_systemd { slices(name) } else { name.to_owned() }
     }
 
-    /// Makes it where it is missing.
+    /// Applies limits to a cgroup, creating it if necessary.
     pub(super) async fn limit(&self, name: &str, resources: LinuxContainerResources) -> Result<()> {
         let (this, path) = (self.clone(), self.path(name));
         blocking(move || {
             if this.uses_systemd {
-                // What is written past systemd it takes back at its next reload.
+                // systemd reverts direct writes at its next reload.
                 systemctl(&["set-property", "--runtime"], &path, &properties(&resources))
             } else {
                 this.files.create(&path).and_then(|()| this.files.apply(&path, &resources))
@@ -47,9 +47,9 @@ impl PodCgroups {
         .await
     }
 
-    /// The cgroup v2 files that the kubelet sets for every container of `pod`: an OOM kill takes the whole container, and
-    /// there is no swap. The runtime's own field for swap does not cover a container without a memory limit, and systemd
-    /// resets what it leads to.
+    /// Returns the cgroup v2 files that the kubelet sets for every container of `pod`: an OOM kill terminates the whole
+    /// container, and swap is disabled. The runtime's own swap field does not cover containers without a memory limit,
+    /// and systemd resets the resulting value.
     pub(super) fn container_defaults(&self, pod: &str) -> Vec<(String, String)> {
         if self.files.version() != Version::V2 {
             return Vec::new();
@@ -88,8 +88,9 @@ impl PodCgroups {
         ["/burstable", "/besteffort", ""].map(|class| self.path(&format!("{root}{class}"))).into()
     }
 
-    /// A process in the network of a pod: its oldest one, unless that is a monitor of the runtime. Blocks.
-    pub(super) fn resident(&self, pod: &str) -> Option<i32> {
+    /// Returns a process in the pod's network namespace: the oldest one that is not a monitor process of the runtime.
+    /// Blocks.
+    pub(super) fn process_in_pod(&self, pod: &str) -> Option<i32> {
         let network = |process: &str| std::fs::read_link(format!("/proc/{process}/ns/net")).ok();
         let started = |pid: i32| {
             network(&pid.to_string()).filter(|own| Some(own) != network("self").as_ref())?;
@@ -99,7 +100,8 @@ impl PodCgroups {
         self.files.pids(&self.path(pod)).into_iter().filter_map(started).min().map(|(_, pid)| pid)
     }
 
-    /// Of a container that has a cgroup on the node; one in a virtual machine has none. Blocks.
+    /// Returns the usage of a container that has a cgroup on the node. A container in a virtual machine has none.
+    /// Blocks.
     pub(super) fn container_stats(&self, pod: &str, id: &str) -> Option<CgroupStats> {
         let names = [
             id.to_owned(),
@@ -136,11 +138,14 @@ fn systemctl(command: &[&str], path: &str, more: &[String]) -> Result<()> {
     let slice = path.rsplit('/').next().unwrap_or_default();
     let out = Command::new("systemctl").args(command).arg(slice).args(more).output();
     let out =
-        out.map_err(|e| RuntimeError::io("run systemctl, as the runtime has its cgroups from systemd", e))?;
-    let why = || {
-        format!("systemctl {} {slice}: {}", command.join(" "), String::from_utf8_lossy(&out.stderr).trim())
-    };
-    if out.status.success() { Ok(()) } else { Err(RuntimeError::Internal(why())) }
+        out.map_err(|e| RuntimeError::io("run systemctl (the runtime uses the systemd cgroup driver)", e))?;
+    if out.status.success() {
+        return Ok(());
+    }
+    Err(RuntimeError::Command {
+        command: format!("systemctl {} {slice}", command.join(" ")),
+        message: String::from_utf8_lossy(&out.stderr).trim().to_owned(),
+    })
 }
 
 #[cfg(test)]
@@ -167,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn in_systemds_words() {
+    fn converts_to_systemd_slices_and_properties() {
         assert_eq!(
             slices("/kubepods/burstable/poda-b"),
             "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-poda_b.slice"

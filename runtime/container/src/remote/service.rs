@@ -1,8 +1,9 @@
-//! The driver as CRI's RuntimeService.
+//! Implements CRI's RuntimeService for the remote driver.
 
 use super::wire::{self, Number, Text};
 use super::{
-    BRIEF, CONFIG, ENDLESS, IMAGE, IMAGE_ID, RemoteRuntime, SANDBOX, TIMEOUT, decode, encode, streams,
+    CONFIG, IMAGE, IMAGE_ID, QUERY_TIMEOUT, RemoteRuntime, SANDBOX, TIMEOUT, UNLIMITED_TIMEOUT, decode,
+    encode, streams,
 };
 use crate::cri::*;
 use crate::runc::now;
@@ -14,11 +15,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-fn or_gone(result: Result<()>) -> Result<()> {
+fn ignore_not_found(result: Result<()>) -> Result<()> {
     result.or_else(|e| if e.is_not_found() { Ok(()) } else { Err(e) })
 }
 
-/// CRI counts in whole ones.
+/// Converts to whole seconds, which CRI uses.
 fn seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
 }
@@ -62,7 +63,7 @@ impl RemoteRuntime {
         self.list_pod_sandbox(PodSandboxFilter { label_selector, ..PodSandboxFilter::default() }).await
     }
 
-    /// The pod's cgroup goes with the last of its sandboxes.
+    /// Removes the pod's cgroup once its last sandbox is gone.
     async fn release(&self, config: &PodSandboxConfig) -> Result<()> {
         if self.sandboxes_of(&config.metadata).await?.is_empty() {
             self.cgroups.remove(&config.cgroup_parent).await?;
@@ -70,7 +71,8 @@ impl RemoteRuntime {
         Ok(())
     }
 
-    /// A sandbox that failed half-way, or whose answer was lost, would keep its name from the next try.
+    /// Removes a sandbox whose creation failed or whose response was lost. Its name would otherwise block the next
+    /// attempt.
     async fn clear_sandbox(&self, config: &PodSandboxConfig) -> Result<()> {
         for stray in self.sandboxes_of(&config.metadata).await? {
             if stray.metadata == config.metadata {
@@ -80,7 +82,7 @@ impl RemoteRuntime {
         self.release(config).await
     }
 
-    /// The same of a container.
+    /// Like [`Self::clear_sandbox`], for a container.
     async fn clear_container(&self, sandbox: &str, metadata: &ContainerMetadata) -> Result<()> {
         let filter =
             ContainerFilter { pod_sandbox_id: Some(sandbox.to_owned()), ..ContainerFilter::default() };
@@ -100,7 +102,7 @@ impl Runtime for RemoteRuntime {
     }
 
     async fn status(&self) -> Result<RuntimeStatus> {
-        let answer: wire::StatusResponse = self.call_within("Status", &(), BRIEF).await?;
+        let answer: wire::StatusResponse = self.call_within("Status", &(), QUERY_TIMEOUT).await?;
         let condition = |wire::RuntimeCondition { kind, status, reason, message }| RuntimeCondition {
             r#type: kind,
             status,
@@ -121,22 +123,22 @@ impl Runtime for RemoteRuntime {
         let made = self.call_within("RunPodSandbox", &request, 2 * TIMEOUT).await.map(|Text { text }| text);
         match &made {
             Ok(id) => drop(self.configs.lock().insert(id.clone(), Arc::new(config))),
-            // Where that fails too, the next try does it.
+            // If the cleanup fails too, the next attempt repeats it.
             Err(_) => drop(self.clear_sandbox(&config).await),
         }
         made
     }
 
     async fn stop_pod_sandbox(&self, id: &str) -> Result<()> {
-        or_gone(self.by_id("StopPodSandbox", id).await)
+        ignore_not_found(self.by_id("StopPodSandbox", id).await)
     }
 
     async fn remove_pod_sandbox(&self, id: &str) -> Result<()> {
         let config = match self.config_of(id).await {
             Ok(config) => config,
-            Err(error) => return or_gone(Err(error)),
+            Err(error) => return ignore_not_found(Err(error)),
         };
-        or_gone(self.by_id("RemovePodSandbox", id).await)?;
+        ignore_not_found(self.by_id("RemovePodSandbox", id).await)?;
         self.release(&config).await?;
         self.configs.lock().remove(id);
         Ok(())
@@ -146,7 +148,7 @@ impl Runtime for RemoteRuntime {
         let answer: wire::PodSandboxStatusResponse = self.by_id("PodSandboxStatus", id).await?;
         let status = decode::sandbox_status(answer.status.unwrap_or_default());
         if status.state == PodSandboxState::Ready {
-            self.events.runs(id, id);
+            self.events.mark_running(id, id);
         }
         Ok(status)
     }
@@ -167,7 +169,7 @@ impl Runtime for RemoteRuntime {
         self.used.lock().insert(image.id.clone(), now());
         let context = &mut config.security_context;
         context.namespace_options.users = pod.security_context.namespace_options.users;
-        // A group takes a user, which CRI leaves to its client to find.
+        // CRI requires a user when a group is set, and leaves it to the client to find one.
         if context.run_as_user.is_none() && context.run_as_username.is_empty() {
             context.run_as_user = image.uid.or(image.username.is_empty().then_some(0));
             context.run_as_username = image.username;
@@ -203,14 +205,14 @@ impl Runtime for RemoteRuntime {
     }
 
     async fn stop_container(&self, id: &str, timeout: Duration) -> Result<()> {
-        // The runtime counts it in nanoseconds.
-        let timeout = timeout.min(365 * ENDLESS);
+        // The runtime converts the timeout to nanoseconds, which must not overflow.
+        let timeout = timeout.min(365 * UNLIMITED_TIMEOUT);
         let request = wire::StopContainerRequest { container_id: id.to_owned(), timeout: seconds(timeout) };
-        or_gone(self.about("StopContainer", id, &request, timeout + TIMEOUT).await)
+        ignore_not_found(self.call_about("StopContainer", id, &request, timeout + TIMEOUT).await)
     }
 
     async fn remove_container(&self, id: &str) -> Result<()> {
-        or_gone(self.by_id("RemoveContainer", id).await)
+        ignore_not_found(self.by_id("RemoveContainer", id).await)
     }
 
     async fn list_containers(&self, filter: ContainerFilter) -> Result<Vec<Container>> {
@@ -222,7 +224,7 @@ impl Runtime for RemoteRuntime {
         let answer: wire::ContainerStatusResponse = self.by_id("ContainerStatus", id).await?;
         let status = decode::container_status(answer.status.unwrap_or_default());
         if status.state == ContainerState::Running {
-            self.events.runs(id, &status.pod_sandbox_id);
+            self.events.mark_running(id, &status.pod_sandbox_id);
         }
         Ok(status)
     }
@@ -232,7 +234,7 @@ impl Runtime for RemoteRuntime {
             container_id: id.to_owned(),
             linux: Some(encode::resources(resources)),
         };
-        self.about("UpdateContainerResources", id, &request, TIMEOUT).await
+        self.call_about("UpdateContainerResources", id, &request, TIMEOUT).await
     }
 
     async fn reopen_container_log(&self, id: &str) -> Result<()> {
@@ -240,10 +242,10 @@ impl Runtime for RemoteRuntime {
     }
 
     async fn exec_sync(&self, id: &str, cmd: Vec<String>, timeout: Duration) -> Result<ExecSyncResponse> {
-        let timeout = if timeout.is_zero() { ENDLESS } else { timeout.min(ENDLESS) };
+        let timeout = if timeout.is_zero() { UNLIMITED_TIMEOUT } else { timeout.min(UNLIMITED_TIMEOUT) };
         let request = wire::ExecSyncRequest { container_id: id.to_owned(), cmd, timeout: seconds(timeout) };
         let wire::ExecSyncResponse { stdout, stderr, exit_code } =
-            self.about("ExecSync", id, &request, timeout + TIMEOUT).await?;
+            self.call_about("ExecSync", id, &request, timeout + TIMEOUT).await?;
         Ok(ExecSyncResponse { stdout, stderr, exit_code })
     }
 
@@ -268,8 +270,11 @@ impl Runtime for RemoteRuntime {
         let netns = match config.security_context.namespace_options.network {
             NamespaceMode::Node => None,
             _ => Some(
-                format!("/proc/{}/ns/net", self.cgroups.resident(&config.cgroup_parent).ok_or_else(gone)?)
-                    .into(),
+                format!(
+                    "/proc/{}/ns/net",
+                    self.cgroups.process_in_pod(&config.cgroup_parent).ok_or_else(gone)?
+                )
+                .into(),
             ),
         };
         crate::loopback::connect(netns, port).await

@@ -1,4 +1,4 @@
-//! Usage of containers and pods: what the runtime says, and what their cgroups say beyond that.
+//! Reports the usage of containers and pods, combining the runtime's statistics with those of their cgroups.
 
 use super::{RemoteRuntime, SANDBOX, decode, wire};
 use crate::cri::*;
@@ -16,11 +16,11 @@ impl RemoteRuntime {
             self.call("ListContainerStats", &wire::ListContainerStatsRequest { filter }).await?;
         let mut all = Vec::new();
         for stats in answer.stats {
-            // One that has ended has only its files.
+            // An exited container has only file system usage.
             let (Some(about), Some(cpu), Some(memory)) = (stats.attributes, stats.cpu, stats.memory) else {
                 continue;
             };
-            let pod_sandbox_id = decode::noted(&about.annotations, SANDBOX);
+            let pod_sandbox_id = decode::annotation(&about.annotations, SANDBOX);
             let Ok(pod) = self.config_of(&pod_sandbox_id).await else { continue };
             let stats = ContainerStats {
                 id: about.id,
@@ -75,7 +75,7 @@ impl RemoteRuntime {
             let CgroupStats { cpu, memory, pids, .. } =
                 cgroups.files.stats(&cgroups.path(&pod.cgroup_parent), now()).unwrap_or_default();
             let network =
-                cgroups.resident(&pod.cgroup_parent).map(crate::usage::network_of).unwrap_or_default();
+                cgroups.process_in_pod(&pod.cgroup_parent).map(crate::usage::network_of).unwrap_or_default();
             let containers = containers.remove(&id).unwrap_or_default();
             PodSandboxStats {
                 id,

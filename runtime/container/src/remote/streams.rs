@@ -1,6 +1,8 @@
-//! Exec and attach through the runtime's streaming server. It is spoken to in SPDY: by WebSocket older ones cannot end stdin.
+//! Exec and attach through the runtime's streaming server. This uses SPDY, because older servers cannot close stdin
+//! over WebSocket.
 
 use crate::cri::{ExecSession, Result, RuntimeError, TerminalSize};
+use crate::error::StreamError;
 use bytes::Bytes;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -11,41 +13,37 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
-
-/// Bytes of a stream that wait to be read; and most bytes of the last word on a command.
+/// The buffer size of each stream, and the maximum size of the final status message.
 const BUFFER: usize = 32 << 10;
-/// How long the connection outlives its session, for input that is still on its way.
+/// How long the connection stays open after its session ends, to deliver pending input.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(3);
 
-fn failed(why: impl std::fmt::Display) -> RuntimeError {
-    RuntimeError::Internal(format!("the runtime's streaming server: {why}"))
-}
-
-/// `wanted` are stdin, stdout, stderr and a terminal.
+/// Opens a session. `wanted` selects stdin, stdout, stderr and a terminal, in that order.
 pub(super) async fn session(url: &str, wanted: [bool; 4]) -> Result<ExecSession> {
-    tokio::time::timeout(super::TIMEOUT, open(url, wanted)).await.map_err(failed)?.map_err(failed)
+    let opened = tokio::time::timeout(super::TIMEOUT, open(url, wanted)).await;
+    opened.unwrap_or(Err(StreamError::Timeout)).map_err(RuntimeError::Stream)
 }
 
-async fn upgrade(url: &str) -> Result<TokioIo<Upgraded>, Failure> {
-    let url: hyper::Uri = url.parse()?;
-    let host = url
-        .authority()
-        .filter(|_| url.scheme_str() == Some("http"))
-        .ok_or("TLS is not supported: let it listen on loopback without")?;
-    let stream = tokio::net::TcpStream::connect(host.as_str()).await?;
-    stream.set_nodelay(true)?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+async fn upgrade(url: &str) -> Result<TokioIo<Upgraded>, StreamError> {
+    let url = url.parse::<hyper::Uri>().map_err(|e| StreamError::Url(e.into()))?;
+    let host = url.authority().filter(|_| url.scheme_str() == Some("http")).ok_or(StreamError::Tls)?;
+    let stream = tokio::net::TcpStream::connect(host.as_str()).await.map_err(StreamError::Connect)?;
+    stream.set_nodelay(true).map_err(StreamError::Connect)?;
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(StreamError::Upgrade)?;
     let request = hyper::Request::post(url.path())
         .header("Host", host.as_str())
         .header("Connection", "Upgrade")
         .header("Upgrade", "SPDY/3.1");
-    let request = request.header("X-Stream-Protocol-Version", "v4.channel.k8s.io").body(String::new())?;
+    let request = request
+        .header("X-Stream-Protocol-Version", "v4.channel.k8s.io")
+        .body(String::new())
+        .map_err(StreamError::Url)?;
     let upgraded = async move { hyper::upgrade::on(sender.send_request(request).await?).await };
-    Ok(TokioIo::new(tokio::try_join!(upgraded, connection.with_upgrades())?.0))
+    Ok(TokioIo::new(tokio::try_join!(upgraded, connection.with_upgrades()).map_err(StreamError::Upgrade)?.0))
 }
 
-async fn open(url: &str, [stdin, stdout, stderr, tty]: [bool; 4]) -> Result<ExecSession, Failure> {
+async fn open(url: &str, [stdin, stdout, stderr, tty]: [bool; 4]) -> Result<ExecSession, StreamError> {
     let (reader, mut writer) = tokio::io::split(upgrade(url).await?);
     let (out, mut frames) = mpsc::channel::<Bytes>(8);
     let mut tasks = JoinSet::new();
@@ -61,7 +59,7 @@ async fn open(url: &str, [stdin, stdout, stderr, tty]: [bool; 4]) -> Result<Exec
         if wanted {
             *id = Some(connection.open(&[("streamtype", kind)]).await?);
             if !matches!(connection.next().await?, Some(Event::Accepted { .. })) {
-                return Err(format!("it refuses the stream {kind}").into());
+                return Err(StreamError::Rejected { kind });
             }
         }
     }
@@ -82,8 +80,8 @@ async fn open(url: &str, [stdin, stdout, stderr, tty]: [bool; 4]) -> Result<Exec
         outputs.insert(id?, ours);
         Some(Box::new(theirs) as _)
     });
-    let (tell, told) = tokio::sync::oneshot::channel();
-    tasks.spawn(async move { drop(tell.send(receive(connection, error, outputs).await)) });
+    let (exit_sender, exit_receiver) = tokio::sync::oneshot::channel();
+    tasks.spawn(async move { drop(exit_sender.send(receive(connection, error, outputs).await)) });
     let (session, dropped) = tokio::sync::oneshot::channel::<()>();
     tokio::spawn(async move {
         let _ = dropped.await;
@@ -92,7 +90,7 @@ async fn open(url: &str, [stdin, stdout, stderr, tty]: [bool; 4]) -> Result<Exec
     });
     let exit = Box::pin(async move {
         let _session = session;
-        told.await.map_err(failed)?
+        exit_receiver.await.map_err(|_| RuntimeError::Stream(StreamError::Closed))?
     });
     Ok(ExecSession { stdin, stdout, stderr, resize, exit })
 }
@@ -111,26 +109,26 @@ async fn send_sizes(mut sizes: mpsc::Receiver<TerminalSize>, id: u32, out: mpsc:
     }
 }
 
-/// Hands on the output until the server says how the command ended.
+/// Forwards output until the server reports the command's exit status.
 async fn receive(
     mut connection: Connection<impl AsyncRead + Unpin>,
     error: Option<u32>,
     mut outputs: HashMap<u32, DuplexStream>,
 ) -> Result<i32> {
-    let mut said = Vec::new();
-    while said.len() < BUFFER
-        && let Some(event) = connection.next().await.map_err(failed)?
+    let mut status_bytes = Vec::new();
+    while status_bytes.len() < BUFFER
+        && let Some(event) = connection.next().await.map_err(|e| RuntimeError::Stream(e.into()))?
     {
         match event {
             Event::Data { id, bytes } if Some(id) == error => {
-                said.extend_from_slice(&bytes);
-                if let Ok(status) = serde_json::from_slice(&said) {
+                status_bytes.extend_from_slice(&bytes);
+                if let Ok(status) = serde_json::from_slice(&status_bytes) {
                     return exit_code(&status);
                 }
             }
             Event::Data { id, bytes } => {
                 if let Some(output) = outputs.get_mut(&id) {
-                    // Nobody may be reading any more.
+                    // The reader may be gone.
                     let _ = output.write_all(&bytes).await;
                 }
             }
@@ -138,7 +136,7 @@ async fn receive(
             Event::Open { .. } | Event::Accepted { .. } => {}
         }
     }
-    Err(failed("it went before the command ended"))
+    Err(RuntimeError::Stream(StreamError::Closed))
 }
 
 fn exit_code(status: &Value) -> Result<i32> {

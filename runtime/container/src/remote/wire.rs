@@ -1,9 +1,9 @@
 //! The messages of `runtime.v1`, with the fields that the driver uses.
 
 orlop_grpc::messages! {
-    /// Every message that is an id, a URL or a name and nothing else.
+    /// Any message that consists only of an ID, a URL or a name.
     Text { text: String = 1 }
-    /// Every message that is a number or a state.
+    /// Any message that consists only of a number or a state.
     Number { value: i64 = 1 }
 
     VersionResponse { version: String = 1, runtime_name: String = 2, runtime_version: String = 3, runtime_api_version: String = 4 }
@@ -102,7 +102,7 @@ orlop_grpc::messages! {
         image: Option<ImageSpec> = 4, image_ref: String = 5, state: i32 = 6, created_at: i64 = 7,
         labels: Map = 8, annotations: Map = 9,
     }
-    /// Either list, of which only the ids are read.
+    /// A list of sandboxes or containers, of which only the IDs are read.
     Ids { items: Vec<Text> = 1 }
     ContainerStatusResponse { status: Option<ContainerStatus> = 1 }
     ContainerStatus {
@@ -130,7 +130,7 @@ orlop_grpc::messages! {
         writable_layer: Option<FilesystemUsage> = 4,
     }
     ContainerAttributes { id: String = 1, metadata: Option<ContainerMetadata> = 2, labels: Map = 3, annotations: Map = 4 }
-    /// Processor time, or the working set.
+    /// A sample of CPU time or of the working set.
     Reading { timestamp: i64 = 1, amount: Option<Number> = 2 }
     FilesystemUsage {
         timestamp: i64 = 1, mountpoint: Option<Text> = 2, used_bytes: Option<Number> = 3,
@@ -138,13 +138,13 @@ orlop_grpc::messages! {
     }
 
     ImageSpec { image: String = 1, annotations: Map = 2, user_specified_image: String = 18 }
-    /// To pull an image; without `auth`, to ask about it or remove it.
+    /// A request to pull an image or, without `auth`, to inspect or remove it.
     ImageRequest { image: Option<ImageSpec> = 1, auth: Option<AuthConfig> = 2 }
     AuthConfig {
         username: String = 1, password: String = 2, auth: String = 3, identity_token: String = 5,
         registry_token: String = 6,
     }
-    /// All images, or the one that was asked about.
+    /// All images, or the requested one.
     Images { images: Vec<Image> = 1 }
     Image {
         id: String = 1, repo_tags: Vec<String> = 2, repo_digests: Vec<String> = 3, size: u64 = 4,

@@ -1,5 +1,5 @@
-//! Finding again what an earlier host left: sandboxes whose shims still serve, containers that run or
-//! have ended meanwhile, and half-made things to clear away.
+//! Adopts the state of a previous host process: sandboxes whose shims are still running, and containers that are
+//! running or have exited since. Partly created sandboxes and containers are removed.
 
 use std::collections::HashMap;
 use std::fs;
@@ -16,7 +16,7 @@ fn check_version(what: &str, version: u32, ours: u32) -> Result<(), RuntimeError
         return Ok(());
     }
     Err(RuntimeError::Internal(format!(
-        "{what} was written by another version of this program ({version}, this one writes {ours})"
+        "{what} was written by another version of Orlop (format {version}, but this version writes {ours})"
     )))
 }
 
@@ -33,9 +33,9 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
     let mut watched = Vec::new();
     for record in sandboxes {
         let directory = inner.directories.sandbox_run(&record.id);
-        // Subscribed before asked: an end in between is told twice, not lost.
+        // Subscribe before querying, so that an exit in between is reported twice rather than lost.
         let connection = if record.shim == 0 {
-            // Its making was cut short: the node removes it, with its network and cgroup.
+            // Its creation was interrupted. The node will remove it, with its network and cgroup.
             sandbox::kill_shim(&directory);
             None
         } else {
@@ -45,9 +45,9 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
             None => false,
             Some(_) => match shim::call(&directory, &Request::State, &[]).await {
                 Ok(Reply::State { version, running: now }) => {
-                    check_version("a running pod's supervisor", version, PROTOCOL)?;
+                    check_version("a running pod's shim", version, PROTOCOL)?;
                     running.extend(now);
-                    // Shims of 0.1 were started without it.
+                    // Release 0.1 started shims without OOM protection.
                     shim::protect(&directory);
                     true
                 }
@@ -69,7 +69,7 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
         let is_running = matches!(*adopted.phase.borrow(), Phase::Running { .. });
         inner.containers.lock().insert(id, adopted.clone());
         if is_running && !alive {
-            // Its shim died while no host was there to see it.
+            // Its shim died while the host process was down.
             sandbox::lost(inner, &adopted).await;
         }
     }
@@ -94,7 +94,7 @@ fn phase(inner: &Inner, record: &ContainerRecord, pid: Option<i32>, has_shim: bo
         },
         (None, Some((pid, started_at)), _) => Phase::Running { pid, started_at },
         (None, None, Some(pid)) => Phase::Running { pid, started_at: record.created_at },
-        // It has run, but a power cut emptied the file. The caller reports it as lost.
+        // The container has run, but a power failure emptied the file. The caller reports it as lost.
         (None, None, None) if !has_shim && directory.join(STARTED_FILE).exists() => {
             Phase::Running { pid: 0, started_at: record.created_at }
         }
@@ -109,7 +109,7 @@ struct Records {
     removed: Vec<SandboxRecord>,
 }
 
-/// Reads all records. Kills and removes what has no usable record: the node then creates it again.
+/// Reads all records. Anything without a usable record is killed and removed, and the node then recreates it.
 fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     let (mut sandboxes, mut removed) = (Vec::new(), Vec::new());
     let mut known = std::collections::HashSet::new();
@@ -124,7 +124,7 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
                 known.insert(id);
                 sandboxes.push(record);
             }
-            None => removed.push(half_made(&id)),
+            None => removed.push(minimal_record(&id)),
         }
     }
     let (mut containers, mut strays) = (Vec::new(), Vec::new());
@@ -144,7 +144,7 @@ fn read(inner: &Inner) -> Result<Records, RuntimeError> {
     }
     for record in &removed {
         tracing::info!(sandbox = %record.id, "removing a sandbox without a usable record");
-        if let Err(error) = sandbox::dismantle(inner, record) {
+        if let Err(error) = sandbox::tear_down(inner, record) {
             tracing::warn!(sandbox = %record.id, %error, "cannot remove the sandbox");
         }
     }
@@ -162,8 +162,8 @@ fn find_cgroup(inner: &Inner, id: &str, sandboxes: &[SandboxRecord]) -> String {
     configured().or_else(|| below_pods.find(|path| !inner.cgroups.pids(path).is_empty())).unwrap_or_default()
 }
 
-/// Just enough of a record to clear a sandbox away that got no further than its folders.
-fn half_made(id: &str) -> SandboxRecord {
+/// Builds a minimal record for removing a sandbox of which only the directories were created.
+fn minimal_record(id: &str) -> SandboxRecord {
     SandboxRecord {
         version: VERSION,
         id: id.to_owned(),

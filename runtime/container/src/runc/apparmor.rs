@@ -6,7 +6,8 @@ use std::{fs, io};
 
 const DEFAULT: &str = "orlop-default";
 
-/// Capabilities and seccomp say what a container may do. This takes away mounts, the machine's settings, and other processes.
+/// Capabilities and seccomp already restrict a container. These rules also deny mounts, changes to host settings, and
+/// access to other processes.
 const RULES: &str = "flags=(attach_disconnected,mediate_deleted) {
   capability, file, network, umount, unix,
   signal receive,
@@ -21,7 +22,7 @@ const RULES: &str = "flags=(attach_disconnected,mediate_deleted) {
 }
 ";
 
-/// The name of a profile that the kernel has; the default one is loaded when it is first asked for.
+/// Returns the name of a loaded profile. The default profile is loaded on first use.
 pub(crate) fn profile(wanted: Option<&SecurityProfile>, scratch: &Path) -> Result<Option<String>> {
     let name = match wanted {
         None | Some(SecurityProfile::Unconfined) => return Ok(None),
@@ -33,7 +34,7 @@ pub(crate) fn profile(wanted: Option<&SecurityProfile>, scratch: &Path) -> Resul
     if !loaded.lines().any(|line| line.rsplit_once(" (").is_some_and(|(loaded, _)| loaded == name)) {
         if name != DEFAULT {
             return Err(RuntimeError::FailedPrecondition(format!(
-                "apparmor profile not found {name}: load it on the node by apparmor_parser"
+                "apparmor profile not found {name}: load it on the node with apparmor_parser"
             )));
         }
         load(&scratch.join(DEFAULT))

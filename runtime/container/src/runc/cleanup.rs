@@ -1,4 +1,4 @@
-//! Removes everything that a driver made: for `down`, and for tests.
+//! Removes everything that a driver created, for `down` and for tests.
 
 use std::path::Path;
 
@@ -7,9 +7,9 @@ use super::{CGROUP_ROOT, mounts, sandbox};
 use crate::cgroups::Cgroups;
 use crate::error::RuntimeError;
 
-/// Kills every shim and container of the driver over these folders, and removes its mounts, cgroups and
-/// both folders. Idempotent; no driver may be open over them. What the pod network made is the network's
-/// to remove. Blocks.
+/// Kills every shim and container of the driver that used these directories, and removes its mounts, its cgroups and
+/// both directories. The pod network must remove its own resources. No driver may be open on the directories.
+/// Idempotent. Blocks.
 ///
 /// # Errors
 /// The first failure, after trying everything else.
@@ -17,10 +17,10 @@ pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     cleanup_pods(root, run).and(mounts::remove_directory(root))
 }
 
-/// As [`cleanup_all`], but images stay.
+/// Like [`cleanup_all`], but keeps images.
 ///
 /// # Errors
-/// The first that was met.
+/// The first failure.
 pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     let directories = Directories { root: root.to_owned(), run: run.to_owned() };
     let cgroups = Cgroups::detect()?;
@@ -32,7 +32,7 @@ pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
             first = Err(error);
         }
     };
-    // Shims first: they would record ends into folders that are about to go.
+    // Kill the shims first, or they would record exits in directories that are about to be removed.
     for id in directories_in(&run.join("sandboxes")).unwrap_or_default() {
         sandbox::kill_shim(&directories.sandbox_run(&id));
     }

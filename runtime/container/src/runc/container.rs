@@ -1,4 +1,4 @@
-//! Containers: their making, starting, stopping and removal.
+//! Creates, starts, stops and removes containers.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use orlop_shim::protocol::{EXIT_FILE, Exit, Reply, Request, STARTED_FILE};
 use serde_json::json;
 
 use super::records::{ContainerRecord, SandboxRecord, VERSION, save};
-use super::sandbox::KILLED;
+use super::sandbox::KILL_TIMEOUT;
 use super::selinux::Labels;
 use super::users::{self, Mapped};
 use super::{
@@ -26,7 +26,7 @@ use crate::signals;
 use crate::spec::user::{Accounts, remove_impostor_groups, resolve};
 use crate::spec::{SpecInput, build};
 
-/// What containerd answers for a container that could not be started.
+/// The exit code that containerd reports for a container that failed to start.
 const START_ERROR: i32 = 128;
 
 /// CRI's CreateContainer.
@@ -54,7 +54,7 @@ pub(crate) async fn create(
     .await?;
     let id = container.record.lock().id.clone();
     inner.containers.lock().insert(id.clone(), container);
-    inner.tell(sandbox_id, &id, ContainerEventType::Created);
+    inner.publish(sandbox_id, &id, ContainerEventType::Created);
     Ok(id)
 }
 
@@ -65,7 +65,7 @@ fn prepare(
     mut config: ContainerConfig,
 ) -> Result<Arc<Container>, RuntimeError> {
     if !config.cdi_devices.is_empty() {
-        return Err(RuntimeError::Unimplemented("a device that its plugin names by CDI alone"));
+        return Err(RuntimeError::Unimplemented("a device that its plugin identifies only by a CDI name"));
     }
     let (image, lease) = inner.store.acquire(&config.image.image)?;
     let directory = inner.directories.container(id);
@@ -76,7 +76,7 @@ fn prepare(
         let part = directory.join(part);
         fs::create_dir_all(&part).map_err(|e| RuntimeError::io(format!("create {}", part.display()), e))?;
     }
-    // The root's own mode shows through to the container.
+    // The container sees this directory's mode as that of its root.
     set_mode(&directory.join("upper"), 0o755)?;
     set_mode(&directory, 0o711)?;
     let lowers = ImageStore::lower_dirs(&image.layers);
@@ -146,7 +146,7 @@ fn prepare(
     if let Some(mapped) = mapped {
         mapped.apply(&mut spec)?;
     }
-    let bytes = serde_json::to_vec(&spec).map_err(|e| RuntimeError::Internal(e.to_string()))?;
+    let bytes = serde_json::to_vec(&spec).map_err(|e| RuntimeError::json("encode config.json", e))?;
     fs::write(directory.join("config.json"), bytes).map_err(|e| RuntimeError::io("write config.json", e))?;
     let signal = if config.stop_signal.is_empty() { &image.config.stop_signal } else { &config.stop_signal };
     let stop_signal = signals::name(signals::number(signal)?);
@@ -222,7 +222,7 @@ fn spec(
             let bytes =
                 fs::read(path).map_err(|e| RuntimeError::io(format!("read {}", path.display()), e))?;
             let parsed = serde_json::from_slice(&bytes).map_err(|e| {
-                RuntimeError::InvalidArgument(format!("seccomp profile {} is damaged: {e}", path.display()))
+                RuntimeError::InvalidArgument(format!("invalid seccomp profile {}: {e}", path.display()))
             })?;
             Some(parsed)
         }
@@ -246,7 +246,7 @@ fn spec(
     })
 }
 
-/// What the shim has noted of a start: pid and time.
+/// Reads the PID and start time that the shim recorded.
 pub(crate) fn started(directory: &Path) -> Option<(i32, i64)> {
     let text = fs::read_to_string(directory.join(STARTED_FILE)).ok()?;
     let (pid, at) = text.trim().split_once(' ')?;
@@ -265,7 +265,7 @@ pub(crate) fn runc_error(directory: &Path) -> Option<String> {
 /// CRI's StartContainer.
 pub(crate) async fn start(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeError> {
     let container = inner.container(id)?;
-    let _turn = container.turn.lock().await;
+    let _turn = container.operation_lock.lock().await;
     let state = container.phase.borrow().clone();
     if state != Phase::Created {
         return Err(RuntimeError::FailedPrecondition(format!(
@@ -296,17 +296,17 @@ pub(crate) async fn start(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErr
                     *phase = Phase::Running { pid, started_at: at };
                     true
                 }
-                // It has ended already.
+                // It has already exited.
                 _ => false,
             });
-            inner.tell(&record.sandbox_id, id, ContainerEventType::Started);
-            // The shim may have died between its answer and our note of it.
+            inner.publish(&record.sandbox_id, id, ContainerEventType::Started);
+            // The shim may have died after it replied but before we recorded the start.
             if inner.sandbox(&record.sandbox_id).is_ok_and(|sandbox| !*sandbox.alive.borrow()) {
                 super::sandbox::lost(inner, &container).await;
             }
             Ok(())
         }
-        Ok(_) => Err(RuntimeError::Internal("the pod's supervisor gave a strange answer".to_owned())),
+        Ok(_) => Err(RuntimeError::UnexpectedShimReply),
         Err(RuntimeError::FailedPrecondition(said)) => {
             let message = blocking({
                 let directory = directory.clone();
@@ -345,7 +345,7 @@ async fn fail_start(
     })
     .await?;
     container.phase.send_replace(start_error_phase(finished_at, message));
-    inner.tell(&record.sandbox_id, &record.id, ContainerEventType::Stopped);
+    inner.publish(&record.sandbox_id, &record.id, ContainerEventType::Stopped);
     Ok(())
 }
 
@@ -364,22 +364,22 @@ async fn send_signal(inner: &Inner, record: &ContainerRecord, signal: i32) -> Re
     let run = inner.directories.sandbox_run(&record.sandbox_id);
     let request = Request::Signal { id: record.id.clone(), signal };
     match shim::call(&run, &request, &[]).await {
-        // Not running any more, or the shim is gone and takes it along: the end is on its way.
+        // The container is no longer running, or it dies with its shim. Either way an exit will follow.
         Ok(_) | Err(RuntimeError::FailedPrecondition(_) | RuntimeError::Io { .. }) => Ok(()),
         Err(other) => Err(other),
     }
 }
 
-async fn wait_end(container: &Container, timeout: Duration) -> bool {
+async fn wait_for_exit(container: &Container, timeout: Duration) -> bool {
     let mut phase = container.phase.subscribe();
     tokio::time::timeout(timeout, phase.wait_for(|phase| !matches!(phase, Phase::Running { .. })))
         .await
         .is_ok()
 }
 
-/// Kills a container and waits until it has ended.
+/// Kills a container and waits until it has exited.
 pub(crate) async fn kill(inner: &Arc<Inner>, container: &Arc<Container>) -> Result<(), RuntimeError> {
-    let _turn = container.turn.lock().await;
+    let _turn = container.operation_lock.lock().await;
     kill_now(inner, container).await
 }
 
@@ -389,10 +389,10 @@ async fn kill_now(inner: &Arc<Inner>, container: &Arc<Container>) -> Result<(), 
     }
     let record = container.record.lock().clone();
     send_signal(inner, &record, libc::SIGKILL).await?;
-    if wait_end(container, KILLED).await {
+    if wait_for_exit(container, KILL_TIMEOUT).await {
         return Ok(());
     }
-    Err(RuntimeError::DeadlineExceeded(format!("container \"{}\" does not die", record.id)))
+    Err(RuntimeError::DeadlineExceeded(format!("container \"{}\" did not exit after SIGKILL", record.id)))
 }
 
 /// CRI's StopContainer.
@@ -401,11 +401,11 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str, timeout: Duration) -> Res
     if !matches!(*container.phase.borrow(), Phase::Running { .. }) {
         return Ok(());
     }
-    // Without the turn: a second call with a shorter grace must be able to overtake the first.
+    // Do not hold the lock here: a second call with a shorter grace period must be able to overtake the first.
     if !timeout.is_zero() {
         let record = container.record.lock().clone();
         send_signal(inner, &record, signals::number(&record.stop_signal)?).await?;
-        if wait_end(&container, timeout).await {
+        if wait_for_exit(&container, timeout).await {
             return Ok(());
         }
     }
@@ -415,32 +415,32 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str, timeout: Duration) -> Res
 /// CRI's RemoveContainer.
 pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeError> {
     let Ok(container) = inner.container(id) else { return Ok(()) };
-    let _turn = container.turn.lock().await;
+    let _turn = container.operation_lock.lock().await;
     kill_now(inner, &container).await?;
     let record = container.record.lock().clone();
     let run = inner.directories.sandbox_run(&record.sandbox_id);
-    // A shim that is gone remembers nothing either.
+    // If the shim is gone, there is no state to drop.
     let _ = shim::call(&run, &Request::Forget { id: id.to_owned() }, &[]).await;
     let on_thread = inner.clone();
     let doomed = record.clone();
     blocking(move || clear(&on_thread, &doomed.id, &doomed.cgroup)).await?;
     inner.writable.lock().remove(id);
     inner.store.touch(&record.image_id);
-    inner.tell(&record.sandbox_id, id, ContainerEventType::Deleted);
+    inner.publish(&record.sandbox_id, id, ContainerEventType::Deleted);
     inner.containers.lock().remove(id);
     drop(_turn);
     drop(container);
     let is_gone = |image: &str| inner.store.find(image).ok().flatten().is_none();
     let mut volumes = record.config.mounts.iter().filter_map(|mount| mount.image.as_ref());
     if is_gone(&record.image_id) || volumes.any(|image| is_gone(&image.image)) {
-        // An image was removed while it ran: now its layers can go.
+        // If its image was removed while it ran, the layers can now be collected.
         let store = inner.store.clone();
         blocking(move || store.collect()).await?;
     }
     Ok(())
 }
 
-/// Removes everything of a container that does not run. Idempotent.
+/// Removes all resources of a container that is not running. Idempotent.
 pub(crate) fn clear(inner: &Inner, id: &str, cgroup: &str) -> Result<(), RuntimeError> {
     let directory = inner.directories.container(id);
     if !cgroup.is_empty() {
@@ -460,7 +460,7 @@ pub(crate) async fn update(
     resources: LinuxContainerResources,
 ) -> Result<(), RuntimeError> {
     let container = inner.container(id)?;
-    let _turn = container.turn.lock().await;
+    let _turn = container.operation_lock.lock().await;
     if !matches!(*container.phase.borrow(), Phase::Running { .. }) {
         return Err(RuntimeError::FailedPrecondition(format!("container \"{id}\" is not running")));
     }
@@ -477,7 +477,7 @@ pub(crate) async fn update(
     Ok(())
 }
 
-/// Fields that are set replace what was.
+/// Overwrites the fields that are set in `new`.
 pub(crate) fn merge(into: &mut LinuxContainerResources, new: &LinuxContainerResources) {
     macro_rules! number {
         ($($field:ident),*) => { $(if new.$field != 0 { into.$field = new.$field; })* };
@@ -552,7 +552,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn updates_leave_what_is_not_set() {
+    fn updates_keep_unset_fields() {
         let mut now =
             LinuxContainerResources { cpu_shares: 5, memory_limit_in_bytes: 7, ..Default::default() };
         merge(&mut now, &LinuxContainerResources { cpu_shares: 9, ..Default::default() });

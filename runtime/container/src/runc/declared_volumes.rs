@@ -17,13 +17,13 @@ use nix::sys::time::TimeSpec;
 use crate::cri::{Mount, USERS};
 use crate::error::RuntimeError;
 
-/// Where they are in the container's directory.
+/// The subdirectory of the container's directory that holds the volumes.
 pub(crate) const DIRECTORY: &str = "declared-volumes";
 
-/// The declared paths that need a volume, outer ones first.
+/// Returns the declared paths that need a volume, outermost first.
 ///
-/// One below a mount of the pod gets none. containerd would hide that part of the pod's volume, and its data would be
-/// lost with the container.
+/// A path below one of the pod's mounts gets no volume. containerd would hide that part of the pod's volume, and its
+/// data would be lost with the container.
 fn wanted<'a>(declared: impl Iterator<Item = &'a String>, mounts: &[Mount]) -> Vec<PathBuf> {
     let clean = |path: &str| {
         Path::new(path).components().fold(PathBuf::from("/"), |mut clean, component| {
@@ -66,7 +66,7 @@ pub(crate) fn create<'a>(
     Ok(volumes)
 }
 
-/// Returns `false` if the image has something else than a directory at `path`.
+/// Returns `false` if the image has something other than a directory at `path`.
 fn fill(rootfs: &Path, path: &Path, volume: &Path, first_id: u32) -> io::Result<bool> {
     let how = OpenHow::new()
         .flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC)
@@ -128,7 +128,7 @@ fn copy_attributes(from: &Path, meta: &Metadata, to: &Path, first_id: u32) -> io
     if !meta.is_symlink() {
         fs::set_permissions(to, meta.permissions())?;
     }
-    // Not every file system has them, and the SELinux label is the container's to set.
+    // Not every file system supports extended attributes, and the container gets its own SELinux label.
     for name in xattr::list(from).into_iter().flatten().filter(|name| name != "security.selinux") {
         match xattr::get(from, &name)?.map(|value| xattr::set(to, &name, &value)) {
             Some(Err(error)) if error.kind() != io::ErrorKind::Unsupported => return Err(error),
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_of_the_pod_win() {
+    fn pod_mounts_take_precedence() {
         let declared = ["/", "data/", "/data", "/pod", "/pod/below", "/a/../../b", "/proc/x", "/podium"]
             .map(String::from);
         let mounts = [Mount { container_path: "/pod/".into(), ..Mount::default() }];
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_starts_with_what_the_image_has_there() {
+    fn a_volume_starts_with_the_image_contents() {
         let dir = tempfile::tempdir().unwrap();
         let rootfs = dir.path().join("rootfs");
         let data = rootfs.join("srv/data");

@@ -24,29 +24,29 @@ use crate::cri::{
 };
 use crate::error::RuntimeError;
 
-/// Most that `exec_sync` keeps of each stream.
+/// The maximum number of bytes that `exec_sync` keeps of each stream.
 pub(crate) const MAX_OUTPUT: usize = 16 * 1024 * 1024;
-/// How long output may still come after a command has ended, when it left processes behind.
-const DRAIN: Duration = Duration::from_secs(2);
+/// How long to keep reading output after a command has exited, in case it left processes behind.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 static SERIAL: AtomicU64 = AtomicU64::new(0);
 
-/// Folder of one exec; goes with it.
-struct Scratch(PathBuf);
+/// The directory of one exec, which is removed on drop.
+struct ExecDirectory(PathBuf);
 
-impl Drop for Scratch {
+impl Drop for ExecDirectory {
     fn drop(&mut self) {
         // Three small files on a tmpfs.
         let _ = mounts::remove_directory(&self.0);
     }
 }
 
-fn talk(e: impl Into<io::Error>) -> RuntimeError {
-    RuntimeError::io("talk to the pod's supervisor", e)
+fn shim_io_error(e: impl Into<io::Error>) -> RuntimeError {
+    RuntimeError::io("communicate with the pod's shim", e)
 }
 
 fn pipe_pair() -> Result<(OwnedFd, OwnedFd), RuntimeError> {
-    nix::unistd::pipe2(OFlag::O_CLOEXEC).map_err(|e| RuntimeError::io("make a pipe", e))
+    nix::unistd::pipe2(OFlag::O_CLOEXEC).map_err(|e| RuntimeError::io("create a pipe", e))
 }
 
 fn null(write: bool) -> Result<OwnedFd, RuntimeError> {
@@ -67,7 +67,7 @@ fn running(inner: &Inner, id: &str) -> Result<(String, i32), RuntimeError> {
     Ok((container.sandbox_id(), pid))
 }
 
-/// Our ends of a command's streams, and its own.
+/// Both ends of a command's streams.
 struct Streams {
     stdin: Option<pipe::Sender>,
     stdout: Option<pipe::Receiver>,
@@ -96,12 +96,12 @@ fn streams(stdin: bool, stdout: bool, stderr: bool) -> Result<Streams, RuntimeEr
     Ok(Streams { stdin: our_in, stdout: our_out, stderr: our_err, theirs: [their_in, their_out, their_err] })
 }
 
-/// The container's own process, with another command.
+/// Returns the container's process specification with the command replaced.
 fn process(directory: &Path, request: &ExecRequest) -> Result<serde_json::Value, RuntimeError> {
     let bytes =
         fs::read(directory.join("config.json")).map_err(|e| RuntimeError::io("read config.json", e))?;
-    let mut spec: serde_json::Value = serde_json::from_slice(&bytes)
-        .map_err(|e| RuntimeError::Internal(format!("config.json is damaged: {e}")))?;
+    let mut spec: serde_json::Value =
+        serde_json::from_slice(&bytes).map_err(|e| RuntimeError::json("parse config.json", e))?;
     let mut process = spec["process"].take();
     process["args"] = json!(request.cmd);
     process["terminal"] = json!(request.tty);
@@ -125,20 +125,23 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
     let (sandbox_id, pid) = running(inner, &request.container_id)?;
     let user = inner.container(&request.container_id)?.record.lock().user.clone();
     let run = inner.directories.sandbox_run(&sandbox_id);
-    let scratch =
-        Scratch(run.join(format!("exec-{}-{}", std::process::id(), SERIAL.fetch_add(1, Ordering::Relaxed))));
+    let scratch = ExecDirectory(run.join(format!(
+        "exec-{}-{}",
+        std::process::id(),
+        SERIAL.fetch_add(1, Ordering::Relaxed)
+    )));
     let (directory, dir) = (inner.directories.container(&request.container_id), scratch.0.clone());
     let asked = request.clone();
     blocking(move || {
         crate::spec::user::check_groups(Path::new(&format!("/proc/{pid}/root")), &user)?;
         let bytes = serde_json::to_vec(&process(&directory, &asked)?)
-            .map_err(|e| RuntimeError::Internal(e.to_string()))?;
+            .map_err(|e| RuntimeError::json("encode process.json", e))?;
         fs::create_dir(&dir)
             .and_then(|()| fs::write(dir.join("process.json"), bytes))
             .map_err(|e| RuntimeError::io(format!("write {}/process.json", dir.display()), e))
     })
     .await?;
-    let connection = Connection::open(&run).map_err(talk)?;
+    let connection = Connection::open(&run).map_err(shim_io_error)?;
     let message = Request::Exec {
         id: request.container_id.clone(),
         dir: scratch.0.to_string_lossy().into_owned(),
@@ -146,15 +149,15 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
     };
     let mut ours = None;
     if request.tty {
-        connection.send(&message, &[]).await.map_err(talk)?;
+        connection.send(&message, &[]).await.map_err(shim_io_error)?;
     } else {
         let made = streams(request.stdin, request.stdout, request.stderr)?;
         let fds = [made.theirs[0].as_fd(), made.theirs[1].as_fd(), made.theirs[2].as_fd()];
-        connection.send(&message, &fds).await.map_err(talk)?;
-        // Dropping their ends here is what lets ours see the end of file.
+        connection.send(&message, &fds).await.map_err(shim_io_error)?;
+        // Drop the command's ends here, so that ours can see EOF.
         ours = Some((made.stdin, made.stdout, made.stderr));
     }
-    let terminal = match connection.receive().await.map_err(talk)? {
+    let terminal = match connection.receive().await.map_err(shim_io_error)? {
         (Reply::Started { .. }, fd) => fd,
         (Reply::Error { message }, _) => {
             let dir = scratch.0.clone();
@@ -164,7 +167,7 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
                 message: said.unwrap_or(message),
             });
         }
-        _ => return Err(RuntimeError::Internal("the pod's supervisor gave a strange answer".to_owned())),
+        _ => return Err(RuntimeError::UnexpectedShimReply),
     };
     let exit = Box::pin(async move {
         let _scratch = scratch;
@@ -172,9 +175,9 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
             match connection.receive().await {
                 Ok((Reply::Exit { exit, .. }, _)) => return Ok(exit.code),
                 Ok(_) => {}
-                // The container's supervisor is gone, and the command with it.
+                // The shim is gone, and the command with it.
                 Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(137),
-                Err(e) => return Err(talk(e)),
+                Err(e) => return Err(shim_io_error(e)),
             }
         }
     });
@@ -187,7 +190,7 @@ pub(crate) async fn exec(inner: &Arc<Inner>, request: ExecRequest) -> Result<Exe
             exit,
         });
     }
-    let master = terminal.ok_or_else(|| RuntimeError::Internal("runc delivered no terminal".to_owned()))?;
+    let master = terminal.ok_or_else(|| RuntimeError::Internal("runc did not send a terminal".to_owned()))?;
     let pty = Pty::new(master).map_err(|e| RuntimeError::io("use the terminal", e))?;
     let (sender, mut sizes) = mpsc::channel::<TerminalSize>(4);
     let resized = pty.clone();
@@ -257,8 +260,8 @@ pub(crate) async fn exec_sync(
             tokio::select! {
                 code = &mut exit => {
                     let code = code?;
-                    // It has ended; whatever it left running may hold its output open for ever.
-                    let _ = tokio::time::timeout(DRAIN, &mut output).await;
+                    // The command has exited, but processes that it left behind may hold its output open forever.
+                    let _ = tokio::time::timeout(DRAIN_TIMEOUT, &mut output).await;
                     code
                 }
                 done = &mut output => {
@@ -289,15 +292,15 @@ pub(crate) async fn attach(inner: &Arc<Inner>, request: AttachRequest) -> Result
     let stderr = request.stderr && !config.tty;
     let stdin = request.stdin && config.stdin;
     let made = streams(stdin, request.stdout, stderr)?;
-    let connection = Connection::open(&run).map_err(talk)?;
+    let connection = Connection::open(&run).map_err(shim_io_error)?;
     let message = Request::Attach { id: id.clone(), stdin, stdout: request.stdout, stderr };
     let wanted = [stdin, request.stdout, stderr];
     let fds: Vec<_> = made.theirs.iter().zip(wanted).filter(|(_, w)| *w).map(|(fd, _)| fd.as_fd()).collect();
-    connection.send(&message, &fds).await.map_err(talk)?;
-    match connection.receive().await.map_err(talk)? {
+    connection.send(&message, &fds).await.map_err(shim_io_error)?;
+    match connection.receive().await.map_err(shim_io_error)? {
         (Reply::Ok, _) => {}
         (Reply::Error { message }, _) => return Err(RuntimeError::FailedPrecondition(message)),
-        _ => return Err(RuntimeError::Internal("the pod's supervisor gave a strange answer".to_owned())),
+        _ => return Err(RuntimeError::UnexpectedShimReply),
     }
     let resize = config.tty.then(|| {
         let (sender, mut sizes) = mpsc::channel::<TerminalSize>(4);
@@ -323,15 +326,15 @@ pub(crate) async fn attach(inner: &Arc<Inner>, request: AttachRequest) -> Result
                     Ok((Reply::Exit { exit, .. }, _)) => return Ok(exit.code),
                     Ok(_) => {}
                     Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => return Ok(137),
-                    Err(e) => return Err(talk(e)),
+                    Err(e) => return Err(shim_io_error(e)),
                 }
             }
         }),
     })
 }
 
-/// CRI's PortForward: connects from inside the pod's network namespace, on a thread of its own, since a
-/// namespace is a property of a thread. The socket keeps the namespace it was made in.
+/// CRI's PortForward. Connects from inside the pod's network namespace on a dedicated thread, because namespaces are
+/// per thread. The socket stays in the namespace in which it was created.
 pub(crate) async fn port_forward(
     inner: &Arc<Inner>,
     sandbox_id: &str,

@@ -1,4 +1,4 @@
-//! What this machine has and allows: runc, overlayfs, capabilities, devices.
+//! Detects what the host provides and permits: runc, overlayfs, capabilities and devices.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -11,10 +11,10 @@ use crate::cri::Device;
 use crate::error::RuntimeError;
 use crate::spec::{DeviceNode, HostFacts};
 
-/// Oldest runc that has what we use.
-const OLDEST: (u32, u32) = (1, 1);
+/// The oldest supported runc version.
+const MIN_RUNC_VERSION: (u32, u32) = (1, 1);
 
-/// Finds runc and asks its version.
+/// Finds runc and queries its version.
 ///
 /// # Errors
 /// `Unavailable`, with what to install.
@@ -29,7 +29,7 @@ pub(crate) fn find_runc(wanted: Option<&Path>) -> Result<(PathBuf, String), Runt
     };
     let output = Command::new(&path).arg("--version").output().map_err(|e| {
         RuntimeError::Unavailable(format!(
-            "{} does not run ({e}): install runc (Debian: apt-get install runc)",
+            "failed to run {} ({e}): install runc (Debian: apt-get install runc)",
             path.display()
         ))
     })?;
@@ -43,7 +43,7 @@ pub(crate) fn find_runc(wanted: Option<&Path>) -> Result<(PathBuf, String), Runt
     if !is_new_enough(&version) {
         return Err(RuntimeError::Unavailable(format!(
             "runc {version} is too old: install {}.{} or newer",
-            OLDEST.0, OLDEST.1
+            MIN_RUNC_VERSION.0, MIN_RUNC_VERSION.1
         )));
     }
     Ok((path, version))
@@ -51,12 +51,12 @@ pub(crate) fn find_runc(wanted: Option<&Path>) -> Result<(PathBuf, String), Runt
 
 fn is_new_enough(version: &str) -> bool {
     let mut numbers = version.split(['.', '+', '-', '~']).map(|n| n.parse::<u32>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= OLDEST
+    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= MIN_RUNC_VERSION
 }
 
 fn in_path(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // A service's PATH often lacks the administrator's folders.
+    // A service's PATH often lacks the sbin directories.
     let extra = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/bin"].map(PathBuf::from);
     std::env::split_paths(&path)
         .chain(extra)
@@ -64,7 +64,7 @@ fn in_path(name: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// Whether overlayfs is there (it may still be loadable as a module).
+/// Checks that overlayfs is built in, loaded or loadable.
 ///
 /// # Errors
 /// `Unavailable`, with what to do.
@@ -73,7 +73,7 @@ pub(crate) fn check_overlay() -> Result<(), RuntimeError> {
     if known.lines().any(|line| line.trim() == "nodev\toverlay" || line.trim().ends_with("overlay")) {
         return Ok(());
     }
-    // Mounting loads the module; one that is there as a file is good enough here.
+    // Mounting loads the module, so it is enough that its file exists.
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let directory = Path::new("/lib/modules").join(release.trim()).join("kernel/fs/overlayfs");
     if directory.is_dir() {
@@ -84,7 +84,7 @@ pub(crate) fn check_overlay() -> Result<(), RuntimeError> {
     ))
 }
 
-/// Reads what this machine and this process can do; `pod` is a cgroup that exists.
+/// Detects the capabilities of the host and of this process. `pod` must be an existing cgroup.
 pub(crate) fn host_facts(cgroups: &Cgroups, pod: &str) -> HostFacts {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let hex = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap_or_default().trim();
@@ -98,7 +98,7 @@ pub(crate) fn host_facts(cgroups: &Cgroups, pod: &str) -> HostFacts {
     }
 }
 
-/// Says once that a wanted oom_score_adj is out of reach.
+/// Warns, once, that a requested `oom_score_adj` cannot be set.
 pub(crate) fn warn_oom_score(wanted: i32, got: i32) {
     static ONCE: Once = Once::new();
     if wanted < got {
@@ -127,10 +127,10 @@ fn node(path: &Path, as_path: &str, access: &str) -> Option<DeviceNode> {
     })
 }
 
-/// Looks up the devices that a container asks for; a folder stands for all devices in it.
+/// Looks up the devices that a container requests. A directory stands for all devices in it.
 ///
 /// # Errors
-/// `InvalidArgument` when one does not exist.
+/// `InvalidArgument` if one does not exist.
 pub(crate) fn devices(wanted: &[Device]) -> Result<Vec<DeviceNode>, RuntimeError> {
     let mut found = Vec::new();
     for device in wanted {
@@ -146,11 +146,11 @@ pub(crate) fn devices(wanted: &[Device]) -> Result<Vec<DeviceNode>, RuntimeError
     Ok(found)
 }
 
-/// All devices of the machine, for privileged containers.
+/// Returns all devices of the host, for privileged containers.
 pub(crate) fn all_devices() -> Vec<DeviceNode> {
     let mut found = Vec::new();
     walk(Path::new("/dev"), Path::new("/dev"), "/dev", "rwm", &mut found);
-    // runc makes these itself.
+    // runc creates these itself.
     found.retain(|d| d.path != "/dev/console" && d.path != "/dev/ptmx");
     found
 }
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions() {
+    fn compares_runc_versions() {
         for (version, good) in
             [("1.1.5+ds1", true), ("1.3.0-rc.1", true), ("2.0.0", true), ("1.0.3", false), ("x", false)]
         {

@@ -9,14 +9,14 @@ use nix::mount::{MntFlags, MsFlags, mount, umount2};
 
 use crate::error::RuntimeError;
 
-/// The kernel takes one page of mount options.
+/// The kernel accepts at most one page of mount options.
 const OPTIONS: usize = 4095;
 
-/// Mounts the overlay of `lowers` (folder names under `layers`, highest first) over `target`. What is written goes to
-/// `upper` in `directory`; without one nothing can be written. All files have SELinux' `label`.
+/// Mounts an overlay of `lowers` (directory names under `layers`, highest first) at `target`. Writes go to `upper` in
+/// `directory`; without a directory, the mount is read-only. All files get the SELinux `label`.
 ///
 /// # Errors
-/// `Unavailable` where the kernel or the file system cannot do it, saying what to do.
+/// `Unavailable`, with advice, if the kernel or the file system does not support it.
 pub(crate) fn overlay(
     layers: &Path,
     lowers: &[String],
@@ -31,8 +31,7 @@ pub(crate) fn overlay(
     let result = if options.len() <= OPTIONS {
         mount_overlay(&options, target)
     } else {
-        // Too long: name the layers relative to their folder, from a thread with a working directory of
-        // its own.
+        // The options are too long. Use relative layer paths, from a thread with its own working directory.
         let options = overlay_options(lowers, directory) + &context;
         if options.len() > OPTIONS {
             return Err(RuntimeError::InvalidImage(format!(
@@ -53,8 +52,7 @@ pub(crate) fn overlay(
             "the kernel has no overlayfs: load it (modprobe overlay) or use a kernel that has it".to_owned(),
         ),
         nix::Error::EINVAL => RuntimeError::Unavailable(format!(
-            "overlayfs cannot be used under {}: put the data folder on a file system such as ext4 or xfs (not on \
-             another overlay)",
+            "overlayfs cannot be used under {}: put the data directory on a file system such as ext4 or xfs (not on another overlay)",
             layers.display()
         )),
         other => RuntimeError::io(format!("mount the root filesystem at {}", target.display()), other),
@@ -79,7 +77,7 @@ fn mount_overlay(options: &str, target: &Path) -> Result<(), nix::Error> {
     if !options.contains(",upperdir=") {
         return once(options);
     }
-    // A container's writable layer never outlives the machine's current boot, so nothing need be synced.
+    // A container's writable layer does not outlive the current boot, so it never needs to be synced.
     let volatile = format!("{options},volatile");
     match once(&volatile) {
         // Kernels before 5.10.
@@ -110,7 +108,7 @@ pub(crate) fn unmount(target: &Path) -> Result<(), RuntimeError> {
     }
 }
 
-/// Mount points at or below a folder, the deepest first.
+/// Returns the mount points at or below a directory, deepest first.
 ///
 /// # Errors
 /// `Io`.
@@ -121,7 +119,7 @@ pub(crate) fn below(directory: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
     Ok(found)
 }
 
-/// Removes a folder with all that is in it. Idempotent. Whatever is mounted in it must be gone.
+/// Removes a directory recursively. Everything in it must already be unmounted. Idempotent.
 ///
 /// # Errors
 /// `Io`.

@@ -14,21 +14,21 @@ use crate::cri::TerminalSize;
 
 nix::ioctl_write_ptr_bad!(set_window_size, libc::TIOCSWINSZ, libc::winsize);
 
-/// See the module. Clones share the terminal.
+/// The master side of a terminal. Clones share the terminal.
 #[derive(Clone)]
 pub(crate) struct Pty {
     master: Arc<AsyncFd<OwnedFd>>,
 }
 
 impl Pty {
-    /// Takes over a terminal's master.
+    /// Takes ownership of a terminal's master.
     pub(crate) fn new(master: OwnedFd) -> io::Result<Self> {
         let flags = OFlag::from_bits_retain(fcntl(&master, FcntlArg::F_GETFL)?);
         fcntl(&master, FcntlArg::F_SETFL(flags | OFlag::O_NONBLOCK))?;
         Ok(Self { master: Arc::new(super::shim::register(master)?) })
     }
 
-    /// Tells the terminal its size.
+    /// Sets the terminal's size.
     pub(crate) fn resize(&self, size: TerminalSize) -> io::Result<()> {
         let size = libc::winsize { ws_row: size.height, ws_col: size.width, ws_xpixel: 0, ws_ypixel: 0 };
         #[expect(unsafe_code, reason = "an ioctl")]
@@ -54,7 +54,7 @@ impl AsyncRead for Pty {
                     buffer.advance(count);
                     return Poll::Ready(Ok(()));
                 }
-                // What Linux says once nobody has the other side open any more.
+                // Linux returns EIO once every process has closed the other side.
                 Ok(Err(e)) if e.raw_os_error() == Some(libc::EIO) => return Poll::Ready(Ok(())),
                 Ok(Err(e)) => return Poll::Ready(Err(e)),
                 Err(_) => {}
@@ -77,7 +77,7 @@ impl AsyncWrite for Pty {
         Poll::Ready(Ok(()))
     }
 
-    /// A terminal has no end of file of its own; what ends input is a character, which the user types.
+    /// Does nothing. A terminal has no EOF; the user ends input by typing a control character.
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

@@ -1,11 +1,11 @@
-//! What the driver keeps on disk: one folder per sandbox and per container, one JSON record in each.
+//! The driver's on-disk state: one directory with one JSON record for each sandbox and container.
 //!
-//! Under `root` (survives a reboot): `sandboxes/<id>/sandbox.json`, `containers/<id>/{container.json,
-//! config.json, upper, work, rootfs}` and what the shim leaves beside them (`started`, `exit`). Under
-//! `run` (does not): `sandboxes/<id>/` with the shim's socket and pins, and runc's own state.
+//! `root` survives a reboot. It holds `sandboxes/<id>/sandbox.json`, `containers/<id>/{container.json, config.json,
+//! upper, work, rootfs}` and the shim's `started` and `exit` files. `run` does not survive a reboot. It holds
+//! `sandboxes/<id>/`, with the shim's socket and pinned namespaces, and runc's own state.
 //!
-//! Records are written durably: after a power cut they say which containers have run, and how they ended. A damaged
-//! record is treated like a missing one. A record of a newer format stops the start, because its pod may be running.
+//! Records are written durably, so after a power failure they show which containers have run and how they exited. A
+//! corrupt record is treated as missing. A record in a newer format prevents startup, because its pod may be running.
 
 use std::fs;
 use std::io;
@@ -21,7 +21,7 @@ use crate::error::RuntimeError;
 /// Version of both records.
 pub(crate) const VERSION: u32 = 1;
 
-/// A sandbox. Written when it is ready; a folder without it is half-made and is cleared away.
+/// The record of a sandbox, written when it is ready. A directory without a record is incomplete and is removed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct SandboxRecord {
     pub(crate) version: u32,
@@ -31,15 +31,15 @@ pub(crate) struct SandboxRecord {
     pub(crate) cgroup: String,
     pub(crate) created_at: i64,
     pub(crate) ips: Vec<IpAddr>,
-    /// Pid of the pod's init; 0 when neither processes nor users have a namespace of the pod.
+    /// The PID of the pod's init process; 0 if the pod has neither its own PID namespace nor a user namespace.
     pub(crate) pause: i32,
     /// Pid of the shim.
     pub(crate) shim: i32,
-    /// Stopped on purpose; its network is gone.
+    /// Whether the sandbox was stopped on request. Its network has then been released.
     pub(crate) stopped: bool,
 }
 
-/// A container. Written when it is created; a folder without it is cleared away.
+/// The record of a container, written when it is created. A directory without a record is removed.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ContainerRecord {
     pub(crate) version: u32,
@@ -54,7 +54,7 @@ pub(crate) struct ContainerRecord {
     pub(crate) user: ContainerUser,
     /// Such as `SIGTERM`.
     pub(crate) stop_signal: String,
-    /// Absolute; empty: none.
+    /// An absolute path, or empty for no log.
     pub(crate) log_path: PathBuf,
     /// Its cgroup.
     pub(crate) cgroup: String,
@@ -64,7 +64,7 @@ pub(crate) struct ContainerRecord {
     pub(crate) start_error: Option<String>,
 }
 
-/// Where everything is.
+/// The driver's directory layout.
 #[derive(Debug, Clone)]
 pub(crate) struct Directories {
     pub(crate) root: PathBuf,
@@ -92,7 +92,8 @@ impl Directories {
         self.container(id).join("container.json")
     }
 
-    /// What containers with user namespaces are made of. It lies beside `run`, which only root may enter.
+    /// Returns the directory for the ID-mapped mounts of containers with user namespaces. It is next to `run`, because
+    /// only root may enter that.
     pub(crate) fn mapped(&self) -> PathBuf {
         self.run.with_extension("mapped")
     }
@@ -104,7 +105,7 @@ impl Directories {
 
 /// Replaces a record durably. It holds the container's environment, so only root may read it.
 pub(crate) fn save<T: Serialize>(path: &Path, record: &T) -> Result<(), RuntimeError> {
-    let bytes = serde_json::to_vec(record).map_err(|e| RuntimeError::Internal(e.to_string()))?;
+    let bytes = serde_json::to_vec(record).map_err(|e| RuntimeError::json("encode a record", e))?;
     orlop_durable::write(path, bytes, orlop_durable::PRIVATE)
         .map_err(|e| RuntimeError::io(format!("write {}", path.display()), e))
 }
@@ -114,7 +115,7 @@ pub(crate) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Runtim
     crate::record::load(path, VERSION)
 }
 
-/// Names of the folders in a folder; none when it does not exist.
+/// Returns the names of a directory's subdirectories, or an empty list if it does not exist.
 pub(crate) fn directories_in(path: &Path) -> Result<Vec<String>, RuntimeError> {
     let fail = |e: io::Error| RuntimeError::io(format!("list {}", path.display()), e);
     let entries = match fs::read_dir(path) {

@@ -1,4 +1,4 @@
-//! Pod sandboxes: their making, watching, stopping and removal.
+//! Creates, watches, stops and removes pod sandboxes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,14 +15,14 @@ use crate::cri::{
 };
 use crate::error::RuntimeError;
 
-/// Longest wait for killed processes to be gone.
-pub(crate) const KILLED: Duration = Duration::from_secs(30);
+/// How long to wait for killed processes to exit.
+pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn namespaces(config: &PodSandboxConfig) -> Vec<String> {
     let options = &config.security_context.namespace_options;
     let mut list = Vec::new();
     if options.network == NamespaceMode::Pod {
-        // With the host's network goes the host's name.
+        // A pod on the host network also shares the host's hostname.
         list.extend(["net", "uts"]);
     }
     if options.ipc == NamespaceMode::Pod {
@@ -40,7 +40,7 @@ fn namespaces(config: &PodSandboxConfig) -> Vec<String> {
 fn sysctls(config: &PodSandboxConfig) -> Vec<String> {
     let mut all = config.sysctls.clone();
     if config.security_context.namespace_options.network == NamespaceMode::Pod {
-        // The supervisor sets them, and counts groups as the node does.
+        // The shim sets the sysctls, and it sees the host's group IDs.
         let groups = config
             .security_context
             .namespace_options
@@ -125,8 +125,8 @@ pub(crate) async fn run(inner: &Arc<Inner>, config: PodSandboxConfig) -> Result<
             let sandbox = Sandbox::new(record, true);
             inner.sandboxes.lock().insert(id.clone(), sandbox.clone());
             watch(inner, sandbox, connection);
-            inner.tell(&id, &id, ContainerEventType::Created);
-            inner.tell(&id, &id, ContainerEventType::Started);
+            inner.publish(&id, &id, ContainerEventType::Created);
+            inner.publish(&id, &id, ContainerEventType::Started);
             Ok(id)
         }
         Err(error) => {
@@ -134,8 +134,8 @@ pub(crate) async fn run(inner: &Arc<Inner>, config: PodSandboxConfig) -> Result<
                 tracing::warn!(sandbox = %id, error = %e, "cannot detach the network of a failed sandbox");
             });
             let (inner, shim) = (inner.clone(), record.clone());
-            if let Err(e) = blocking(move || dismantle(&inner, &shim)).await {
-                tracing::warn!(sandbox = %id, error = %e, "cannot clear away a failed sandbox");
+            if let Err(e) = blocking(move || tear_down(&inner, &shim)).await {
+                tracing::warn!(sandbox = %id, error = %e, "cannot remove a failed sandbox");
             }
             Err(error)
         }
@@ -182,7 +182,7 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
     if !config.log_directory.as_os_str().is_empty() {
         create(&config.log_directory)?;
     }
-    // From here on there is something that only the record leads to.
+    // From here on, we create resources that can be found only through the record.
     save(&inner.directories.sandbox_record(&record.id), record)?;
     inner.cgroups.create(&record.cgroup)?;
     inner.cgroups.apply(&record.cgroup, &config.resources)?;
@@ -209,9 +209,9 @@ fn prepare(inner: &Inner, record: &SandboxRecord) -> Result<ShimIds, RuntimeErro
     })
 }
 
-/// Asks a shim to tell of every end.
+/// Subscribes to a shim's exit notifications.
 pub(crate) async fn subscribe(directory: &Path) -> Result<Connection, RuntimeError> {
-    let talk = async {
+    let shim_io_error = async {
         let connection = Connection::open(directory)?;
         connection.send(&Request::Subscribe, &[]).await?;
         match connection.receive().await? {
@@ -219,10 +219,10 @@ pub(crate) async fn subscribe(directory: &Path) -> Result<Connection, RuntimeErr
             _ => Err(std::io::Error::from(std::io::ErrorKind::InvalidData)),
         }
     };
-    talk.await.map_err(|e| RuntimeError::io("talk to the pod's supervisor", e))
+    shim_io_error.await.map_err(|e| RuntimeError::io("communicate with the pod's shim", e))
 }
 
-/// Follows a shim until it or this process ends.
+/// Watches a shim until it or this process exits.
 pub(crate) fn watch(inner: &Arc<Inner>, sandbox: Arc<Sandbox>, connection: Connection) {
     let cancel = inner.config.cancel.clone();
     let inner = inner.clone();
@@ -249,7 +249,7 @@ fn reason(exit: &Exit) -> &'static str {
     }
 }
 
-/// The phase of a container that has ended.
+/// Returns the phase of an exited container.
 pub(crate) fn exited_phase(started_at: i64, exit: &Exit) -> Phase {
     Phase::Exited {
         started_at,
@@ -260,13 +260,13 @@ pub(crate) fn exited_phase(started_at: i64, exit: &Exit) -> Phase {
     }
 }
 
-/// A container has ended, as its shim says.
+/// Handles the shim's report that a container has exited.
 pub(crate) fn exited(inner: &Arc<Inner>, id: &str, exit: &Exit) {
     let Ok(container) = inner.container(id) else { return };
     let changed = container.phase.send_if_modified(|phase| {
         let started_at = match phase {
             Phase::Running { started_at, .. } => *started_at,
-            // The news of its end came before the answer to its start.
+            // The exit notification arrived before the reply to the start request.
             Phase::Created => {
                 container::started(&inner.directories.container(id)).map_or(exit.at, |(_, at)| at)
             }
@@ -276,31 +276,31 @@ pub(crate) fn exited(inner: &Arc<Inner>, id: &str, exit: &Exit) {
         true
     });
     if changed {
-        after_end(inner, &container);
+        after_exit(inner, &container);
     }
 }
 
-/// Tells of an end and frees what the container does not need any more.
-fn after_end(inner: &Arc<Inner>, container: &Arc<Container>) {
+/// Publishes an exit and releases the resources that the container no longer needs.
+fn after_exit(inner: &Arc<Inner>, container: &Arc<Container>) {
     let record = container.record.lock().clone();
     let on_thread = inner.clone();
     let (id, cgroup) = (record.id.clone(), record.cgroup);
     inner.config.tracker.spawn_blocking(move || {
-        // Whoever shares a pid namespace does not die with the first process.
+        // In a shared PID namespace, the other processes do not die with the main process.
         if let Err(error) = on_thread.cgroups.remove(&cgroup) {
-            tracing::warn!(container = %id, %error, "cannot remove the cgroup of an ended container");
+            tracing::warn!(container = %id, %error, "cannot remove the cgroup of an exited container");
         }
         if let Err(error) = super::users::unmount(&on_thread.directories.mapped().join(&id)) {
-            tracing::warn!(container = %id, %error, "cannot let go of the volumes of an ended container");
+            tracing::warn!(container = %id, %error, "cannot unmount the volumes of an exited container");
         }
         if let Err(error) = mounts::remove_directory(&on_thread.directories.runc_root().join(&id)) {
-            tracing::warn!(container = %id, %error, "cannot remove the runc state of an ended container");
+            tracing::warn!(container = %id, %error, "cannot remove the runc state of an exited container");
         }
     });
-    inner.tell(&record.sandbox_id, &record.id, ContainerEventType::Stopped);
+    inner.publish(&record.sandbox_id, &record.id, ContainerEventType::Stopped);
 }
 
-/// The shim is gone: whatever it watched over is killed, for nobody reaps or logs it any more.
+/// Handles the death of a shim. Its containers are killed, because nothing would reap them or write their logs.
 pub(crate) async fn died(inner: &Arc<Inner>, sandbox: &Arc<Sandbox>) {
     let id = sandbox.record.lock().id.clone();
     for container in inner.containers_of(&id) {
@@ -311,13 +311,13 @@ pub(crate) async fn died(inner: &Arc<Inner>, sandbox: &Arc<Sandbox>) {
     let was_alive = sandbox.alive.send_replace(false);
     if was_alive {
         if !sandbox.record.lock().stopped {
-            tracing::warn!(sandbox = %id, "the pod's shim has exited; containers that still ran were killed");
+            tracing::warn!(sandbox = %id, "the pod's shim has exited; its running containers were killed");
         }
-        inner.tell(&id, &id, ContainerEventType::Stopped);
+        inner.publish(&id, &id, ContainerEventType::Stopped);
     }
 }
 
-/// A container that ran under a shim that is gone.
+/// Marks a container as lost after its shim has died.
 pub(crate) async fn lost(inner: &Arc<Inner>, container: &Arc<Container>) {
     let record = container.record.lock().clone();
     let directory = inner.directories.container(&record.id);
@@ -342,7 +342,7 @@ pub(crate) async fn lost(inner: &Arc<Inner>, container: &Arc<Container>) {
             finished_at: now(),
             exit_code: 137,
             reason: "ContainerStatusUnknown".to_owned(),
-            message: "The pod's supervisor ended, and the container was killed".to_owned(),
+            message: "The pod's shim exited, and the container was killed".to_owned(),
         },
     };
     let changed = container.phase.send_if_modified(|current| {
@@ -354,7 +354,7 @@ pub(crate) async fn lost(inner: &Arc<Inner>, container: &Arc<Container>) {
         true
     });
     if changed {
-        after_end(inner, container);
+        after_exit(inner, container);
     }
 }
 
@@ -378,7 +378,7 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErro
         Ok(sandbox) => sandbox,
         Err(_) => return Ok(()),
     };
-    let _turn = sandbox.turn.lock().await;
+    let _turn = sandbox.operation_lock.lock().await;
     let record = sandbox.record.lock().clone();
     if record.stopped && !*sandbox.alive.borrow() {
         return Ok(());
@@ -390,26 +390,26 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErro
     save_record(inner, SandboxRecord { stopped: true, ..record }).await?;
     let directory = inner.directories.sandbox_run(id);
     if *sandbox.alive.borrow() {
-        // Its answer is its end, which our watch on it sees.
+        // The shim replies by exiting, which our watch detects.
         if let Ok(connection) = Connection::open(&directory) {
             let _ = connection.send(&Request::Shutdown, &[]).await;
         }
         let mut alive = sandbox.alive.subscribe();
-        if tokio::time::timeout(KILLED, alive.wait_for(|alive| !alive)).await.is_err() {
+        if tokio::time::timeout(KILL_TIMEOUT, alive.wait_for(|alive| !alive)).await.is_err() {
             kill_shim(&directory);
-            let _ = tokio::time::timeout(KILLED, alive.wait_for(|alive| !alive)).await;
+            let _ = tokio::time::timeout(KILL_TIMEOUT, alive.wait_for(|alive| !alive)).await;
         }
     }
     blocking(move || release(&directory)).await
 }
 
-/// Lets go of a sandbox's mounts.
+/// Unmounts a sandbox's mounts.
 pub(crate) fn release(directory: &Path) -> Result<(), RuntimeError> {
     mounts::unmount(&directory.join(NETNS))?;
     mounts::unmount(&directory.join("shm"))
 }
 
-/// Kills a shim that does not answer.
+/// Kills an unresponsive shim.
 pub(crate) fn kill_shim(directory: &Path) {
     if let Some(ids) = shim::ids(directory).filter(shim::is_alive) {
         let _ =
@@ -428,17 +428,17 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
         let id = container.record.lock().id.clone();
         container::remove(inner, &id).await?;
     }
-    let _turn = sandbox.turn.lock().await;
+    let _turn = sandbox.operation_lock.lock().await;
     let record = sandbox.record.lock().clone();
     let on_thread = inner.clone();
-    blocking(move || dismantle(&on_thread, &record)).await?;
-    inner.tell(id, id, ContainerEventType::Deleted);
+    blocking(move || tear_down(&on_thread, &record)).await?;
+    inner.publish(id, id, ContainerEventType::Deleted);
     inner.sandboxes.lock().remove(id);
     Ok(())
 }
 
-/// Removes everything of a sandbox but its containers' folders. Idempotent.
-pub(crate) fn dismantle(inner: &Inner, record: &SandboxRecord) -> Result<(), RuntimeError> {
+/// Removes all resources of a sandbox except its containers' directories. Idempotent.
+pub(crate) fn tear_down(inner: &Inner, record: &SandboxRecord) -> Result<(), RuntimeError> {
     let directory = inner.directories.sandbox_run(&record.id);
     kill_shim(&directory);
     release(&directory)?;

@@ -1,4 +1,4 @@
-//! SELinux labels of containers whose pod asks for one. All calls block.
+//! SELinux labels for containers whose pod requests one. All calls block.
 
 use crate::cri::{Result, RuntimeError, SeLinuxOption};
 use sha2::{Digest, Sha256};
@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// Of one container.
+/// The labels of one container.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Labels {
     pub(crate) process: String,
@@ -14,7 +14,7 @@ pub(crate) struct Labels {
 }
 
 impl Labels {
-    /// `None` where the kernel has no SELinux, or the container is not to be confined.
+    /// Returns `None` if the kernel has no SELinux or the container is unconfined.
     pub(crate) fn of(options: Option<&SeLinuxOption>, pod_uid: &str) -> Result<Option<Self>> {
         let confines =
             |options: &&SeLinuxOption| **options != SeLinuxOption::default() && options.r#type != "spc_t";
@@ -27,13 +27,14 @@ impl Labels {
             setting(&config, "SELINUXTYPE").unwrap_or("targeted")
         );
         let contexts = fs::read_to_string(&file)
-            .map_err(|e| RuntimeError::io(format!("read {file} of the policy for containers"), e))?;
-        let unusable = || RuntimeError::InvalidArgument(format!("seLinuxOptions and {file} make no label"));
+            .map_err(|e| RuntimeError::io(format!("read {file} of the container policy"), e))?;
+        let unusable =
+            || RuntimeError::InvalidArgument(format!("seLinuxOptions and {file} do not form a valid label"));
         Self::new(&contexts, options, pod_uid).map(Some).ok_or_else(unusable)
     }
 
     fn new(contexts: &str, options: &SeLinuxOption, pod_uid: &str) -> Option<Self> {
-        // Two categories that all containers of the pod have, and hardly another pod.
+        // Derive two categories that all containers of the pod share, and that another pod is unlikely to have.
         let hash = Sha256::digest(pod_uid);
         let category = |at: usize| u16::from_be_bytes([hash[at], hash[at + 1]]) % 512;
         let level = format!("s0:c{},c{}", category(0), 512 + category(2));
@@ -43,7 +44,7 @@ impl Labels {
                 .zip(wanted)
                 .map(|(default, own)| if own.is_empty() { default } else { own })
                 .collect();
-            // It becomes an option of a mount.
+            // The label becomes a mount option.
             Some(parts.join(":"))
                 .filter(|label| label.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.,:".contains(&b)))
         };
@@ -54,7 +55,7 @@ impl Labels {
         })
     }
 
-    /// Gives all below `path` to the container. No link is followed.
+    /// Recursively applies the container's file label to `path`, without following links.
     pub(crate) fn relabel(&self, path: &Path) -> Result<()> {
         let out = Command::new("chcon")
             .env("LC_ALL", "C")
@@ -62,9 +63,9 @@ impl Labels {
             .arg(path)
             .output();
         let out = out.map_err(|e| RuntimeError::io("run chcon", e))?;
-        let said = String::from_utf8_lossy(&out.stderr);
-        // A file system without labels has the one of its mount.
-        match said.lines().find(|line| {
+        let stderr = String::from_utf8_lossy(&out.stderr);
+        // A file system that does not support labels uses the label of its mount.
+        match stderr.lines().find(|line| {
             !line.ends_with("Operation not supported") && !line.ends_with("Read-only file system")
         }) {
             Some(why) => Err(RuntimeError::Internal(why.to_owned())),

@@ -1,7 +1,8 @@
-//! The driver as CRI's services.
+//! Implements CRI's services for the embedded driver.
 //!
-//! Calls that change something run to their end even when the caller goes away.
+//! Mutating calls run to completion even if the caller is cancelled.
 
+use orlop_apimachinery::ErrorChain;
 use std::future::Future;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,13 +19,13 @@ use crate::error::RuntimeError;
 use crate::image::archive;
 
 impl RuncRuntime {
-    async fn to_the_end<T, F>(&self, work: F) -> Result<T>
+    async fn run_to_completion<T, F>(&self, work: F) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
         let task = self.inner.config.tracker.spawn(work);
-        task.await.map_err(|e| RuntimeError::Internal(e.to_string()))?
+        task.await.map_err(RuntimeError::Task)?
     }
 }
 
@@ -57,7 +58,7 @@ impl Runtime for RuncRuntime {
                 Ok(())
             } else {
                 let shim = inner.config.shim.display().to_string();
-                Err(RuntimeError::Unavailable(format!("the pod supervisor {shim} is missing")))
+                Err(RuntimeError::Unavailable(format!("the shim binary {shim} is missing")))
             }
         })
         .await;
@@ -72,23 +73,23 @@ impl Runtime for RuncRuntime {
                 r#type: RUNTIME_READY.to_owned(),
                 status: false,
                 reason: "RuntimeNotReady".to_owned(),
-                message: error.to_string(),
+                message: ErrorChain(&error).to_string(),
             },
         };
         let ready = match &self.inner.config.network {
-            Some(network) => network.ready().await.map_err(|e| e.to_string()),
+            Some(network) => network.ready().await,
             None => Ok(()),
         };
         let network = RuntimeCondition {
             r#type: NETWORK_READY.to_owned(),
             status: ready.is_ok(),
             reason: if ready.is_ok() { String::new() } else { "NetworkPluginNotReady".to_owned() },
-            message: ready.err().unwrap_or_default(),
+            message: ready.err().map(|error| ErrorChain(&error).to_string()).unwrap_or_default(),
         };
         let others = self.inner.config.handlers.keys().filter(|name| *name != "runc").cloned();
         let features = RuntimeFeatures {
             handlers: others.chain(["runc".to_owned()]).collect(),
-            // The ids in a tmpfs, where tokens are, can be mapped since then.
+            // Linux 6.3 added ID-mapped mounts of tmpfs, which holds service account tokens.
             user_namespaces: crate::kernel::version() >= (6, 3),
             recursive_read_only_mounts: crate::kernel::version() >= (5, 12),
             supplemental_groups_policy: true,
@@ -98,17 +99,17 @@ impl Runtime for RuncRuntime {
 
     async fn run_pod_sandbox(&self, config: PodSandboxConfig) -> Result<String> {
         let inner = self.inner.clone();
-        self.to_the_end(async move { sandbox::run(&inner, config).await }).await
+        self.run_to_completion(async move { sandbox::run(&inner, config).await }).await
     }
 
     async fn stop_pod_sandbox(&self, sandbox_id: &str) -> Result<()> {
         let (inner, id) = (self.inner.clone(), sandbox_id.to_owned());
-        self.to_the_end(async move { sandbox::stop(&inner, &id).await }).await
+        self.run_to_completion(async move { sandbox::stop(&inner, &id).await }).await
     }
 
     async fn remove_pod_sandbox(&self, sandbox_id: &str) -> Result<()> {
         let (inner, id) = (self.inner.clone(), sandbox_id.to_owned());
-        self.to_the_end(async move { sandbox::remove(&inner, &id).await }).await
+        self.run_to_completion(async move { sandbox::remove(&inner, &id).await }).await
     }
 
     async fn pod_sandbox_status(&self, sandbox_id: &str) -> Result<PodSandboxStatus> {
@@ -143,7 +144,7 @@ impl Runtime for RuncRuntime {
     ) -> Result<()> {
         let found = self.inner.sandbox(sandbox_id)?;
         let inner = self.inner.clone();
-        let _turn = found.turn.lock().await;
+        let _turn = found.operation_lock.lock().await;
         let mut record = found.record.lock().clone();
         container::merge(&mut record.config.resources, &resources);
         let saved = record.clone();
@@ -158,12 +159,12 @@ impl Runtime for RuncRuntime {
 
     async fn create_container(&self, sandbox_id: &str, config: ContainerConfig) -> Result<String> {
         let (inner, id) = (self.inner.clone(), sandbox_id.to_owned());
-        self.to_the_end(async move { container::create(&inner, &id, config).await }).await
+        self.run_to_completion(async move { container::create(&inner, &id, config).await }).await
     }
 
     async fn start_container(&self, container_id: &str) -> Result<()> {
         let (inner, id) = (self.inner.clone(), container_id.to_owned());
-        self.to_the_end(async move { container::start(&inner, &id).await }).await
+        self.run_to_completion(async move { container::start(&inner, &id).await }).await
     }
 
     async fn stop_container(&self, container_id: &str, timeout: Duration) -> Result<()> {
@@ -172,7 +173,7 @@ impl Runtime for RuncRuntime {
 
     async fn remove_container(&self, container_id: &str) -> Result<()> {
         let (inner, id) = (self.inner.clone(), container_id.to_owned());
-        self.to_the_end(async move { container::remove(&inner, &id).await }).await
+        self.run_to_completion(async move { container::remove(&inner, &id).await }).await
     }
 
     async fn list_containers(&self, filter: ContainerFilter) -> Result<Vec<Container>> {
@@ -323,8 +324,8 @@ impl ImageService for RuncRuntime {
 
     async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String> {
         let (inner, image) = (self.inner.clone(), image.image.clone());
-        self.to_the_end(async move {
-            // A registry may take minutes to answer. What has arrived is used by the next try.
+        self.run_to_completion(async move {
+            // A registry may take minutes to respond. The next attempt reuses what was downloaded.
             let pulled = inner.config.cancel.run_until_cancelled(inner.puller.pull(&image, auth)).await;
             pulled.unwrap_or_else(|| Err(RuntimeError::Unavailable("the node is stopping".to_owned())))
         })

@@ -1,4 +1,4 @@
-//! The host's side of a shim: starting one, and talking to it.
+//! Starts shims and communicates with them.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
@@ -14,7 +14,7 @@ use tokio::io::unix::AsyncFd;
 
 use crate::error::RuntimeError;
 
-/// What a started shim tells of itself.
+/// The contents of a shim's PID file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShimIds {
     /// Its pid.
@@ -25,7 +25,7 @@ pub(crate) struct ShimIds {
     pub(crate) pause: i32,
 }
 
-/// What a shim is started with.
+/// The arguments for starting a shim.
 pub(crate) struct Launch<'a> {
     pub(crate) shim: &'a Path,
     pub(crate) directory: &'a Path,
@@ -36,10 +36,10 @@ pub(crate) struct Launch<'a> {
     pub(crate) sysctls: Vec<String>,
 }
 
-/// Starts a shim and returns when it serves. Blocks for a few milliseconds.
+/// Starts a shim and returns once it is listening. Blocks for a few milliseconds.
 ///
 /// # Errors
-/// `Unavailable` when the program is not there; `Internal` with the shim's words when it fails.
+/// `Unavailable` if the binary is missing, or `ShimStart` if the shim fails.
 pub(crate) fn launch(l: &Launch<'_>) -> Result<ShimIds, RuntimeError> {
     let output = Command::new(l.shim)
         .arg(l.directory)
@@ -54,16 +54,17 @@ pub(crate) fn launch(l: &Launch<'_>) -> Result<ShimIds, RuntimeError> {
         .output()
         .map_err(|e| match e.kind() {
             io::ErrorKind::NotFound => {
-                RuntimeError::Unavailable(format!("the pod supervisor {} is missing", l.shim.display()))
+                RuntimeError::Unavailable(format!("the shim binary {} is missing", l.shim.display()))
             }
             _ => RuntimeError::io(format!("start {}", l.shim.display()), e),
         })?;
     if !output.status.success() {
-        let words = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        return Err(RuntimeError::Internal(format!("failed to start the pod's supervisor: {words}")));
+        let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(RuntimeError::ShimStart { message });
     }
     protect(l.directory);
-    ids(l.directory).ok_or_else(|| RuntimeError::Internal("the pod's supervisor left no pid file".to_owned()))
+    ids(l.directory)
+        .ok_or_else(|| RuntimeError::Internal("the pod's shim did not write its PID file".to_owned()))
 }
 
 /// Makes the OOM killer choose any container before this shim and its pause process.
@@ -75,7 +76,7 @@ pub(crate) fn protect(directory: &Path) {
     }
 }
 
-/// Reads what a shim has told of itself.
+/// Reads a shim's PID file.
 pub(crate) fn ids(directory: &Path) -> Option<ShimIds> {
     let text = std::fs::read_to_string(directory.join(PID_FILE)).ok()?;
     let mut fields = text.split_ascii_whitespace();
@@ -86,7 +87,7 @@ pub(crate) fn ids(directory: &Path) -> Option<ShimIds> {
     })
 }
 
-/// Whether that very process still exists.
+/// Whether the process with this PID and start time still exists.
 pub(crate) fn is_alive(ids: &ShimIds) -> bool {
     let Ok(stat) = std::fs::read_to_string(format!("/proc/{}/stat", ids.pid)) else { return false };
     let Some((_, rest)) = stat.rsplit_once(')') else { return false };
@@ -105,7 +106,7 @@ impl Connection {
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
         let fd = socket(AddressFamily::Unix, SockType::SeqPacket, flags, None)?;
-        // A socket's path has 107 bytes at most; by way of a descriptor it is short whatever the folder.
+        // A socket path is limited to 107 bytes. Going through a descriptor keeps it short for any directory.
         let opened = std::fs::File::open(directory)?;
         let path = PathBuf::from(format!("/proc/self/fd/{}/{SOCKET}", opened.as_raw_fd()));
         connect(fd.as_raw_fd(), &UnixAddr::new(&path)?)?;
@@ -165,8 +166,8 @@ impl Connection {
     }
 }
 
-/// Makes a descriptor known to the runtime's reactor.
-#[expect(unsafe_code, reason = "what is registered must stay open")]
+/// Registers a descriptor with Tokio's reactor.
+#[expect(unsafe_code, reason = "a registered descriptor must stay open")]
 pub(crate) fn register(fd: OwnedFd) -> io::Result<AsyncFd<OwnedFd>> {
     // SAFETY: an `OwnedFd` always names the same open file, and is closed only after `AsyncFd` has
     // deregistered it; nobody takes it out or replaces it.
@@ -179,20 +180,20 @@ fn own(fd: RawFd) -> OwnedFd {
     unsafe { OwnedFd::from_raw_fd(fd) }
 }
 
-/// One request, one reply.
+/// Sends one request and waits for its reply.
 pub(crate) async fn call(
     directory: &Path,
     request: &Request,
     fds: &[BorrowedFd<'_>],
 ) -> Result<Reply, RuntimeError> {
-    let talk = async {
+    let shim_io_error = async {
         let connection = Connection::open(directory)?;
         connection.send(request, fds).await?;
         connection.receive().await
     };
-    match talk.await {
+    match shim_io_error.await {
         Ok((Reply::Error { message }, _)) => Err(RuntimeError::FailedPrecondition(message)),
         Ok((reply, _)) => Ok(reply),
-        Err(e) => Err(RuntimeError::io("talk to the pod's supervisor", e)),
+        Err(e) => Err(RuntimeError::io("communicate with the pod's shim", e)),
     }
 }

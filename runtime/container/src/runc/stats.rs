@@ -1,10 +1,11 @@
-//! Usage of containers and pods, read when asked for.
+//! Reads the usage of containers and pods on demand.
 
 use super::{Container, Inner, Phase, Sandbox, now};
 use crate::cri::{ContainerStats, FilesystemUsage, ImageFsInfo, NamespaceMode, PodSandboxStats};
 use crate::usage::{measure, network_of};
 
-/// A writable layer is measured again after a millisecond for each of its files, and within a minute.
+/// Whether a writable layer's measurement is still fresh. It expires after one millisecond per file, or a minute at
+/// most.
 fn is_recent(usage: &FilesystemUsage) -> bool {
     now().abs_diff(usage.timestamp) / 1_000_000 < usage.inodes_used.clamp(1000, 60_000)
 }
@@ -18,7 +19,7 @@ fn written(directory: &std::path::Path) -> FilesystemUsage {
     usage
 }
 
-/// Usage of a container; `None` when it does not run. Blocks.
+/// Returns the usage of a container, or `None` if it is not running. Blocks.
 pub(crate) fn container(inner: &Inner, container: &Container) -> Option<ContainerStats> {
     if !matches!(*container.phase.borrow(), Phase::Running { .. }) {
         return None;
@@ -49,7 +50,7 @@ pub(crate) fn sandbox(inner: &Inner, sandbox: &Sandbox) -> PodSandboxStats {
     let record = sandbox.record.lock().clone();
     let stats = inner.cgroups.stats(&record.cgroup, now()).unwrap_or_default();
     let own = record.config.security_context.namespace_options.network == NamespaceMode::Pod;
-    // The shim lives in the pod's network: its view of the interfaces is the pod's.
+    // The shim is in the pod's network namespace, so it sees the pod's interfaces.
     let network = if own && *sandbox.alive.borrow() { network_of(record.shim) } else { Vec::new() };
     let containers = inner.containers_of(&record.id).iter().filter_map(|c| container(inner, c)).collect();
     PodSandboxStats {

@@ -1,7 +1,7 @@
-//! Containers in a user namespace of their pod.
+//! Runs containers in their pod's user namespace.
 //!
-//! Their image and volumes are mounted with mapped ids: on disk a file belongs to the user that the container sees, whichever
-//! range of ids the pod has. All calls block.
+//! Images and volumes use ID-mapped mounts. On disk, a file is owned by the user that the container sees, regardless of
+//! the pod's ID range. All calls block.
 
 use super::mounts;
 use crate::cri::{Result, RuntimeError, USERS};
@@ -21,7 +21,8 @@ pub(crate) struct Mapped {
 }
 
 impl Mapped {
-    /// Makes a folder that the pod's root may pass: runc is that user when it mounts. `init` lives in the namespace.
+    /// Creates a directory that the pod's root user can traverse, because runc mounts as that user. `init` is a process
+    /// in the namespace.
     pub(crate) fn new(all: &Path, id: &str, init: i32, first: u32) -> Result<Self> {
         let directory = all.join(id);
         let make = || {
@@ -34,7 +35,7 @@ impl Mapped {
         Ok(Self { directory, namespace: format!("/proc/{init}/ns/user"), first })
     }
 
-    /// Calls `overlay` with the layers as the pod owns them, and with `upper` given to its root.
+    /// Calls `overlay` with ID-mapped layers, after making the pod's root user the owner of `upper`.
     pub(crate) fn root(
         &self,
         layers: &Path,
@@ -42,12 +43,12 @@ impl Mapped {
         overlay: impl FnOnce(&Path) -> Result<()>,
     ) -> Result<()> {
         chown(upper, Some(self.first), Some(self.first))
-            .map_err(|e| RuntimeError::io("give the pod its root", e))?;
+            .map_err(|e| RuntimeError::io("set the owner of the container's root directory", e))?;
         let layers = self.bind(layers, "layers", true)?;
         overlay(&layers).and(mounts::unmount(&layers))
     }
 
-    /// Moves the container of an OCI specification into the namespace.
+    /// Updates an OCI specification so that the container joins the namespace.
     pub(crate) fn apply(&self, spec: &mut Value) -> Result<()> {
         let path = |value: &Value| PathBuf::from(value.as_str().unwrap_or_default());
         spec["root"]["path"] = json!(self.bind(&path(&spec["root"]["path"]), "rootfs", false)?);
@@ -55,7 +56,7 @@ impl Mapped {
             spec["mounts"].as_array_mut().into_iter().flatten().filter(|mount| mount["type"] == "bind");
         for (number, mount) in binds.enumerate() {
             let source = path(&mount["source"]);
-            // An image as a volume: the kernel maps no overlay, so its files are nobody's.
+            // This is an image volume. The kernel cannot ID-map an overlay, so its files belong to `nobody`.
             let is_overlay = nix::sys::statfs::statfs(&source)
                 .is_ok_and(|s| s.filesystem_type() == nix::sys::statfs::OVERLAYFS_SUPER_MAGIC);
             mount["source"] = json!(self.bind(&source, &number.to_string(), !is_overlay)?);
@@ -81,7 +82,7 @@ impl Mapped {
         };
         mount().map_err(|e| {
             let what = format!(
-                "mount {} for a pod with hostUsers false, whose volumes need a file system that maps ids",
+                "mount {} for a pod with hostUsers false, whose volumes need a file system that supports ID-mapped mounts",
                 source.display()
             );
             RuntimeError::io(what, e)
@@ -90,7 +91,7 @@ impl Mapped {
     }
 }
 
-/// Takes the folder of one container away. Idempotent, and never goes into what is mounted there.
+/// Unmounts and removes one container's directory, without descending into its mounts. Idempotent.
 pub(crate) fn unmount(directory: &Path) -> Result<()> {
     let remove = |path: &Path| match fs::remove_file(path).or_else(|_| fs::remove_dir(path)) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => {
@@ -113,7 +114,7 @@ fn bind(source: &Path, target: &Path, namespace: Option<File>) -> io::Result<()>
     let attributes = libc::mount_attr {
         attr_set: if namespace.is_some() { libc::MOUNT_ATTR_IDMAP } else { 0 },
         attr_clr: 0,
-        // To take the copy away must not take away what is mounted in the original.
+        // Unmounting the copy must not propagate to the mounts in the original.
         propagation: libc::MS_SLAVE as _,
         userns_fd: namespace.as_ref().map_or(0, |file| file.as_raw_fd().unsigned_abs().into()),
     };

@@ -1,6 +1,6 @@
-//! Images as volumes of containers: the layers of each, one over the other, where nobody can write.
+//! Image volumes, which are read-only overlays of an image's layers.
 //!
-//! They are mounted in the folder `volumes` of the container, by the number of the mount. All calls block.
+//! They are mounted in the container's `volumes` directory, under the index of the mount. All calls block.
 
 use std::fs;
 use std::os::fd::AsRawFd;
@@ -15,11 +15,11 @@ use crate::cri::ContainerConfig;
 use crate::error::RuntimeError;
 use crate::image::store::{ImageRecord, ImageStore, Lease};
 
-/// Mounts the images that a container has as volumes, and notes in `config` where they are.
+/// Mounts a container's image volumes and records their paths in `config`.
 ///
 /// # Errors
-/// `NotFound` for an image that is not present, `InvalidArgument` for a path that is not in it, and as
-/// [`mounts::overlay`]. What was mounted stays.
+/// `NotFound` if an image is not present, `InvalidArgument` if a path is not in the image, and the errors of
+/// [`mounts::overlay`]. Earlier mounts are not undone.
 pub(crate) fn mount(
     store: &ImageStore,
     directory: &Path,
@@ -32,7 +32,7 @@ pub(crate) fn mount(
         let (image, lease) = store.acquire(&wanted.image)?;
         let root = made(directory.join("volumes").join(number.to_string()), true)?;
         let mut lowers = ImageStore::lower_dirs(&image.layers);
-        // The kernel wants two layers at least.
+        // The kernel requires at least two layers.
         if lowers.len() == 1 {
             lowers.push("empty".to_owned());
         }
@@ -49,7 +49,7 @@ pub(crate) fn mount(
     Ok(images)
 }
 
-/// Takes the mounts of [`mount`] away. Idempotent.
+/// Undoes [`mount`]. Idempotent.
 ///
 /// # Errors
 /// `Io`.
@@ -69,7 +69,7 @@ fn made(path: PathBuf, is_directory: bool) -> Result<PathBuf, RuntimeError> {
     Ok(path)
 }
 
-/// Mounts a folder or file of an image beside it. Links are followed as a process would that has the image as its root.
+/// Mounts a directory or file of an image next to the image. Links are resolved with the image as the root.
 fn part(root: &Path, path: &str) -> Result<PathBuf, RuntimeError> {
     let fail = |e: nix::Error| match e {
         nix::Error::ENOENT | nix::Error::ENOTDIR => {

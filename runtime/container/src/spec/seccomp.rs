@@ -1,11 +1,11 @@
-//! The `RuntimeDefault` seccomp profile: containerd's, as a table.
+//! The `RuntimeDefault` seccomp profile, which is containerd's default in table form.
 //!
-//! What is listed is allowed; every other call fails with EPERM, those included that no kernel has yet. The
-//! tables follow `contrib/seccomp/seccomp_default.go` of containerd v2, call by call.
+//! Listed system calls are allowed. All others fail with EPERM, including calls that no kernel has yet. The tables
+//! follow `contrib/seccomp/seccomp_default.go` of containerd v2, call by call.
 
 use serde_json::{Value, json};
 
-/// Allowed whatever the container may do.
+/// Allowed regardless of the container's capabilities.
 const ALWAYS: &str = "
 accept accept4 access adjtimex alarm bind brk cachestat capget capset chdir chmod chown chown32
 clock_adjtime clock_adjtime64 clock_getres clock_getres_time64 clock_gettime clock_gettime64
@@ -51,7 +51,7 @@ waitpid write writev
 /// Since this kernel ptrace(2) cannot be used to get around a filter.
 const PTRACE: ((u32, u32), &str) = ((4, 8), "process_vm_readv process_vm_writev ptrace");
 
-/// Rust's name of the processor, seccomp's names of what it runs, calls that only it has.
+/// For each architecture: its name in Rust, the seccomp architectures that it runs, and its specific calls.
 const ARCHITECTURES: [(&str, &[&str], &str); 8] = [
     ("x86_64", &["SCMP_ARCH_X86_64", "SCMP_ARCH_X86", "SCMP_ARCH_X32"], "arch_prctl modify_ldt"),
     ("aarch64", &["SCMP_ARCH_ARM", "SCMP_ARCH_AARCH64"], ARM),
@@ -95,12 +95,12 @@ const CAPABILITIES: [(&str, &str); 14] = [
 /// CLONE_NEWNS, NEWCGROUP, NEWUTS, NEWIPC, NEWUSER, NEWPID and NEWNET.
 const NEW_NAMESPACES: u64 = 0x7e02_0000;
 
-/// Arguments of personality(2) that make no process less safe: Linux, 32-bit Linux, both with the kernel's
-/// version given as 2.6, and the question which one it is.
+/// The harmless arguments of personality(2): Linux, 32-bit Linux, each of these with the kernel version reported as
+/// 2.6, and the query for the current personality.
 const PERSONALITIES: [u64; 5] = [0, 0x8, 0x2_0000, 0x2_0008, 0xffff_ffff];
 
-/// socket(2) is allowed but for AF_ALG (38) and AF_VSOCK (40). A rule for each range, because conditions on
-/// one argument within a rule are alternatives to runc.
+/// socket(2) is allowed except for AF_ALG (38) and AF_VSOCK (40). Each range has its own rule, because runc ORs the
+/// conditions on one argument within a rule.
 const SOCKETS: [(&str, u64); 3] = [("SCMP_CMP_LT", 38), ("SCMP_CMP_EQ", 39), ("SCMP_CMP_GT", 40)];
 
 fn allow(names: &str) -> Value {
@@ -115,30 +115,30 @@ fn allow_if(name: &str, argument: u32, operator: &str, value: u64) -> Value {
     })
 }
 
-/// The profile for a container with these capabilities, on this kernel (major, minor) and processor (as in
+/// Returns the profile for a container with these capabilities, on this kernel (major, minor) and architecture (as in
 /// `std::env::consts::ARCH`).
-pub fn runtime_default(capabilities: &[&str], kernel: (u32, u32), processor: &str) -> Value {
+pub fn runtime_default(capabilities: &[&str], kernel: (u32, u32), architecture: &str) -> Value {
     let mut rules = vec![allow(ALWAYS)];
     rules.extend(SOCKETS.map(|(operator, family)| allow_if("socket", 0, operator, family)));
     rules.extend(PERSONALITIES.map(|persona| allow_if("personality", 0, "SCMP_CMP_EQ", persona)));
     if kernel >= PTRACE.0 {
         rules.push(allow(PTRACE.1));
     }
-    let architecture = ARCHITECTURES.iter().find(|(name, ..)| *name == processor);
-    if let Some((.., own)) = architecture.filter(|(.., own)| !own.is_empty()) {
+    let entry = ARCHITECTURES.iter().find(|(name, ..)| *name == architecture);
+    if let Some((.., own)) = entry.filter(|(.., own)| !own.is_empty()) {
         rules.push(allow(own));
     }
     rules.extend(
         CAPABILITIES.iter().filter(|(name, _)| capabilities.contains(name)).map(|(_, names)| allow(names)),
     );
     if !capabilities.contains(&"CAP_SYS_ADMIN") {
-        // The flags are the second argument there.
-        let flags = u32::from(processor == "s390x");
+        // On s390x, the flags are the second argument.
+        let flags = u32::from(architecture == "s390x");
         rules.push(allow_if("clone", flags, "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES));
         // Its flags are behind a pointer, which a filter cannot read: ENOSYS makes libraries use clone.
         rules.push(json!({"names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::ENOSYS}));
     }
-    let architectures = architecture.map_or(&[][..], |(_, names, _)| names);
+    let architectures = entry.map_or(&[][..], |(_, names, _)| names);
     json!({"defaultAction": "SCMP_ACT_ERRNO", "architectures": architectures, "syscalls": rules})
 }
 
@@ -146,7 +146,7 @@ pub fn runtime_default(capabilities: &[&str], kernel: (u32, u32), processor: &st
 mod tests {
     use super::*;
 
-    /// What the profile does with a call, by its first rule: arguments are not looked at.
+    /// Returns the action of the first rule for a call, ignoring arguments.
     fn action(profile: &Value, name: &str) -> String {
         let rules = profile["syscalls"].as_array().unwrap();
         let rule = rules.iter().find(|r| r["names"].as_array().unwrap().iter().any(|n| n == name));
@@ -194,8 +194,8 @@ mod tests {
     }
 
     #[test]
-    fn calls_by_kernel_and_processor() {
-        let on = |kernel, processor| runtime_default(&[], kernel, processor);
+    fn calls_by_kernel_and_architecture() {
+        let on = |kernel, architecture| runtime_default(&[], kernel, architecture);
         assert_eq!(action(&on((4, 7), "x86_64"), "ptrace"), "errno");
         assert_eq!(action(&on((4, 8), "x86_64"), "ptrace"), "allow");
         assert_eq!(action(&on((6, 1), "aarch64"), "modify_ldt"), "errno");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn no_call_twice() {
+    fn no_call_is_listed_twice() {
         let mut names: Vec<&str> = ALWAYS.split_ascii_whitespace().collect();
         assert!(names.iter().all(|n| n.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')));
         let all = names.len();

@@ -89,7 +89,7 @@ fn privileged_container() {
 }
 
 #[test]
-fn swap_and_the_end_of_memory() {
+fn swap_and_oom_settings() {
     let resources = |host: HostFacts, memory, swap| {
         let config = ContainerConfig {
             resources: LinuxContainerResources {

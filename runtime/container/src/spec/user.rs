@@ -1,7 +1,7 @@
-//! Who a container runs as: numbers from names, looked up in the image's `/etc/passwd` and `/etc/group`.
+//! Resolves a container's user and groups from the image's `/etc/passwd` and `/etc/group`.
 //!
-//! The files are opened with the image's root as the root, so no link in it leads to the node's files. A number is
-//! always an ID and is never looked up as a name: the image must not be able to turn `runAsUser: 1000` into root.
+//! The files are opened with the image as the root, so no link can lead to the node's files. A number is always an ID
+//! and is never looked up as a name: the image must not be able to turn `runAsUser: 1000` into root.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -13,10 +13,10 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use crate::cri::{ContainerConfig, ContainerUser, SupplementalGroupsPolicy};
 use crate::error::RuntimeError;
 
-/// Larger account files are cut; real ones have a few kilobytes.
+/// Larger account files are truncated. Real ones have a few kilobytes.
 const LIMIT: u64 = 4 * 1024 * 1024;
 
-/// Account files of an image; empty where the image has none.
+/// The account files of an image. A missing file is empty.
 #[derive(Debug, Default)]
 pub struct Accounts {
     /// `/etc/passwd`.
@@ -139,15 +139,15 @@ fn number(text: &str) -> Option<i64> {
     (!digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit())).then(|| text.parse().unwrap_or(-1))
 }
 
-/// Whether the kernel takes this as a user or group ID. Runtimes truncate larger numbers, so 2^32 would be root.
+/// Whether this is a valid user or group ID. Runtimes truncate larger numbers, so 2^32 would become root.
 pub fn is_valid_id(id: i64) -> bool {
     (0..i64::from(u32::MAX)).contains(&id)
 }
 
-/// The user of a container. `image_user` is the image's `User` (`user[:group]`, names or numbers).
+/// Resolves the user of a container. `image_user` is the image's `User`: `user[:group]`, as names or numbers.
 ///
 /// # Errors
-/// `InvalidArgument` when a name is in no file or the request makes no sense.
+/// `InvalidArgument` if a name is not found or the request is invalid.
 pub fn resolve(
     config: &ContainerConfig,
     image_user: &str,
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn from_the_image() {
+    fn resolves_the_user_of_the_image() {
         let none = ContainerSecurityContext::default;
         assert_eq!(check(none(), ""), Ok((0, 0, vec![0])));
         assert_eq!(check(none(), "web"), Ok((33, 34, vec![34, 77])));
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn from_the_pod() {
+    fn resolves_the_user_of_the_pod() {
         let mut context = ContainerSecurityContext {
             run_as_user: Some(1000),
             run_as_group: Some(3000),

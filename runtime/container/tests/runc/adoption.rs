@@ -1,4 +1,4 @@
-//! The host dies and comes back; shims die.
+//! Tests restarts of the host process and the death of shims.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -10,12 +10,12 @@ use orlop_container::{RuncRuntime, RuntimeError};
 
 use crate::support::*;
 
-const HOST_FOLDER: &str = "ORLOP_TEST_HOST_FOLDER";
+const HOST_DIRECTORY: &str = "ORLOP_TEST_HOST_DIRECTORY";
 
-/// Not a test of its own: the host that [`a_killed_host_is_succeeded`] starts and kills.
+/// Not a real test: this is the host process that [`a_new_host_adopts_the_pods_of_a_killed_one`] starts and kills.
 #[tokio::test(flavor = "multi_thread")]
 async fn fake_host() {
-    let Some(directory) = std::env::var_os(HOST_FOLDER) else { return };
+    let Some(directory) = std::env::var_os(HOST_DIRECTORY) else { return };
     let directory = Path::new(&directory);
     let name = directory.file_name().unwrap().to_str().unwrap();
     let runtime = RuncRuntime::open(config_in(directory, name)).await.unwrap();
@@ -36,7 +36,7 @@ async fn fake_host() {
         runtime.start_container(&id).await.unwrap();
     }
     runtime.create_container(&pod, shell("waits", "true")).await.unwrap();
-    // A sandbox that was being made when the host died.
+    // A sandbox that was being created when the host died.
     std::fs::create_dir_all(directory.join("root/sandboxes/half")).unwrap();
     std::fs::create_dir_all(directory.join("root/containers/half/rootfs")).unwrap();
     std::fs::write(directory.join("ready"), "").unwrap();
@@ -44,12 +44,12 @@ async fn fake_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_host_is_succeeded() {
+async fn a_new_host_adopts_the_pods_of_a_killed_one() {
     let f = Fixture::new().await;
     let (directory, name) = f.leave().await;
     let mut host = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "adoption::fake_host", "--nocapture"])
-        .env(HOST_FOLDER, directory.path())
+        .env(HOST_DIRECTORY, directory.path())
         .env("ORLOP_SHIM", shim())
         .stdout(Stdio::null())
         .stderr(Stdio::inherit())
@@ -67,7 +67,7 @@ async fn a_killed_host_is_succeeded() {
     host.kill().unwrap();
     host.wait().unwrap();
 
-    // Nobody is there, and life goes on: one writes its log, the other ends.
+    // The containers keep running without a host: one writes its log, and the other exits.
     let log = |container: &str| {
         std::fs::read_to_string(directory.path().join(format!("logs/{container}/0.log"))).unwrap()
     };
@@ -102,7 +102,7 @@ async fn a_killed_host_is_succeeded() {
     );
     assert!(!directory.path().join("root/sandboxes/half").exists());
     assert!(!directory.path().join("root/containers/half").exists());
-    // What was created starts, what runs answers and stops.
+    // The created container can be started, and the running one can be reached and stopped.
     runtime.start_container(&id("waits")).await.unwrap();
     assert_eq!(wait_exit(&runtime, &id("waits")).await.exit_code, 0);
     let done = runtime.exec_sync(&stays.id, vec!["/bin/echo".into(), "hi".into()], TIMEOUT).await.unwrap();
@@ -116,7 +116,7 @@ async fn a_killed_host_is_succeeded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_shim_takes_its_pod_along() {
+async fn killing_a_shim_kills_its_pod() {
     let f = Fixture::new().await;
     let pod = f.run_pod("orphan").await;
     let other = f.run_pod("other").await;
@@ -139,7 +139,7 @@ async fn a_killed_shim_takes_its_pod_along() {
         .await;
     assert!(f.runtime.create_container(&pod, shell("late", "true")).await.is_err());
     assert_eq!(f.runtime.container_status(&safe).await.unwrap().state, ContainerState::Running);
-    // The pod is rebuilt beside its remains, in the same cgroup.
+    // The pod is recreated next to the dead sandbox, in the same cgroup.
     let mut again = f.pod("orphan");
     again.metadata.attempt = 1;
     let again = f.runtime.run_pod_sandbox(again).await.unwrap();
@@ -149,7 +149,7 @@ async fn a_killed_shim_takes_its_pod_along() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shim_that_died_unseen_is_noticed() {
+async fn a_shim_that_died_while_the_host_was_down_is_detected() {
     let f = Fixture::new().await;
     let pod = f.run_pod("unseen").await;
     let id = f.run_container(&pod, shell("main", "sleep 1000")).await;
@@ -157,7 +157,7 @@ async fn a_shim_that_died_unseen_is_noticed() {
     let (directory, name) = f.leave().await;
     let shim = shim_pid(&directory.path().join("run"), &pod);
     kill(Pid::from_raw(shim), Signal::SIGKILL).unwrap();
-    // Dropping the fixture has dropped the driver, but its lock goes with the last of its tasks.
+    // The driver was dropped with the fixture, but its lock is released only when its last task ends.
     let config = config_in(directory.path(), &name);
     let runtime = until("the driver's lock is free", || async {
         match RuncRuntime::open(config.clone()).await {
@@ -193,7 +193,7 @@ async fn a_shim_lets_its_containers_finish_after_sigterm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_a_damaged_record_is_killed_and_removed() {
+async fn objects_with_a_corrupt_record_are_killed_and_removed() {
     let f = Fixture::new().await;
     let mut all = Vec::new();
     for name in ["container", "sandbox", "intact"] {
@@ -227,7 +227,7 @@ async fn what_has_a_damaged_record_is_killed_and_removed() {
     let is_gone = |pid: i32| !Path::new(&format!("/proc/{pid}/ns/mnt")).exists();
     until("their processes are gone", || async { (is_gone(all[0].0) && is_gone(all[1].0)).then_some(()) })
         .await;
-    // Nothing but its record led to the pod's cgroup; the pod's next sandbox takes it over.
+    // Only the record referred to the pod's cgroup, which the pod's next sandbox would take over.
     runtime.cgroups().remove(&format!("/{name}/poduid-sandbox")).unwrap();
     config.cancel.cancel();
     drop(runtime);

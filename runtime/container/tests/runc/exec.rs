@@ -19,7 +19,7 @@ fn sh(script: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_run_and_end() {
+async fn commands_run_and_exit() {
     let f = Fixture::new().await;
     let (_, id) = running(&f).await;
     let done = f.runtime.exec_sync(&id, sh("echo out; echo err >&2; exit 5"), TIMEOUT).await.unwrap();
@@ -65,7 +65,7 @@ trait BoxedBy: Sized {
 impl<F: Future> BoxedBy for F {}
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stdin_reaches_the_command_and_its_end_too() {
+async fn stdin_and_eof_reach_the_command() {
     let f = Fixture::new().await;
     let (_, id) = running(&f).await;
     let request = ExecRequest {
@@ -105,7 +105,7 @@ async fn a_terminal_has_a_size() {
     let session = f.runtime.exec(request).await.unwrap();
     session.resize.as_ref().unwrap().send(TerminalSize { width: 101, height: 37 }).await.unwrap();
     let mut stdin = session.stdin.unwrap();
-    // The size is set by a task of its own; give the shell its line once it is.
+    // A separate task sets the size, so send the shell its input only after that.
     until("the resize is taken", || {
         let free = session.resize.as_ref().unwrap().capacity() == 4;
         async move { free.then_some(()) }
@@ -160,10 +160,10 @@ async fn attach_joins_the_main_process() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_client_gets_all_that_a_container_wrote_before_its_end() {
+async fn a_slow_client_gets_all_output_written_before_the_exit() {
     let f = Fixture::new().await;
     let pod = f.run_pod("slow").await;
-    // More than the client's pipe holds, and so little that the container can end.
+    // More than the client's pipe holds, but little enough that the container can exit.
     let mut config = shell("main", "read go; seq 100000 116999 >/dev/shm/all; cat /dev/shm/all");
     config.stdin = true;
     let id = f.run_container(&pod, config).await;
@@ -181,7 +181,7 @@ async fn a_slow_client_gets_all_that_a_container_wrote_before_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_client_typed_arrives_though_it_has_gone() {
+async fn input_is_delivered_after_the_client_disconnects() {
     let f = Fixture::new().await;
     let pod = f.run_pod("gone").await;
     let mut config = shell("main", "read a; echo $a; read b; echo $b; exit 4");

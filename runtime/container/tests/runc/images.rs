@@ -1,4 +1,4 @@
-//! Archives and layers, the hostile ones included.
+//! Tests archives and layers, including malicious ones.
 
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
@@ -11,20 +11,21 @@ use serde_json::json;
 use crate::support::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_kinds_of_archive_in_every_packing() {
+async fn imports_both_archive_formats_with_every_compression() {
     let f = Fixture::new().await;
     let run = json!({"Cmd": ["cat", "/version"], "Env": ["A=1"]});
-    for (n, packing) in [Packing::Plain, Packing::Gzip, Packing::Zstd].into_iter().enumerate() {
+    for (n, compression) in [Compression::Plain, Compression::Gzip, Compression::Zstd].into_iter().enumerate()
+    {
         let top = tar(&[file("version", format!("v{n}\n").as_bytes())]);
-        let parts = parts(&[busybox_layer(), top], packing, run.clone());
+        let parts = parts(&[busybox_layer(), top], compression, run.clone());
         let name = format!("app:oci{n}");
         assert_eq!(f.import(&name, &parts).await, [format!("docker.io/library/{name}")]);
         let docker = f.directory.path().join("docker.tar");
-        let packed = pack(&docker_archive(&parts, &format!("app:docker{n}")), packing);
+        let packed = compress(&docker_archive(&parts, &format!("app:docker{n}")), compression);
         std::fs::write(&docker, packed).unwrap();
         let imported = f.runtime.import_image(docker).await.unwrap();
         assert_eq!(imported, [format!("docker.io/library/app:docker{n}")]);
-        // The same configuration is the same image, whatever it came in.
+        // The same configuration is the same image, regardless of the archive format.
         let image = f.runtime.image_status(&ImageSpec::new(format!("app:docker{n}"))).await.unwrap().unwrap();
         assert_eq!(image.repo_tags.len(), 2);
         assert_eq!(image.id, digest(&parts.config));
@@ -41,19 +42,19 @@ async fn both_kinds_of_archive_in_every_packing() {
         f.runtime.container_status(&id).await.unwrap().image_ref.starts_with("docker.io/library/app@sha256:")
     );
     // A tag moves to the newest image.
-    let newer = parts(&[busybox_layer()], Packing::Plain, run);
+    let newer = parts(&[busybox_layer()], Compression::Plain, run);
     f.import("app:oci0", &newer).await;
     let moved = f.runtime.image_status(&ImageSpec::new("app:oci0")).await.unwrap().unwrap();
     assert_eq!(moved.id, digest(&newer.config));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removal_spares_what_is_in_use() {
+async fn removal_keeps_layers_in_use() {
     let f = Fixture::new().await;
     let layers = || std::fs::read_dir(f.runtime.images().layers_dir()).unwrap().count();
     let before = layers();
     let only = tar(&[file("only", b"here")]);
-    let image = parts(&[busybox_layer(), only], Packing::Gzip, json!({}));
+    let image = parts(&[busybox_layer(), only], Compression::Gzip, json!({}));
     f.import("gone:1", &image).await;
     assert_eq!(layers(), before + 1, "busybox's layer is shared");
     let pod = f.run_pod("user").await;
@@ -82,7 +83,7 @@ async fn many_layers_are_mounted() {
     let mut layers = vec![busybox_layer()];
     let names: Vec<String> = (0..120).map(|n| format!("layer{n}")).collect();
     layers.extend(names.iter().map(|n| tar(&[file(n, n.as_bytes())])));
-    f.import("deep:1", &parts(&layers, Packing::Plain, json!({}))).await;
+    f.import("deep:1", &parts(&layers, Compression::Plain, json!({}))).await;
     let pod = f.run_pod("deep").await;
     let mut config = shell("main", "cat /layer0 /layer119");
     config.image = ImageSpec::new("deep:1");
@@ -110,7 +111,7 @@ async fn upper_layers_hide_lower_ones() {
         file(".wh.f", b""),
         directory("f"),
     ]);
-    f.import("white:1", &parts(&[busybox_layer(), lower, upper], Packing::Gzip, json!({}))).await;
+    f.import("white:1", &parts(&[busybox_layer(), lower, upper], Compression::Gzip, json!({}))).await;
     let pod = f.run_pod("white").await;
     let mut config = shell("main", "test -k d && ls d; ls e; ls f; test -e gone || echo gone");
     config.image = ImageSpec::new("white:1");
@@ -120,7 +121,7 @@ async fn upper_layers_hide_lower_ones() {
 }
 
 #[test]
-fn layers_keep_what_they_say() {
+fn layers_keep_their_metadata() {
     let target = tempfile::tempdir().unwrap();
     let layer = tar(&[
         directory("a"),
@@ -135,7 +136,7 @@ fn layers_keep_what_they_say() {
         symlink("a/run", "../run"),
         file("a/run/x/../pid", b"p"),
     ]);
-    let packed = pack(&layer, Packing::Gzip);
+    let packed = compress(&layer, Compression::Gzip);
     assert_eq!(unpack(packed.as_slice(), target.path()).unwrap(), digest(&layer));
     let at = |path: &str| target.path().join(path);
     let meta = |path: &str| std::fs::symlink_metadata(at(path)).unwrap();
@@ -152,7 +153,7 @@ fn layers_keep_what_they_say() {
 }
 
 #[test]
-fn hostile_layers_reach_nothing() {
+fn malicious_layers_cannot_escape() {
     let directory_of_test = tempfile::tempdir().unwrap();
     let outside = directory_of_test.path().join("outside");
     std::fs::create_dir(&outside).unwrap();
@@ -171,7 +172,7 @@ fn hostile_layers_reach_nothing() {
         ("a hard link to a link", vec![symlink("l", &through), hardlink("h", "l"), file("h", b"x")], false),
         ("a hard link through a link", vec![symlink("l", out), hardlink("h", "l/secret")], true),
         ("a whiteout upwards", vec![symlink("l", out), file("l/.wh.secret", b"")], false),
-        ("a folder over a link", vec![symlink("l", out), directory("l"), file("l/f", b"x")], false),
+        ("a directory over a link", vec![symlink("l", out), directory("l"), file("l/f", b"x")], false),
         ("a loop of links", vec![symlink("l", "new/../l"), file("l/f", b"x")], true),
         ("a whiteout of the parent", vec![file(".wh...", b"")], true),
     ];
@@ -192,10 +193,10 @@ fn hostile_layers_reach_nothing() {
 }
 
 #[test]
-fn damaged_images_leave_nothing() {
+fn corrupt_images_leave_no_files() {
     let root = tempfile::tempdir().unwrap();
     let store = ImageStore::open(&root.path().join("images")).unwrap();
-    let good = parts(&[tar(&[file("f", b"x")])], Packing::Gzip, json!({}));
+    let good = parts(&[tar(&[file("f", b"x")])], Compression::Gzip, json!({}));
     let archive = root.path().join("a.tar");
     let check = |parts: &Parts, wanted: &str| {
         std::fs::write(&archive, oci_archive(parts, "bad:1")).unwrap();
@@ -208,27 +209,27 @@ fn damaged_images_leave_nothing() {
         assert_eq!(std::fs::read_dir(store.layers_dir()).unwrap().count(), 1, "only the empty layer");
         assert_eq!(std::fs::read_dir(store.root().join("tmp")).unwrap().count(), 0);
     };
-    let mut other_layer = parts(&[tar(&[file("f", b"x")])], Packing::Gzip, json!({}));
-    other_layer.layers[0] = pack(&tar(&[file("f", b"y")]), Packing::Gzip);
+    let mut other_layer = parts(&[tar(&[file("f", b"x")])], Compression::Gzip, json!({}));
+    other_layer.layers[0] = compress(&tar(&[file("f", b"y")]), Compression::Gzip);
     check(&other_layer, "the archive lacks");
-    // The manifest's digest fits, the content of the layer does not fit its diff id.
-    let mut lying = parts(&[tar(&[file("f", b"y")])], Packing::Gzip, json!({}));
+    // The manifest's digest is correct, but the layer does not match its diff ID.
+    let mut lying = parts(&[tar(&[file("f", b"y")])], Compression::Gzip, json!({}));
     lying.config = good.config.clone();
     lying.manifest = String::from_utf8(lying.manifest)
         .unwrap()
         .replace(
-            &digest(&parts(&[tar(&[file("f", b"y")])], Packing::Gzip, json!({})).config),
+            &digest(&parts(&[tar(&[file("f", b"y")])], Compression::Gzip, json!({})).config),
             &digest(&good.config),
         )
         .into_bytes();
-    check(&lying, "has the content of");
+    check(&lying, "does not match its digest");
     std::fs::write(&archive, b"nothing like an archive").unwrap();
     let error = orlop_container::image::archive::import(&store, &archive).unwrap_err();
     assert!(matches!(error, RuntimeError::InvalidImage(_)), "{error}");
     std::fs::write(&archive, oci_archive(&good, "good:1")).unwrap();
     orlop_container::image::archive::import(&store, &archive).unwrap();
     drop(store);
-    // What a crash left half-done goes when the store is opened again; the image stays.
+    // Reopening the store removes incomplete files left by a crash, and keeps the image.
     std::fs::create_dir(root.path().join("images/tmp/7")).unwrap();
     let store = ImageStore::open(&root.path().join("images")).unwrap();
     assert!(store.find("good:1").unwrap().is_some());

@@ -1,5 +1,4 @@
-//! What keeps a container from the machine and from others: kernel settings, system calls, swap; and that
-//! nothing of a pod stays in the kernel.
+//! Tests the isolation of containers (sysctls, system calls and swap), and that a pod leaves no kernel state behind.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,9 +8,9 @@ use orlop_container::cgroups::Version;
 use orlop_container::cri::*;
 use serde_json::json;
 
-use crate::support::{Fixture, Packing, TIMEOUT, TarEntry, busybox_layer, file, parts, shell, tar};
+use crate::support::{Compression, Fixture, TIMEOUT, TarEntry, busybox_layer, file, parts, shell, tar};
 
-/// Folders of a cgroup, in whatever hierarchy.
+/// Returns the directories of a cgroup in all hierarchies.
 fn cgroup_directories(path: &str) -> Vec<String> {
     let hierarchies = std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten().map(|e| e.path());
     let all = hierarchies.chain([Path::new("/sys/fs/cgroup").to_owned()]);
@@ -22,7 +21,7 @@ fn cgroup_directories(path: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kernel_settings_are_the_pods_own() {
+async fn sysctls_affect_only_the_pod() {
     let f = Fixture::new().await;
     let with = |name: &str, sysctls: &[(&str, &str)]| {
         let mut pod = f.pod(name);
@@ -36,7 +35,7 @@ async fn kernel_settings_are_the_pods_own() {
     assert_eq!(f.wait_exit(&id).await.exit_code, 0);
     assert_eq!(f.log_text(&id).await, "1\n2000\t3000\n");
 
-    // The value that it has, lest a failure of this test change the machine.
+    // Use the current value, so that a failure of this test does not change the host.
     let value = std::fs::read_to_string("/proc/sys/vm/swappiness").unwrap();
     for name in ["vm.swappiness", "vm/swappiness", "net/../vm/swappiness"] {
         let error = f.runtime.run_pod_sandbox(with("others", &[(name, value.trim())])).await.unwrap_err();
@@ -46,10 +45,10 @@ async fn kernel_settings_are_the_pods_own() {
     let mut on_host = with("host", &[("net.ipv4.ip_local_port_range", "2000 3000")]);
     on_host.security_context.namespace_options.network = NamespaceMode::Node;
     let error = f.runtime.run_pod_sandbox(on_host).await.unwrap_err();
-    assert!(error.to_string().contains("needs a Net namespace"), "{error}");
+    assert!(error.to_string().contains("have its own Net namespace"), "{error}");
 }
 
-/// Makes calls that change nothing, and tells with which error each failed.
+/// Makes harmless system calls and prints the error of each.
 const PROBE: &str = r#"
 #define _GNU_SOURCE
 #include <errno.h>
@@ -76,7 +75,7 @@ int main(void) {
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn system_calls_are_filtered_as_by_containerd() {
+async fn system_calls_are_filtered_like_in_containerd() {
     let f = Fixture::new().await;
     let (source, program) = (f.directory.path().join("probe.c"), f.directory.path().join("probe"));
     std::fs::write(&source, PROBE).unwrap();
@@ -84,7 +83,7 @@ async fn system_calls_are_filtered_as_by_containerd() {
     assert!(built.expect("a C compiler is installed").success());
     let program = std::fs::read(&program).unwrap();
     let layer = tar(&[TarEntry { mode: 0o755, ..file("probe", &program) }]);
-    f.import("probe:test", &parts(&[layer], Packing::Gzip, json!({"Cmd": ["/probe"]}))).await;
+    f.import("probe:test", &parts(&[layer], Compression::Gzip, json!({"Cmd": ["/probe"]}))).await;
     let pod = f.run_pod("filtered").await;
     let errors = async |name: &str, seccomp: SecurityProfile, added: &[&str]| -> BTreeMap<String, i32> {
         let mut config = shell(name, "");
@@ -124,7 +123,7 @@ async fn system_calls_are_filtered_as_by_containerd() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_swap_and_no_cgroup_stays() {
+async fn swap_is_disabled_and_cgroups_are_removed() {
     let f = Fixture::new().await;
     let pod = f.run_pod("brief").await;
     let of_pod = format!("{}/poduid-brief", f.name);
@@ -154,7 +153,7 @@ async fn no_swap_and_no_cgroup_stays() {
 async fn real_time_signals_stop_containers() {
     let f = Fixture::new().await;
     let run = json!({"Cmd": ["sh"], "StopSignal": "SIGRTMIN+3"});
-    f.import("signal:test", &parts(&[busybox_layer()], Packing::Gzip, run)).await;
+    f.import("signal:test", &parts(&[busybox_layer()], Compression::Gzip, run)).await;
     let pod = f.run_pod("signals").await;
     let script = "trap 'exit 7' 37; trap 'exit 8' 64; echo up; while true; do sleep 0.05; done";
     let mut of_image = shell("image", script);
@@ -174,7 +173,7 @@ async fn numeric_names_in_an_image_change_no_id() {
     let f = Fixture::new().await;
     let accounts =
         tar(&[file("etc/passwd", b"1000:x:0:0::/:/bin/sh\n"), file("etc/group", b"3000:x:0:\n4000:x:0:\n")]);
-    f.import("digits:1", &parts(&[busybox_layer(), accounts], Packing::Plain, json!({}))).await;
+    f.import("digits:1", &parts(&[busybox_layer(), accounts], Compression::Plain, json!({}))).await;
     let pod = f.run_pod("digits").await;
     let ids = "echo $(id -u) $(id -G)";
     let mut config =

@@ -8,7 +8,7 @@ use orlop_container::cri::*;
 use crate::support::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pod_from_start_to_end() {
+async fn pod_lifecycle() {
     let f = Fixture::new().await;
     let status = f.runtime.status().await.unwrap();
     assert!(status.conditions.iter().all(|c| c.status), "{status:?}");
@@ -60,7 +60,7 @@ async fn a_pod_from_start_to_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_that_cannot_start_says_why() {
+async fn a_container_that_cannot_start_reports_the_reason() {
     let f = Fixture::new().await;
     let pod = f.run_pod("nostart").await;
     let mut config = shell("main", "");
@@ -107,7 +107,7 @@ async fn stopping_with_and_without_grace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_reach_the_cgroups_and_oom_is_told() {
+async fn limits_are_applied_and_oom_kills_are_reported() {
     let f = Fixture::new().await;
     let mut pod = f.pod("limits");
     pod.cgroup_parent = format!("/{}/burstable/podlimits", f.name);
@@ -203,7 +203,7 @@ async fn identity_mounts_and_privileges() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn namespaces_are_shared_as_asked() {
+async fn namespaces_are_shared_as_requested() {
     let f = Fixture::new().await;
     let mut config = f.pod("shared");
     config.security_context.namespace_options.pid = NamespaceMode::Pod;
@@ -249,7 +249,7 @@ async fn namespaces_are_shared_as_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn logs_are_rotated_and_long_lines_cut() {
+async fn logs_are_rotated_and_long_lines_are_split() {
     let f = Fixture::new().await;
     let pod = f.run_pod("logs").await;
     let script =

@@ -1,8 +1,8 @@
-//! The driver against the real thing: runc, overlayfs, cgroups, namespaces. Needs root, runc,
-//! busybox-static and docker-registry; fails, and says so, where one is missing.
+//! Tests the driver with real runc, overlayfs, cgroups and namespaces. Requires root, runc, busybox-static and
+//! docker-registry, and fails with a message if one is missing.
 //!
-//! The shim is built once per run by `cargo rustc --profile shim -p orlop-shim` (see `support`).
-//! Every test has folders, cgroups and names of its own and removes what it made.
+//! The shim is built once per run by `cargo rustc --profile shim -p orlop-shim` (see `support`). Every test uses its
+//! own directories, cgroups and names, and cleans up after itself.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod adoption;

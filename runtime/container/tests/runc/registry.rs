@@ -116,7 +116,7 @@ async fn pull_and_run() {
     let f = Fixture::new().await;
     let registry = Registry::start(false).await;
     let top = tar(&[file("pulled", b"yes\n")]);
-    let image = parts(&[busybox_layer(), top], Packing::Gzip, json!({"Cmd": ["cat", "/pulled"]}));
+    let image = parts(&[busybox_layer(), top], Compression::Gzip, json!({"Cmd": ["cat", "/pulled"]}));
     registry.push("team/app", "v1", &image, false).await;
     let name = format!("{}/team/app:v1", registry.address);
     let id = f.runtime.pull_image(&ImageSpec::new(&name), None).await.unwrap();
@@ -148,7 +148,7 @@ async fn pull_and_run() {
     let multi = format!("{}/team/app:multi", registry.address);
     assert_eq!(f.runtime.pull_image(&ImageSpec::new(multi), None).await.unwrap(), id);
 
-    // A wrong label keeps no image from being pulled.
+    // An incorrect platform label does not prevent a pull.
     let swapped =
         |bytes: &[u8], from: &str, to: &str| String::from_utf8_lossy(bytes).replace(from, to).into_bytes();
     let config = swapped(&image.config, "amd64", "s390x");
@@ -170,7 +170,7 @@ async fn pull_and_run() {
 async fn private_images_need_the_secret() {
     let f = Fixture::new().await;
     let registry = Registry::start(true).await;
-    let image = parts(&[tar(&[file("f", b"x")])], Packing::Zstd, json!({}));
+    let image = parts(&[tar(&[file("f", b"x")])], Compression::Zstd, json!({}));
     registry.push("private/app", "v1", &image, true).await;
     let name = ImageSpec::new(format!("{}/private/app:v1", registry.address));
     let wrong = AuthConfig { username: "user".into(), password: "wrong".into(), ..Default::default() };
@@ -183,7 +183,7 @@ async fn private_images_need_the_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_registry_that_is_not_there() {
+async fn an_unreachable_registry_is_reported() {
     let f = Fixture::new().await;
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let error =
@@ -191,7 +191,7 @@ async fn a_registry_that_is_not_there() {
     assert!(matches!(error, RuntimeError::RegistryUnavailable { .. }), "{error:?}");
 }
 
-/// Leads to a registry, and hangs up once 100 kB have passed, for as long as it is `broken`. Counts the bytes that pass.
+/// Proxies to a registry and counts the bytes. While `broken` is set, it closes each connection after 100 kB.
 async fn relay(to: String, broken: Arc<AtomicBool>, passed: Arc<AtomicUsize>) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -215,7 +215,7 @@ async fn relay(to: String, broken: Arc<AtomicBool>, passed: Arc<AtomicUsize>) ->
 async fn a_mirror_has_its_own_password_may_fail_half_way_and_sends_a_layer_once() {
     let (origin, mirror, dir) =
         (Registry::start(false).await, Registry::start(true).await, tempfile::tempdir().unwrap());
-    let image = parts(&[busybox_layer()], Packing::Gzip, json!({}));
+    let image = parts(&[busybox_layer()], Compression::Gzip, json!({}));
     mirror.push("cache/app", "v1", &image, true).await;
     let (broken, passed) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
     let at = relay(mirror.address.clone(), broken.clone(), passed.clone()).await;
@@ -237,7 +237,7 @@ async fn a_mirror_has_its_own_password_may_fail_half_way_and_sends_a_layer_once(
     futures::future::try_join_all((0..4).map(|_| puller.pull(&name, None))).await.unwrap();
     assert!(store.find(&name).unwrap().is_some() && passed.load(SeqCst) < image.layers[0].len());
 
-    let mut foreign = parts(&[tar(&[file("f", b"x")])], Packing::Gzip, json!({"Cmd": ["f"]}));
+    let mut foreign = parts(&[tar(&[file("f", b"x")])], Compression::Gzip, json!({"Cmd": ["f"]}));
     let config = String::from_utf8(foreign.config.clone()).unwrap().replace("linux", "plan9").into_bytes();
     foreign.manifest = String::from_utf8(foreign.manifest)
         .unwrap()

@@ -1,4 +1,4 @@
-//! A driver in temporary folders, with an image built from the machine's busybox.
+//! A driver in temporary directories, with an image built from the host's busybox.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,7 +14,7 @@ use orlop_container::{RuncConfig, RuncRuntime, cleanup_all};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
-/// Long enough for a machine under load; no test waits for it to pass.
+/// Long enough for a loaded host. No test waits for it to expire.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// Name of the test image.
 pub(crate) const IMAGE: &str = "docker.io/library/busybox:test";
@@ -61,7 +61,7 @@ pub(crate) fn file<'a>(path: &'a str, content: &'a [u8]) -> TarEntry<'a> {
     TarEntry { path, kind: tar::EntryType::Regular, mode: 0o644, link: "", content }
 }
 
-/// A folder.
+/// A directory.
 pub(crate) fn directory(path: &str) -> TarEntry<'_> {
     TarEntry { path, kind: tar::EntryType::Directory, mode: 0o755, link: "", content: b"" }
 }
@@ -76,7 +76,7 @@ pub(crate) fn hardlink<'a>(path: &'a str, link: &'a str) -> TarEntry<'a> {
     TarEntry { path, kind: tar::EntryType::Link, mode: 0o644, link, content: b"" }
 }
 
-/// A tar, with names as they are: hostile ones too.
+/// Builds a tar archive without sanitizing the names, so they may be malicious.
 pub(crate) fn tar(entries: &[TarEntry<'_>]) -> Vec<u8> {
     let mut builder = tar::Builder::new(Vec::new());
     for entry in entries {
@@ -101,28 +101,28 @@ pub(crate) fn digest(bytes: &[u8]) -> String {
     format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }
 
-/// How layers are packed.
+/// The compression of a layer.
 #[derive(Clone, Copy)]
-pub(crate) enum Packing {
+pub(crate) enum Compression {
     Plain,
     Gzip,
     Zstd,
 }
 
-/// Packs a layer.
-pub(crate) fn pack(bytes: &[u8], packing: Packing) -> Vec<u8> {
-    match packing {
-        Packing::Plain => bytes.to_vec(),
-        Packing::Gzip => {
+/// Compresses a layer.
+pub(crate) fn compress(bytes: &[u8], compression: Compression) -> Vec<u8> {
+    match compression {
+        Compression::Plain => bytes.to_vec(),
+        Compression::Gzip => {
             let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
             encoder.write_all(bytes).unwrap();
             encoder.finish().unwrap()
         }
-        Packing::Zstd => zstd::encode_all(bytes, 1).unwrap(),
+        Compression::Zstd => zstd::encode_all(bytes, 1).unwrap(),
     }
 }
 
-/// The parts of an image: configuration, manifest, packed layers.
+/// The parts of an image: configuration, manifest and compressed layers.
 pub(crate) struct Parts {
     pub(crate) config: Vec<u8>,
     pub(crate) manifest: Vec<u8>,
@@ -130,18 +130,18 @@ pub(crate) struct Parts {
 }
 
 /// An image of these layers.
-pub(crate) fn parts(layers: &[Vec<u8>], packing: Packing, run: serde_json::Value) -> Parts {
+pub(crate) fn parts(layers: &[Vec<u8>], compression: Compression, run: serde_json::Value) -> Parts {
     let diff_ids: Vec<String> = layers.iter().map(|l| digest(l)).collect();
     let config = json!({
         "architecture": "amd64", "os": "linux", "config": run,
         "rootfs": {"type": "layers", "diff_ids": diff_ids},
     });
     let config = serde_json::to_vec(&config).unwrap();
-    let layers: Vec<Vec<u8>> = layers.iter().map(|l| pack(l, packing)).collect();
-    let kind = match packing {
-        Packing::Plain => "application/vnd.oci.image.layer.v1.tar",
-        Packing::Gzip => "application/vnd.oci.image.layer.v1.tar+gzip",
-        Packing::Zstd => "application/vnd.oci.image.layer.v1.tar+zstd",
+    let layers: Vec<Vec<u8>> = layers.iter().map(|l| compress(l, compression)).collect();
+    let kind = match compression {
+        Compression::Plain => "application/vnd.oci.image.layer.v1.tar",
+        Compression::Gzip => "application/vnd.oci.image.layer.v1.tar+gzip",
+        Compression::Zstd => "application/vnd.oci.image.layer.v1.tar+zstd",
     };
     let described: Vec<_> =
         layers.iter().map(|l| json!({"mediaType": kind, "digest": digest(l), "size": l.len()})).collect();
@@ -189,7 +189,7 @@ pub(crate) fn docker_archive(parts: &Parts, name: &str) -> Vec<u8> {
     tar(&entries)
 }
 
-/// The machine's busybox with its usual names, and account files.
+/// Builds a layer with the host's busybox, its usual links and account files.
 pub(crate) fn busybox_layer() -> Vec<u8> {
     let program = std::fs::read("/bin/busybox").expect("busybox-static is installed");
     let mut entries = vec![directory("bin"), directory("etc"), directory("tmp"), directory("root")];
@@ -205,7 +205,7 @@ pub(crate) fn busybox_layer() -> Vec<u8> {
     tar(&entries)
 }
 
-/// A driver in folders of its own; everything is removed when it goes.
+/// A driver in its own directories. Everything is removed on drop.
 pub(crate) struct Fixture {
     pub(crate) runtime: RuncRuntime,
     pub(crate) config: RuncConfig,
@@ -214,7 +214,7 @@ pub(crate) struct Fixture {
     forget: bool,
 }
 
-/// Folders and cgroup of a driver.
+/// Returns a configuration with the given directory and cgroup.
 pub(crate) fn config_in(directory: &Path, name: &str) -> RuncConfig {
     let mut config = RuncConfig::new(directory.join("root"), directory.join("run"), shim());
     config.cgroup_root = format!("/{name}");
@@ -231,7 +231,7 @@ impl Fixture {
         let runtime = RuncRuntime::open(config.clone()).await.unwrap();
         let fixture = Self { runtime, config, directory, name, forget: false };
         fixture
-            .import("busybox:test", &parts(&[busybox_layer()], Packing::Gzip, json!({"Cmd": ["sh"]})))
+            .import("busybox:test", &parts(&[busybox_layer()], Compression::Gzip, json!({"Cmd": ["sh"]})))
             .await;
         fixture
     }
@@ -286,12 +286,12 @@ impl Fixture {
             .collect()
     }
 
-    /// Waits until a container has ended.
+    /// Waits until a container has exited.
     pub(crate) async fn wait_exit(&self, id: &str) -> ContainerStatus {
         wait_exit(&self.runtime, id).await
     }
 
-    /// Leaves containers and folders for another driver; the folder goes with the value returned.
+    /// Leaves the containers and directories for another driver. Dropping the returned value removes the directory.
     pub(crate) async fn leave(mut self) -> (tempfile::TempDir, String) {
         self.forget = true;
         self.config.cancel.cancel();
@@ -311,7 +311,7 @@ impl Drop for Fixture {
     }
 }
 
-/// Removes what a driver made, and checks that nothing is left.
+/// Removes everything that a driver created, and checks that nothing is left.
 pub(crate) fn cleanup(directory: &Path) {
     let result = cleanup_all(&directory.join("root"), &directory.join("run"));
     if std::thread::panicking() {
@@ -342,7 +342,7 @@ pub(crate) fn shell(name: &str, script: &str) -> ContainerConfig {
     }
 }
 
-/// Waits until a container has ended.
+/// Waits until a container has exited.
 pub(crate) async fn wait_exit(runtime: &RuncRuntime, id: &str) -> ContainerStatus {
     let mut events = runtime.get_container_events();
     loop {
@@ -359,7 +359,7 @@ pub(crate) async fn next_event(events: &mut BoxStream<'static, ContainerEvent>) 
     tokio::time::timeout(TIMEOUT, events.next()).await.expect("an event comes").expect("the stream goes on")
 }
 
-/// Waits until something holds.
+/// Polls until `check` returns a value.
 pub(crate) async fn until<F, T>(what: &str, mut check: impl FnMut() -> F) -> T
 where
     F: Future<Output = Option<T>>,

@@ -3,7 +3,7 @@
 use orlop_container::cri::{ImageService, ImageSpec, Mount, Runtime};
 use std::path::Path;
 
-use crate::support::{Fixture, Packing, directory, file, parts, shell, symlink, tar};
+use crate::support::{Compression, Fixture, directory, file, parts, shell, symlink, tar};
 
 const IMAGE: &str = "example.com/data:1";
 
@@ -13,7 +13,7 @@ async fn import(f: &Fixture) {
     // Builders repeat layers that change nothing.
     let empty = tar(&[]);
     let layers = [lower, empty.clone(), upper, empty];
-    f.import(IMAGE, &parts(&layers, Packing::Gzip, serde_json::json!({}))).await;
+    f.import(IMAGE, &parts(&layers, Compression::Gzip, serde_json::json!({}))).await;
 }
 
 fn volume(at: &str, sub_path: &str) -> Mount {
@@ -26,7 +26,7 @@ fn volume(at: &str, sub_path: &str) -> Mount {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_are_volumes_that_nobody_writes() {
+async fn image_volumes_are_read_only() {
     let f = Fixture::new().await;
     import(&f).await;
     let pod = f.run_pod("volumes").await;
@@ -38,7 +38,7 @@ async fn images_are_volumes_that_nobody_writes() {
     assert_eq!(f.wait_exit(&id).await.exit_code, 0, "{}", f.log(&id).await);
     assert_eq!(f.log_text(&id).await, "old\nnew\nnew\nold\nread-only\n1\n");
 
-    // Its layers stay for as long as somebody has them mounted.
+    // Its layers are kept while they are mounted.
     f.runtime.remove_image(&ImageSpec::new(IMAGE)).await.unwrap();
     let layers = f.config.root.join("images/layers");
     let count = |layers: &Path| std::fs::read_dir(layers).unwrap().count();
@@ -50,7 +50,7 @@ async fn images_are_volumes_that_nobody_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_in_an_image_is_named() {
+async fn a_missing_image_path_is_reported() {
     let f = Fixture::new().await;
     import(&f).await;
     let pod = f.run_pod("missing").await;
@@ -69,7 +69,7 @@ async fn a_volume_that_the_image_declares_is_writable_below_a_read_only_root() {
     let f = Fixture::new().await;
     let layers = [crate::support::busybox_layer(), tar(&[directory("data"), file("data/seed", b"seed\n")])];
     let run = serde_json::json!({"Volumes": {"/data": {}, "/etc": {}, "/new": {}}});
-    f.import(IMAGE, &parts(&layers, Packing::Plain, run)).await;
+    f.import(IMAGE, &parts(&layers, Compression::Plain, run)).await;
     let pod = f.run_pod("declared").await;
     let mut config = shell("main", "set -e; cat /data/seed /etc/hostname; echo x > /data/f; echo x > /new/f");
     config.image = ImageSpec::new(IMAGE);

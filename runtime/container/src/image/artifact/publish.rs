@@ -1,6 +1,6 @@
-//! Puts modules into a registry, and finds those that are there.
+//! Pushes modules to a registry and lists the modules in it.
 
-use super::{MODULES, Remote, choose};
+use super::{MODULE_MEDIA_TYPES, Remote, choose};
 use crate::error::RuntimeError;
 use crate::image::client::{OCI_MANIFEST, RegistryError};
 use crate::image::registries::Registries;
@@ -8,14 +8,14 @@ use crate::image::store::digest_of;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names that are asked for at once, and that one list may have.
-const PAGE: usize = 100;
-const MOST: usize = 10_000;
+/// The number of names to request per page.
+const PAGE_SIZE: usize = 100;
+const MAX_NAMES: usize = 10_000;
 
 /// Uploads a module and returns its reference by digest.
 ///
 /// # Errors
-/// `InvalidImageName`; `Unavailable` with what the registry said.
+/// `InvalidImageName`, or `Unavailable` with the registry's response.
 pub async fn push_module(
     reference: &str,
     registries: &Registries,
@@ -31,7 +31,7 @@ pub async fn push_module(
     };
     let push = async {
         let config = blob("application/vnd.wasm.config.v1+json", b"{}".to_vec()).await?;
-        let layer = blob(MODULES[0], module).await?;
+        let layer = blob(MODULE_MEDIA_TYPES[0], module).await?;
         let manifest = json!({
             "schemaVersion": 2, "mediaType": OCI_MANIFEST,
             "config": config, "layers": [layer], "annotations": annotations,
@@ -41,14 +41,14 @@ pub async fn push_module(
         client.push_manifest(&name.path, name.reference(), manifest.into()).await?;
         Ok(format!("oci://{}/{}@{digest}", name.domain, name.path))
     };
-    push.await.map_err(|error| remote.refusal(&error))
+    push.await.map_err(|error| remote.to_runtime_error(&error))
 }
 
-/// The modules at and below `REGISTRY[/PATH]` by reference, with their annotations. Where a registry keeps its catalogue to
-/// itself, the path must be a whole repository.
+/// Lists the modules at and below `REGISTRY[/PATH]` by reference, with their annotations. If the registry does not
+/// expose its catalog, the path must be a complete repository name.
 ///
 /// # Errors
-/// `InvalidImageName`; `Unavailable` with what the registry said.
+/// `InvalidImageName`, or `Unavailable` with the registry's response.
 pub async fn list_modules(
     place: &str,
     registries: &Registries,
@@ -57,7 +57,7 @@ pub async fn list_modules(
     let (domain, path) = place.split_once('/').unwrap_or((place, ""));
     let remote =
         Remote::new(&format!("{domain}/{}", if path.is_empty() { "any" } else { path }), registries)?;
-    let failed = |error| remote.refusal(&error);
+    let failed = |error| remote.to_runtime_error(&error);
     let mut repositories = match remote.names(None, "repositories").await {
         Err(_) if !path.is_empty() => BTreeSet::from([path.to_owned()]),
         listed => listed.map_err(failed)?,
@@ -67,7 +67,7 @@ pub async fn list_modules(
     for repository in repositories {
         for tag in remote.names(Some(&repository), "tags").await.map_err(failed)? {
             let manifest = remote.client.manifest(&repository, &tag).await.map_err(failed)?;
-            // Images lie there, too.
+            // The repository may also hold container images.
             if let Ok((_, annotations)) = choose(&remote.name, &manifest) {
                 found.insert(format!("oci://{domain}/{repository}:{tag}"), annotations);
             }
@@ -78,9 +78,13 @@ pub async fn list_modules(
 
 impl Remote {
     /// All pages of a list.
-    async fn names(&self, repository: Option<&str>, field: &str) -> Result<BTreeSet<String>, RegistryError> {
-        let (mut all, mut last, size) = (BTreeSet::new(), String::new(), PAGE.to_string());
-        while all.len() <= MOST {
+    async fn names(
+        &self,
+        repository: Option<&str>,
+        field: &'static str,
+    ) -> Result<BTreeSet<String>, RegistryError> {
+        let (mut all, mut last, size) = (BTreeSet::new(), String::new(), PAGE_SIZE.to_string());
+        while all.len() <= MAX_NAMES {
             let query = [("n", size.as_str()), ("last", &last)];
             let page = self.client.list(repository, &query[..if last.is_empty() { 1 } else { 2 }]).await?;
             let before = all.len();
@@ -88,21 +92,21 @@ impl Remote {
                 name.clone_into(&mut last);
                 all.insert(name.to_owned());
             }
-            if all.len() < before + PAGE {
+            if all.len() < before + PAGE_SIZE {
                 return Ok(all);
             }
         }
-        Err(RegistryError::Protocol(format!("there are more than {MOST} {field}")))
+        Err(RegistryError::TooManyNames { kind: field, limit: MAX_NAMES })
     }
 
-    fn refusal(&self, error: &RegistryError) -> RuntimeError {
+    fn to_runtime_error(&self, error: &RegistryError) -> RuntimeError {
         let domain = &self.name.domain;
         match error.for_image(&self.name) {
             RuntimeError::ImagePull { message, .. } => RuntimeError::Unavailable(format!(
-                "{domain} refuses: {message}; check the name, or run `docker login {domain}`"
+                "{domain} rejected the request: {message}; check the name, or run `docker login {domain}`"
             )),
             RuntimeError::RegistryUnavailable { message, .. } => {
-                RuntimeError::Unavailable(format!("{domain} does not answer: {message}"))
+                RuntimeError::Unavailable(format!("{domain} is unavailable: {message}"))
             }
             other => other,
         }

@@ -44,8 +44,8 @@ impl Credentials {
 }
 
 fn authorization(scheme: &str, secret: &str) -> Result<HeaderValue> {
-    let mut value = HeaderValue::try_from(format!("{scheme} {secret}"))
-        .map_err(|_| RegistryError::Protocol("the registry token contains invalid characters".to_owned()))?;
+    let mut value =
+        HeaderValue::try_from(format!("{scheme} {secret}")).map_err(|_| RegistryError::InvalidToken)?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -155,7 +155,7 @@ async fn fetch(client: &Client, request: &Request, basic: Option<HeaderValue>) -
     let body: Value = serde_json::from_slice(&read(response, MAX_DOCUMENT_BYTES).await?).unwrap_or_default();
     let token =
         ["access_token", "token"].into_iter().filter_map(|key| body[key].as_str()).find(|t| !t.is_empty());
-    let missing = || RegistryError::Protocol(format!("{} returned no token", without_query(&request.url)));
+    let missing = || RegistryError::NoToken { url: without_query(&request.url) };
     authorization("Bearer", token.ok_or_else(missing)?)
 }
 

@@ -86,10 +86,7 @@ impl<'a> BlobStream<'a> {
         };
         match start {
             Some(start) if start <= self.offset => Ok((response, start)),
-            _ => Err(RegistryError::Protocol(format!(
-                "{}: the Content-Range does not match the request",
-                without_query(response.url())
-            ))),
+            _ => Err(RegistryError::ContentRange { url: without_query(response.url()) }),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! What is read from disk, and what is remembered of an image's use.
+//! Tests loading the store from disk and tracking image use.
 
 use super::*;
 
-/// A store with one layer that is leased by nobody.
+/// Creates a store with one layer that has no lease.
 fn store(root: &Path) -> (ImageStore, Vec<u8>) {
     let store = ImageStore::open(root).unwrap();
     let layer = digest_of(b"layer");
@@ -48,7 +48,7 @@ fn an_index_of_the_first_release_is_read() {
 }
 
 #[test]
-fn uses_are_noted_and_imported_images_pinned() {
+fn records_uses_and_pins_imported_images() {
     let dir = tempfile::tempdir().unwrap();
     let (store, config) = store(dir.path());
     let pulled = store.commit(image(&config, "app", false)).unwrap();
