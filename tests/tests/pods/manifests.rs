@@ -10,7 +10,7 @@ const AT: &str = "/api/v1/nodes/node-1/proxy/manifests";
 #[test]
 fn pushed_and_fetched_pods_outlive_their_sources() -> Result<()> {
     let mut c = Cluster::on(Driver::Runc, &["--manifest-url=http://127.0.0.1:8099/pods.yaml"])?;
-    told(&c, "--manifest-url cannot be used")?;
+    told(&c, "cannot use --manifest-url")?;
     let (site, file) = (c.dir().join("pods.yaml"), c.dir().join("push.yaml").display().to_string());
     fs::write(&site, [sleeper("a", "", "", "true"), sleeper("b", "", "", "true")].join("---\n"))?;
     // The pod that is pushed serves the others.

@@ -1,99 +1,134 @@
-//! What pods hold that no other pod may have at the same time: ranges of users, processors, devices.
+//! Exclusive resources of pods: user ID ranges, CPUs and devices.
 //!
-//! Each pod's share is a file in its folder, so that it outlives the agent and goes with the pod.
+//! Each pod's allocation is a file in its directory, so it survives a restart of the agent and is removed with the pod.
 
 pub(crate) mod cpus;
 
 use crate::config::NodeConfig;
-use crate::pod::actions::Shared;
+use crate::config::cpu_set::CpuSet;
+use crate::devices::{DeviceError, Devices};
 use crate::pod::model::Role;
-use crate::pods::Registry;
 use crate::quantity::bytes_of;
-use cpus::{CpuSet, Topology};
+use crate::registry::Registry;
+use cpus::Topology;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
+use orlop_container::Runtime;
 use orlop_container::cri::{ContainerConfig, LinuxContainerResources, USERS};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
 
 const FILE: &str = "allocations.json";
-/// Ids for user namespaces: above those of `/etc/subuid` and of systemd's containers, below systemd's foreign ones.
+/// IDs for user namespaces. They lie above those of `/etc/subuid` and systemd's containers, and below systemd's foreign
+/// range.
 const USER_IDS: std::ops::Range<u32> = 0x7000_0000..0x7ffe_0000;
 
-/// Of one pod.
+/// The allocation of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct Share {
+struct PodAllocation {
     users: Option<u32>,
-    containers: BTreeMap<String, Held>,
+    containers: BTreeMap<String, ContainerAllocation>,
 }
 
-/// Of one container, over its restarts.
+/// The allocation of one container. It is kept across restarts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct Held {
-    /// Whether it runs before the main containers, and whether beside them. A sidecar does both.
+struct ContainerAllocation {
+    /// Whether the container runs before the main containers, and whether it runs alongside them. A sidecar does both.
     before: bool,
     beside: bool,
     cpus: BTreeSet<u16>,
-    /// By resource.
+    /// Device IDs by resource name.
     devices: BTreeMap<String, Vec<String>>,
 }
 
-fn all_held(shares: &Shares) -> impl Iterator<Item = &Held> {
-    shares.values().flat_map(|share| share.containers.values())
+fn all_allocations(allocations: &PodAllocations) -> impl Iterator<Item = &ContainerAllocation> {
+    allocations.values().flat_map(|allocation| allocation.containers.values())
 }
 
-fn taken_cpus(shares: &Shares) -> BTreeSet<u16> {
-    all_held(shares).flat_map(|held| &held.cpus).copied().collect()
+fn taken_cpus(allocations: &PodAllocations) -> BTreeSet<u16> {
+    all_allocations(allocations).flat_map(|held| &held.cpus).copied().collect()
 }
 
-/// By the uids of pods.
-type Shares = BTreeMap<String, Share>;
+/// Allocations by pod UID.
+type PodAllocations = BTreeMap<String, PodAllocation>;
 
-/// See the module.
+/// Why a pod or container did not get its exclusive resources. The worker retries.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AllocationError {
+    #[error("cannot write {path}")]
+    Write {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error(
+        "requested number of devices unavailable for {resource}. Requested: {requested}, Available: {available}"
+    )]
+    DevicesUnavailable { resource: String, requested: usize, available: usize },
+    #[error(transparent)]
+    Device(#[from] DeviceError),
+    #[error("not enough cpus available to satisfy request")]
+    CpusUnavailable,
+    #[error("all ID ranges for user namespaces are in use")]
+    UserIdsExhausted,
+}
+
+/// Allocates and tracks the exclusive resources of all pods.
 pub(crate) struct Allocations {
     pods: PathBuf,
-    shares: Mutex<Shares>,
+    allocations: Mutex<PodAllocations>,
     topology: Option<Topology>,
+    registry: Arc<Registry>,
+    devices: Arc<Devices>,
 }
 
 impl Allocations {
-    pub(crate) fn load(config: &NodeConfig) -> Self {
+    pub(crate) fn load(config: &NodeConfig, registry: Arc<Registry>, devices: Arc<Devices>) -> Self {
         let pods = config.root_dir.join("pods");
-        let share = |pod: fs::DirEntry| {
-            Some((pod.file_name().into_string().ok()?, crate::notes::read(&pod.path().join(FILE))?))
+        let allocation = |pod: fs::DirEntry| {
+            Some((pod.file_name().into_string().ok()?, crate::state_file::read(&pod.path().join(FILE))?))
         };
-        let shares = fs::read_dir(&pods).into_iter().flatten().flatten().filter_map(share).collect();
-        Self { pods, shares: Mutex::new(shares), topology: Topology::of(config) }
+        let allocations =
+            fs::read_dir(&pods).into_iter().flatten().flatten().filter_map(allocation).collect();
+        Self { pods, allocations: Mutex::new(allocations), topology: Topology::of(config), registry, devices }
     }
 
-    /// Without those of pods that have ended.
-    async fn current(&self, registry: &Registry) -> MutexGuard<'_, Shares> {
-        let mut shares = self.shares.lock().await;
-        shares.retain(|uid, _| {
-            registry.get(uid).map_or_else(|| self.pods.join(uid).exists(), |pod| !pod.published.borrow().over)
+    /// Locks the allocations and drops those of finished pods.
+    async fn current(&self) -> MutexGuard<'_, PodAllocations> {
+        let mut allocations = self.allocations.lock().await;
+        allocations.retain(|uid, _| {
+            self.registry
+                .get(uid)
+                .map_or_else(|| self.pods.join(uid).exists(), |pod| !pod.published.borrow().is_finished)
         });
-        shares
+        allocations
     }
 
-    fn keep(&self, shares: &mut Shares, uid: &str, share: Share) -> Result<(), String> {
+    fn save(
+        &self,
+        allocations: &mut PodAllocations,
+        uid: &str,
+        allocation: PodAllocation,
+    ) -> Result<(), AllocationError> {
         let file = self.pods.join(uid).join(FILE);
-        crate::notes::write(&file, &share).map_err(|e| format!("cannot write {}: {e}", file.display()))?;
-        shares.insert(uid.to_owned(), share);
+        crate::state_file::write(&file, &allocation)
+            .map_err(|source| AllocationError::Write { path: file, source })?;
+        allocations.insert(uid.to_owned(), allocation);
         Ok(())
     }
 
-    /// Gives a container that is about to start its processors and devices.
-    pub(crate) async fn equip(
+    /// Allocates CPUs and devices to a container that is about to start, and adds them to its configuration.
+    pub(crate) async fn apply_to_container(
         &self,
-        node: &Shared,
         uid: &str,
         (pod, spec, role): (&PodSpec, &Container, Role),
         config: &mut ContainerConfig,
-    ) -> Result<(), String> {
+    ) -> Result<(), AllocationError> {
         let asked = |name: String| {
             Some((
                 usize::try_from(bytes_of(spec.resources.as_ref()?.limits.as_ref(), &name)?)
@@ -102,41 +137,44 @@ impl Allocations {
                 name,
             ))
         };
-        let wanted: Vec<(usize, String)> = node.devices.counts().into_keys().filter_map(asked).collect();
+        let wanted: Vec<(usize, String)> = self.devices.counts().into_keys().filter_map(asked).collect();
         if wanted.is_empty() && self.topology.is_none() {
             return Ok(());
         }
-        let mut shares = self.current(&node.registry).await;
-        let share = shares.entry(uid.to_owned()).or_default();
-        let mut held = share.containers.get(&spec.name).cloned().unwrap_or_default();
+        let mut allocations = self.current().await;
+        let allocation = allocations.entry(uid.to_owned()).or_default();
+        let mut held = allocation.containers.get(&spec.name).cloned().unwrap_or_default();
         (held.before, held.beside) = (role.is_init(), role != Role::Init);
-        // What never runs at the same time takes turns, as the scheduler reckons.
-        share
+        // Containers that never run at the same time reuse resources, as the scheduler assumes.
+        allocation
             .containers
             .retain(|_, other| role == Role::Ephemeral || other.beside && (held.beside || other.before));
-        let mut share = share.clone();
+        let mut allocation = allocation.clone();
         for (count, resource) in wanted {
             if held.devices.contains_key(&resource) {
                 continue;
             }
-            let plugin = node.devices.plugin(&resource)?;
-            let taken: BTreeSet<&String> =
-                all_held(&shares).filter_map(|held| held.devices.get(&resource)).flatten().collect();
+            let plugin = self.devices.plugin(&resource)?;
+            let taken: BTreeSet<&String> = all_allocations(&allocations)
+                .filter_map(|held| held.devices.get(&resource))
+                .flatten()
+                .collect();
             let free: Vec<String> = plugin.healthy.iter().filter(|id| !taken.contains(id)).cloned().collect();
             if free.len() < count {
-                return Err(format!(
-                    "requested number of devices unavailable for {resource}. Requested: {count}, Available: {}",
-                    free.len()
-                ));
+                return Err(AllocationError::DevicesUnavailable {
+                    resource,
+                    requested: count,
+                    available: free.len(),
+                });
             }
             held.devices.insert(resource, plugin.choose(free, count).await?);
         }
         if let Some(topology) = &self.topology {
-            let taken = taken_cpus(&shares);
+            let taken = taken_cpus(&allocations);
             if held.cpus.is_empty() {
                 held.cpus = topology
                     .take(cpus::exclusive(pod, spec), &taken)
-                    .ok_or("not enough cpus available to satisfy request")?;
+                    .ok_or(AllocationError::CpusUnavailable)?;
             }
             config.resources.cpuset_cpus =
                 if held.cpus.is_empty() { topology.shared(&taken) } else { CpuSet(held.cpus.clone()) }
@@ -145,30 +183,32 @@ impl Allocations {
         if held.cpus.is_empty() && held.devices.is_empty() {
             return Ok(());
         }
-        share.containers.insert(spec.name.clone(), held.clone());
-        self.keep(&mut shares, uid, share)?;
-        drop(shares);
+        allocation.containers.insert(spec.name.clone(), held.clone());
+        self.save(&mut allocations, uid, allocation)?;
+        drop(allocations);
         for (resource, ids) in held.devices {
-            node.devices.plugin(&resource)?.equip(ids, config).await?;
+            self.devices.plugin(&resource)?.apply_to_container(ids, config).await?;
         }
         Ok(())
     }
 
-    /// Keeps containers without processors of their own on those that are nobody's, until it is dropped.
-    pub(crate) async fn keep_apart(&self, node: &Shared) {
+    /// Keeps containers without exclusive CPUs on the shared pool. Runs until it is dropped.
+    pub(crate) async fn reconcile_shared_cpus(self: Arc<Self>, runtime: Arc<dyn Runtime>) {
         let Some(topology) = &self.topology else { return };
         let mut applied: BTreeMap<Box<str>, String> = BTreeMap::new();
         loop {
             tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-            // Before the shares are read: a container that runs has its own by then.
+            // List the containers before reading the allocations, so that every running container has its allocation.
             let pods: Vec<_> =
-                node.registry.all().iter().map(|pod| (pod.uid.clone(), pod.published().containers)).collect();
-            let shares = self.current(&node.registry).await.clone();
+                self.registry.all().iter().map(|pod| (pod.uid.clone(), pod.published().containers)).collect();
+            let allocations = self.current().await.clone();
             let (pool, before) =
-                (topology.shared(&taken_cpus(&shares)).to_string(), std::mem::take(&mut applied));
+                (topology.shared(&taken_cpus(&allocations)).to_string(), std::mem::take(&mut applied));
             for (uid, containers) in pods {
                 for container in containers {
-                    let held = shares.get(&*uid).and_then(|share| share.containers.get(&container.name));
+                    let held = allocations
+                        .get(&*uid)
+                        .and_then(|allocation| allocation.containers.get(&container.name));
                     let Some((id, _, true)) =
                         container.current.filter(|_| held.is_none_or(|held| held.cpus.is_empty()))
                     else {
@@ -177,7 +217,7 @@ impl Allocations {
                     let resources =
                         LinuxContainerResources { cpuset_cpus: pool.clone(), ..Default::default() };
                     if before.get(&id) == Some(&pool)
-                        || node.runtime.update_container_resources(&id, resources).await.is_ok()
+                        || runtime.update_container_resources(&id, resources).await.is_ok()
                     {
                         applied.insert(id, pool.clone());
                     }
@@ -186,15 +226,15 @@ impl Allocations {
         }
     }
 
-    /// The first id of a pod's user namespace.
-    pub(crate) async fn users(&self, registry: &Registry, uid: &str) -> Result<u32, String> {
-        let mut shares = self.current(registry).await;
-        let mut share = shares.get(uid).cloned().unwrap_or_default();
-        let taken: BTreeSet<u32> = shares.values().filter_map(|share| share.users).collect();
+    /// Returns the first host ID of a pod's user namespace, allocating a range if necessary.
+    pub(crate) async fn users(&self, uid: &str) -> Result<u32, AllocationError> {
+        let mut allocations = self.current().await;
+        let mut allocation = allocations.get(uid).cloned().unwrap_or_default();
+        let taken: BTreeSet<u32> = allocations.values().filter_map(|allocation| allocation.users).collect();
         let free = USER_IDS.step_by(USERS as usize).find(|first| !taken.contains(first));
-        let first = share.users.or(free).ok_or("all ranges for user namespaces are taken")?;
-        share.users = Some(first);
-        self.keep(&mut shares, uid, share).map(|()| first)
+        let first = allocation.users.or(free).ok_or(AllocationError::UserIdsExhausted)?;
+        allocation.users = Some(first);
+        self.save(&mut allocations, uid, allocation).map(|()| first)
     }
 }
 
@@ -205,7 +245,7 @@ mod tests {
     #[test]
     fn format_1_is_read() {
         let text = r#"{"users":1879048192,"containers":{"c":{"before":false,"beside":true,"cpus":[2],"devices":{"a.b/c":["0"]}}}}"#;
-        let share: Share = crate::notes::tests::parse(text).unwrap();
-        assert_eq!((share.users, share.containers["c"].cpus.len()), (Some(1_879_048_192), 1));
+        let allocation: PodAllocation = crate::state_file::tests::parse(text).unwrap();
+        assert_eq!((allocation.users, allocation.containers["c"].cpus.len()), (Some(1_879_048_192), 1));
     }
 }

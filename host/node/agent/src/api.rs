@@ -1,4 +1,4 @@
-//! The few calls that the node makes itself.
+//! Helpers for the API requests that the node makes itself.
 
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object};
@@ -19,29 +19,36 @@ pub(crate) static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
 /// `runtimeclasses`
 pub(crate) static RUNTIME_CLASSES: Gvr = Gvr::new("node.k8s.io", "v1", "runtimeclasses");
 
-/// Reads an object that a pod waits for.
+/// Gets an object with a timeout, because a pod is waiting for it.
 pub(crate) async fn get(
     client: &dyn ApiClient,
     gvr: &Gvr,
     namespace: &str,
     name: &str,
 ) -> Result<Arc<Object>, ApiError> {
-    let answer =
-        tokio::time::timeout(crate::objects::FIRST_READ, client.get(ResourceRef::new(gvr, namespace, name)))
-            .await;
-    answer.unwrap_or_else(|_| Err(ApiError::Transport { message: "the API does not answer".into() }))
+    let response = tokio::time::timeout(
+        crate::objects::FIRST_READ_TIMEOUT,
+        client.get(ResourceRef::new(gvr, namespace, name)),
+    )
+    .await;
+    response.unwrap_or_else(|_| Err(timed_out()))
 }
 
-/// Whether an error says that the same request would fail again. Others come from an API server that cannot be reached, or
-/// cannot answer now.
-pub(crate) fn is_for_good(error: &ApiError) -> bool {
+/// Returns the error for a request that got no response in time.
+pub(crate) fn timed_out() -> ApiError {
+    ApiError::Transport { message: "the request timed out".into() }
+}
+
+/// Returns whether the same request would fail again. Other errors mean that the API server is unreachable or
+/// temporarily unavailable.
+pub(crate) fn is_permanent(error: &ApiError) -> bool {
     match error {
         ApiError::Status(status) => (400..500).contains(&status.code) && status.code != 429,
         ApiError::Transport { .. } => false,
     }
 }
 
-/// Deletes a pod at once; that it is gone, or is another by now, is fine.
+/// Deletes a pod without a grace period. It is not an error if the pod is gone or has another UID.
 pub(crate) async fn delete_pod(
     client: &dyn ApiClient,
     namespace: &str,
@@ -67,17 +74,17 @@ pub(crate) async fn patch_status(
     client.patch(at, PatchType::StrategicMerge, patch, &WriteOptions::default()).await
 }
 
-/// Merges a patch into an object while a pod waits.
+/// Applies a strategic merge patch with a timeout, because a pod is waiting for it.
 pub(crate) async fn patch(
     client: &dyn ApiClient,
     at: ResourceRef<'_>,
     patch: &serde_json::Value,
-) -> Result<Arc<Object>, String> {
+) -> Result<Arc<Object>, ApiError> {
     let options = WriteOptions::default();
-    let answer = tokio::time::timeout(
-        crate::objects::FIRST_READ,
+    let response = tokio::time::timeout(
+        crate::objects::FIRST_READ_TIMEOUT,
         client.patch(at, PatchType::StrategicMerge, patch.to_string().into(), &options),
     )
     .await;
-    answer.map_err(|_| "the API does not answer")?.map_err(|e| e.to_string())
+    response.unwrap_or_else(|_| Err(timed_out()))
 }

@@ -15,6 +15,14 @@ const MAX_POD_BYTES: usize = 32 << 20;
 /// Limit of the files in a pod's ConfigMap, Secret, downward API and projected volumes.
 const MAX_VOLUME_BYTES: usize = 64 << 20;
 
+/// A [`Budget`] is used up. The pod's author must make the spec smaller.
+#[derive(Debug, thiserror::Error)]
+#[error("{what} exceed the limit of {limit} bytes")]
+pub(crate) struct BudgetExceeded {
+    what: &'static str,
+    limit: usize,
+}
+
 /// Bytes that may still be allocated for one purpose.
 pub(crate) struct Budget {
     what: &'static str,
@@ -42,10 +50,10 @@ impl Budget {
     }
 
     /// # Errors
-    /// A message for the pod's owner, if the limit is exceeded.
-    pub(crate) fn charge(&self, bytes: usize) -> Result<(), String> {
+    /// Fails if the limit is exceeded.
+    pub(crate) fn charge(&self, bytes: usize) -> Result<(), BudgetExceeded> {
         if self.used.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes) > self.limit {
-            return Err(format!("{} exceed the limit of {} bytes", self.what, self.limit));
+            return Err(BudgetExceeded { what: self.what, limit: self.limit });
         }
         Ok(())
     }

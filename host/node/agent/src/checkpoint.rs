@@ -1,13 +1,13 @@
-//! What the agent needs of the API, on disk, so that it can begin while no API server can be reached.
+//! Saves API objects on disk, so that the agent can start while no API server is reachable.
 //!
-//! One folder per pod below `checkpoint/`, by uid: the pod as the API last had it, and what the environment of each of
-//! its containers was made of. Secrets are never written: a container whose environment needs one starts again when the
-//! API is back, while volumes stay as they are on disk or in memory.
+//! Each pod has a directory below `checkpoint/`, named by its UID. It holds the last known pod and the sources of each
+//! container's environment. Secrets are never written. A container whose environment needs a Secret restarts only when
+//! the API server is back, while volumes stay as they are on disk or in memory.
 //!
-//! A file is a versioned record that is replaced as a whole. It is not synced: what a loss of power takes is fetched
-//! again, and a damaged record counts as none.
+//! Each file is a versioned record that is replaced as a whole. Files are not synced: data lost in a power failure is
+//! fetched again, and a damaged record is ignored.
 //!
-//! Source: `pkg/kubelet/checkpointmanager`, which keeps other things.
+//! Compare `pkg/kubelet/checkpointmanager`, which saves other data.
 
 use crate::config::NodeConfig;
 use bytes::Bytes;
@@ -27,39 +27,39 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 const VERSION: u32 = 1;
-/// Largest record that is written or read.
+/// The size limit of a record, for both writing and reading.
 const MAX_BYTES: u64 = 8 << 20;
-/// Pods that are read at most.
+/// The maximum number of pods that are loaded.
 const MAX_PODS: usize = 4096;
-/// The pod's own record.
+/// The file that holds the pod.
 const POD: &str = "pod.json";
 
-/// The outside of every record.
+/// The envelope of every record.
 #[derive(Serialize, Deserialize)]
 struct Record<T> {
     version: u32,
     object: T,
 }
 
-/// What the environment of a container is made of, beside its pod and Secrets.
+/// The inputs of a container's environment, other than its pod and Secrets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct EnvironmentSources {
-    /// Variables of Services, in order.
+    /// The Service environment variables, in order.
     pub(crate) services: Vec<(String, String)>,
-    /// `None` where there was no such ConfigMap.
+    /// `None` for a ConfigMap that did not exist.
     pub(crate) config_maps: BTreeMap<String, Option<Arc<ConfigMap>>>,
 }
 
-/// What is to be written of one pod.
+/// The unwritten changes of one pod.
 #[derive(Default)]
 struct Pending {
-    /// Whatever is there goes first.
+    /// The existing files are removed first.
     removed: bool,
     files: BTreeMap<String, Vec<u8>>,
 }
 
-/// See the module.
+/// Queues records and writes them in the background.
 pub(crate) struct Checkpoint {
     dir: PathBuf,
     pending: Mutex<BTreeMap<Box<str>, Pending>>,
@@ -72,16 +72,16 @@ impl Checkpoint {
         Arc::new(Self { dir, pending: Mutex::default(), wake: Notify::new() })
     }
 
-    /// Keeps a pod of the API.
+    /// Saves a pod from the API.
     pub(crate) fn put_pod(&self, object: &Object) {
         let text = object.bytes();
         match serde_json::from_slice::<&RawValue>(&text) {
             Ok(raw) => self.put(object.uid(), POD.to_owned(), &raw),
-            Err(error) => tracing::debug!(name = object.name(), %error, "a pod cannot be kept on disk"),
+            Err(error) => tracing::debug!(name = object.name(), %error, "cannot checkpoint a pod"),
         }
     }
 
-    /// Keeps what the environment of a container was made of.
+    /// Saves the sources of a container's environment.
     pub(crate) fn put_environment(&self, uid: &str, container: &str, sources: &EnvironmentSources) {
         self.put(uid, environment_file(container), sources);
     }
@@ -95,7 +95,7 @@ impl Checkpoint {
         self.wake.notify_one();
     }
 
-    /// The API no longer has the pod.
+    /// Removes the records of a pod that was deleted from the API.
     pub(crate) fn remove(&self, uid: &str) {
         if is_file_name(uid) {
             self.pending.lock().insert(uid.into(), Pending { removed: true, files: BTreeMap::new() });
@@ -103,7 +103,7 @@ impl Checkpoint {
         }
     }
 
-    /// Writes what is put, until `cancel`, and then the rest.
+    /// Writes queued records until `cancel`, then flushes the rest.
     pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
         let mut complained = false;
         loop {
@@ -114,7 +114,7 @@ impl Checkpoint {
                 Ok(Err(error)) if !complained => {
                     complained = true;
                     let path = self.dir.display();
-                    tracing::warn!(%error, %path, "pods cannot be kept on disk; a restart without API servers would not know them");
+                    tracing::warn!(%error, %path, "cannot checkpoint pods; they will be unknown after a restart without an API server");
                 }
                 _ => {}
             }
@@ -141,7 +141,7 @@ impl Checkpoint {
         result
     }
 
-    /// The pods that the API had when it was last heard of.
+    /// Loads the last known pods.
     pub(crate) fn pods(&self) -> Vec<Arc<Object>> {
         let Ok(directories) = fs::read_dir(&self.dir) else { return Vec::new() };
         let records = directories.flatten().take(MAX_PODS).filter_map(|directory| {
@@ -153,7 +153,7 @@ impl Checkpoint {
         records.collect()
     }
 
-    /// What the environment of a container was last made of.
+    /// Loads the last known sources of a container's environment.
     pub(crate) async fn environment(&self, uid: &str, container: &str) -> Option<EnvironmentSources> {
         let path = self.dir.join(uid).join(environment_file(container));
         tokio::task::spawn_blocking(move || read(&path)).await.ok().flatten()
@@ -177,11 +177,11 @@ fn absent(result: io::Result<()>) -> io::Result<()> {
 
 fn write(dir: &Path, file: &str, record: &[u8]) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    // Environments may say what only the pod should know.
+    // The file is private, because an environment may hold confidential values.
     orlop_durable::write_unsynced(dir.join(file), record, orlop_durable::PRIVATE)
 }
 
-/// `None` where there is no record, or none that can be used.
+/// Returns `None` if the record is missing or unusable.
 fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     let file = File::open(path).ok()?;
     let mut text = Vec::new();
@@ -189,11 +189,11 @@ fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
     match parsed.and_then(|_| serde_json::from_slice::<Record<T>>(&text)) {
         Ok(record) if record.version == VERSION => Some(record.object),
         Ok(Record { version, .. }) => {
-            tracing::warn!(path = %path.display(), version, "a record of another version is left aside");
+            tracing::warn!(path = %path.display(), version, "ignoring a checkpoint record with an unknown version");
             None
         }
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "a damaged record is left aside");
+            tracing::warn!(path = %path.display(), %error, "ignoring a damaged checkpoint record");
             None
         }
     }
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn records_outlive_the_agent() {
+    async fn records_survive_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let config = NodeConfig::new("n", "192.0.2.1".parse().unwrap(), dir.path());
         let checkpoint = Checkpoint::new(&config);

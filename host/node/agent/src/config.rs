@@ -1,14 +1,20 @@
-//! What a node is told at start.
+//! The configuration of the node agent.
 //!
-//! Everything here is fixed for the life of the process; what changes at run time comes from the
-//! API or the runtime.
+//! It is fixed for the life of the process. Anything that changes at run time comes from the API or the runtime.
+
+pub(crate) mod cpu_set;
+pub(crate) mod manifest_url;
+pub(crate) mod shutdown;
 
 use crate::container::sysctls::SysctlAllowlist;
+use crate::eviction::thresholds::Eviction;
 use crate::images::collect::ImageCollection;
 use crate::logs::rotate::LogRotation;
-use crate::{CpuSet, Eviction, ManifestUrl, Shutdown};
+use cpu_set::CpuSet;
 use k8s_openapi::api::core::v1::Taint;
+use manifest_url::ManifestUrl;
 use rustls::pki_types::CertificateDer;
+use shutdown::Shutdown;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -20,69 +26,69 @@ use std::time::Duration;
 pub struct NodeConfig {
     /// Name of the Node object.
     pub node_name: String,
-    /// The address under which other nodes and the API server reach this one.
+    /// The address at which other nodes and the API server reach this node.
     pub node_ip: IpAddr,
     /// The agent's own directory: `pods/<uid>/…` for managed files and symlinks to volumes.
     pub root_dir: PathBuf,
     /// This node's entries for the logs of its pods: `<ns>_<name>_<uid>`, usually symlinks into `log_root`.
     pub log_dir: PathBuf,
-    /// What log shippers know as `/var/log`, with `pods` and `containers` in it; absolute.
+    /// The absolute path that log shippers know as `/var/log`. It contains `pods` and `containers`.
     pub log_root: PathBuf,
-    /// Where the volumes of the class `local-path` are; absolute.
+    /// The absolute path of the directory for `local-path` volumes.
     pub local_path_dir: PathBuf,
-    /// What storage drivers, device plugins and backup agents know as `/var/lib/kubelet`; absolute.
+    /// The absolute path that CSI drivers, device plugins and backup agents know as `/var/lib/kubelet`.
     pub kubelet_dir: PathBuf,
-    /// Folder of static pod manifests; `None` for no static pods.
+    /// The directory of static pod manifests; `None` disables static pods.
     pub static_pod_dir: Option<PathBuf>,
-    /// Applies the API server's defaults and validation to a static pod. Returns warnings, or why it is invalid.
-    pub validate_pod: fn(&mut serde_json::Value) -> Result<Vec<String>, String>,
-    /// Where more static pods come from.
+    /// Applies the API server's defaults and validation to a static pod.
+    pub validate_pod: PodValidator,
+    /// An additional source of static pods.
     pub manifest_url: Option<ManifestUrl>,
-    /// How often that is asked, and the folder read again even where inotify said nothing.
+    /// How often the URL is polled, and the directory is rescanned without an inotify event.
     pub static_pod_rescan: Duration,
-    /// The node's slice of the pod network, for `spec.podCIDR`; `None` leaves the field to a controller.
+    /// The node's pod CIDR, for `spec.podCIDR`; `None` leaves the field to a controller.
     pub pod_cidr: Option<String>,
-    /// Addresses of the cluster's DNS; empty where there is none (the host's resolvers are used).
+    /// The addresses of the cluster DNS. If empty, pods use the host's resolvers.
     pub cluster_dns: Vec<IpAddr>,
     /// `cluster.local`
     pub cluster_domain: String,
-    /// The host's resolver configuration, read anew for each pod; where it names only
-    /// systemd-resolved's stub, the servers behind that count. Empty for pods that look up nothing.
+    /// The host's resolver configuration, read again for each pod. If it lists only systemd-resolved's stub, the
+    /// upstream servers are used. An empty path disables DNS lookups in pods.
     pub resolv_conf: PathBuf,
     /// Capacity of `pods`.
     pub max_pods: u32,
     /// Limit of processes and threads in each pod.
     pub pod_max_pids: Option<i64>,
-    /// Milli-CPUs kept back from `allocatable`.
+    /// Milli-CPUs that are subtracted from `allocatable`.
     pub reserved_cpu_millis: i64,
-    /// Bytes of memory kept back from `allocatable`.
+    /// Bytes of memory that are subtracted from `allocatable`.
     pub reserved_memory_bytes: i64,
-    /// Bytes of the disk kept back from `allocatable`.
+    /// Bytes of ephemeral storage that are subtracted from `allocatable`.
     pub reserved_storage_bytes: i64,
-    /// With the static CPU policy: processors that no container gets for itself; empty for as many as are reserved.
+    /// Enables the static CPU policy, with the CPUs that are never allocated exclusively. If the set is empty, it is
+    /// derived from `reserved_cpu_millis`.
     pub static_cpus: Option<CpuSet>,
-    /// When pods are ended because the machine runs short.
+    /// The thresholds for node-pressure eviction.
     pub eviction: Eviction,
-    /// How pods end with the machine.
+    /// The settings for graceful node shutdown.
     pub shutdown: Shutdown,
     /// Labels set on the Node in addition to the well-known ones.
     pub labels: BTreeMap<String, String>,
     /// Taints set when the Node object is first created.
     pub taints: Vec<Taint>,
-    /// How often the node's status is looked at: `nodeStatusUpdateFrequency`.
+    /// How often the node's status is computed: `nodeStatusUpdateFrequency`.
     pub status_update_frequency: Duration,
-    /// How long the node counts as alive without a word: `nodeLeaseDurationSeconds`. The Lease is renewed four times as
-    /// often.
+    /// The duration of the node's Lease: `nodeLeaseDurationSeconds`. The Lease is renewed four times per duration.
     pub lease_duration: Duration,
     /// `nodeInfo.kubeletVersion`
     pub kubelet_version: String,
-    /// Kernel settings that pods may have.
+    /// The sysctls that pods may set.
     pub sysctls: SysctlAllowlist,
     /// First component of every pod's cgroup path, `kubepods` by default.
     pub cgroup_root: String,
-    /// HTTPS server for logs, exec and the rest; `None` serves nothing.
+    /// The HTTPS server for logs, exec and metrics; `None` disables it.
     pub server: Option<NodeServer>,
-    /// How often volumes are compared with their sources even where no watch fired.
+    /// How often volumes are refreshed when no watch reports a change.
     pub sync_period: Duration,
     /// When container logs are rotated.
     pub log_rotation: LogRotation,
@@ -90,39 +96,42 @@ pub struct NodeConfig {
     pub image_collection: ImageCollection,
 }
 
+/// Defaults and validates a pod in place. Returns warnings, or the error with which the API server would reject it.
+pub type PodValidator =
+    fn(&mut serde_json::Value) -> Result<Vec<String>, Box<dyn std::error::Error + Send + Sync>>;
+
 /// The node's HTTPS endpoint.
 #[derive(Clone)]
 pub struct NodeServer {
-    /// Where to listen; port 0 takes a free one (and reports it in `daemonEndpoints`).
+    /// The listen address. Port 0 picks a free port, which is reported in `daemonEndpoints`.
     pub listen: SocketAddr,
-    /// The server's certificate. It asks clients for theirs and goes on without one. What its resolver and its verifier
-    /// exchange counts from the next connection on.
+    /// The TLS configuration. Client certificates are requested but optional. Changes in its resolver and verifier take
+    /// effect for new connections.
     pub tls: Arc<rustls::ServerConfig>,
-    /// Tells who shows a client certificate.
+    /// Authenticates client certificates.
     pub certificates: CertificateUser,
-    /// What other parts of the node add to `/metrics`.
+    /// Returns the metrics that other components add to `/metrics`.
     pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
-/// The user whom the client certificates of a connection name; `None` where there are none, or none
-/// that the cluster trusts.
+/// Returns the user of a connection's client certificates, or `None` if the cluster trusts none of them.
 pub type CertificateUser = Arc<dyn Fn(&[CertificateDer<'static>]) -> Option<User> + Send + Sync>;
 
-/// Somebody who asks the node, as the API server knows him.
+/// An authenticated user, in the API server's terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct User {
     /// Name; never empty.
     pub name: String,
-    /// Empty where nobody knows one.
+    /// Empty if unknown.
     pub uid: String,
     /// Groups.
     pub groups: Vec<String>,
-    /// What else the authenticator said.
+    /// Additional attributes from the authenticator.
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
 impl NodeConfig {
-    /// The defaults of a node called `node_name` that keeps its files under `root_dir`.
+    /// Returns the default configuration of a node named `node_name` that stores its files in `root_dir`.
     #[must_use]
     pub fn new(node_name: impl Into<String>, node_ip: IpAddr, root_dir: impl Into<PathBuf>) -> Self {
         let root_dir = root_dir.into();
@@ -164,7 +173,7 @@ impl NodeConfig {
         }
     }
 
-    /// Folder of what is kept for a start without API servers.
+    /// Returns the directory of the checkpoint, which allows a start without an API server.
     pub(crate) fn checkpoint_dir(&self) -> PathBuf {
         self.root_dir.join("checkpoint")
     }
@@ -174,13 +183,13 @@ impl NodeConfig {
         if self.kubelet_dir.is_dir() { &self.kubelet_dir } else { &self.root_dir }
     }
 
-    /// Folder of one pod's files.
+    /// Returns the directory of a pod's files.
     #[must_use]
     pub fn pod_dir(&self, uid: &str) -> PathBuf {
         self.root_dir.join("pods").join(uid)
     }
 
-    /// Folder of one pod's logs.
+    /// Returns the directory of a pod's logs.
     #[must_use]
     pub fn pod_log_dir(&self, namespace: &str, name: &str, uid: &str) -> PathBuf {
         self.log_dir.join(format!("{namespace}_{name}_{uid}"))

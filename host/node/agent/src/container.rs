@@ -1,5 +1,5 @@
-//! From a pod's spec to what the runtime is asked for: environment, files, sandbox and container
-//! configuration. Pure, but for the reading of the host's resolver configuration.
+//! Translates a pod's spec into requests for the runtime: environment, files, and the sandbox and container
+//! configuration. The code is pure, except that it reads the host's resolver configuration.
 
 pub(crate) mod admit;
 pub(crate) mod config;

@@ -1,7 +1,8 @@
-//! Device plugins (`v1beta1`): which devices they have, and what a container needs to use some.
+//! The device plugin API (`v1beta1`): tracks the plugins' devices and prepares them for containers.
 
-use crate::pod::actions::Shared;
+use crate::rpc::RpcError;
 use futures::TryStreamExt;
+use orlop_apimachinery::ErrorChain;
 use orlop_container::cri::{self, ContainerConfig};
 use orlop_grpc::{Client, Reply, Status, describe};
 use parking_lot::Mutex;
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -21,7 +23,7 @@ orlop_grpc::messages! {
     Options { pre_start_required: bool = 1, get_preferred_allocation_available: bool = 2 }
     DeviceList { devices: Vec<Device> = 1 }
     Device { id: String = 1, health: String = 2 }
-    /// Every message that is a list of devices; `size` of them are to be preferred.
+    /// Stands for every message that is a list of devices. `size` is the number of preferred devices to return.
     Ids { ids: Vec<String> = 1, size: u64 = 3 }
     IdsOfContainers { containers: Vec<Ids> = 1 }
     AllocateResponse { containers: Vec<Grant> = 1 }
@@ -34,6 +36,22 @@ orlop_grpc::messages! {
     CdiDevice { name: String = 1 }
 }
 
+/// Why a device plugin cannot be registered or used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeviceError {
+    /// The container's start is retried until the plugin runs.
+    #[error("the device plugin for {resource} is not running on this node")]
+    NotRunning { resource: String },
+    #[error("the ResourceName {resource:?} is invalid: expected a name such as example.com/gpu")]
+    InvalidResourceName { resource: String },
+    #[error("cannot save the list of device resources")]
+    Save(#[source] std::io::Error),
+    #[error("{method} failed due to {status}")]
+    Call { method: &'static str, status: RpcError },
+    #[error("the device plugin allocated nothing")]
+    EmptyAllocation,
+}
+
 /// The plugin of one resource.
 pub(crate) struct Plugin {
     client: Client,
@@ -42,9 +60,9 @@ pub(crate) struct Plugin {
     pub(crate) healthy: BTreeSet<String>,
 }
 
-/// See the module.
+/// The device plugins of this node.
 pub(crate) struct Devices {
-    /// Names the resources that ever had a plugin: no pod gets one of them without it.
+    /// Lists every resource that ever had a plugin, so that no pod that needs one starts without its devices.
     file: PathBuf,
     resources: Mutex<BTreeMap<String, Option<Arc<Plugin>>>>,
     watches: Mutex<BTreeMap<String, AbortOnDropHandle<()>>>,
@@ -54,7 +72,7 @@ pub(crate) struct Devices {
 impl Devices {
     pub(crate) fn load(root: &Path) -> Arc<Self> {
         let file = root.join("devices.json");
-        let known: Vec<String> = crate::notes::read(&file).unwrap_or_default();
+        let known: Vec<String> = crate::state_file::read(&file).unwrap_or_default();
         Arc::new(Self {
             file,
             resources: Mutex::new(known.into_iter().map(|name| (name, None)).collect()),
@@ -63,7 +81,7 @@ impl Devices {
         })
     }
 
-    /// Of each resource: all devices, and the healthy ones.
+    /// Returns the total and the healthy number of devices of each resource.
     pub(crate) fn counts(&self) -> BTreeMap<String, [usize; 2]> {
         self.resources
             .lock()
@@ -74,27 +92,25 @@ impl Devices {
             .collect()
     }
 
-    pub(crate) fn plugin(&self, resource: &str) -> Result<Arc<Plugin>, String> {
+    pub(crate) fn plugin(&self, resource: &str) -> Result<Arc<Plugin>, DeviceError> {
         self.resources
             .lock()
             .get(resource)
             .cloned()
             .flatten()
-            .ok_or_else(|| format!("the device plugin of {resource} does not run on this node"))
+            .ok_or_else(|| DeviceError::NotRunning { resource: resource.to_owned() })
     }
 
-    pub(crate) fn register(self: &Arc<Self>, resource: String, client: Client) -> Result<(), String> {
-        if !resource.contains('/')
-            || resource.contains("kubernetes.io/")
+    pub(crate) fn register(self: &Arc<Self>, resource: String, client: Client) -> Result<(), DeviceError> {
+        if orlop_apimachinery::resources::is_native(&resource)
             || !orlop_apimachinery::names::qualified_name(&resource).is_empty()
         {
-            return Err(format!(
-                "the ResourceName {resource:?} is invalid: it is to be like example.com/gpu"
-            ));
+            return Err(DeviceError::InvalidResourceName { resource });
         }
         let mut resources = self.resources.lock();
         resources.entry(resource.clone()).or_default();
-        crate::notes::write(&self.file, &resources.keys().collect::<Vec<_>>()).map_err(|e| e.to_string())?;
+        crate::state_file::write(&self.file, &resources.keys().collect::<Vec<_>>())
+            .map_err(DeviceError::Save)?;
         let (this, name) = (self.clone(), resource.clone());
         let watch = tokio::spawn(async move {
             loop {
@@ -103,7 +119,7 @@ impl Devices {
                     tracing::warn!(
                         resource = name,
                         error = ended.err().as_ref().map(describe),
-                        "a device plugin has gone"
+                        "a device plugin disconnected"
                     );
                     this.set(&name, None);
                 }
@@ -135,51 +151,61 @@ impl Devices {
         }
         Ok(())
     }
-}
 
-/// Takes registrations at `device-plugins/kubelet.sock` until `cancel`.
-pub(crate) async fn serve(shared: Arc<Shared>, cancel: tokio_util::sync::CancellationToken) {
-    let (directory, devices) = (shared.config.kubelet_dir.join("device-plugins"), shared.devices.clone());
-    let own = directory.join("kubelet.sock");
-    if tokio::net::UnixStream::connect(&own).await.is_err() {
-        // Plugins register again when their socket goes.
-        let sockets = std::fs::read_dir(&directory)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter(|e| e.file_type().is_ok_and(|kind| kind.is_socket()));
-        sockets.for_each(|socket| drop(std::fs::remove_file(socket.path())));
-    }
-    let register = move |call: orlop_grpc::Call| {
-        let RegisterRequest { version, endpoint, resource_name } = call.request()?;
-        if version != "v1beta1" {
-            return Err(Status::invalid_argument(format!(
-                "requested API version {version:?} is not supported: v1beta1 is"
-            )));
+    /// Serves registrations on `kubelet.sock` in `directory` until `cancel`.
+    pub(crate) async fn serve(self: Arc<Self>, directory: PathBuf, cancel: CancellationToken) {
+        let devices = self.clone();
+        let own = directory.join("kubelet.sock");
+        if tokio::net::UnixStream::connect(&own).await.is_err() {
+            // Plugins register again when their socket is removed.
+            let sockets = std::fs::read_dir(&directory)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter(|e| e.file_type().is_ok_and(|kind| kind.is_socket()));
+            sockets.for_each(|socket| drop(std::fs::remove_file(socket.path())));
         }
-        devices
-            .register(resource_name, Client::new(directory.join(endpoint.trim_start_matches('/'))))
-            .map_err(Status::invalid_argument)?;
-        Ok(Reply::one(&()))
-    };
-    match orlop_grpc::listen(&own) {
-        Ok(listener) => drop(cancel.run_until_cancelled(orlop_grpc::serve_single(listener, register)).await),
-        Err(error) => {
-            tracing::warn!(%error, socket = %own.display(), "device plugins cannot register; choose another --kubelet-dir")
+        let register = move |call: orlop_grpc::Call| {
+            let RegisterRequest { version, endpoint, resource_name } = call.request()?;
+            if version != "v1beta1" {
+                return Err(Status::invalid_argument(format!(
+                    "requested API version {version:?} is not supported: use v1beta1"
+                )));
+            }
+            devices
+                .register(resource_name, Client::new(directory.join(endpoint.trim_start_matches('/'))))
+                .map_err(|error| Status::invalid_argument(ErrorChain(&error).to_string()))?;
+            Ok(Reply::one(&()))
+        };
+        match orlop_grpc::listen(&own) {
+            Ok(listener) => {
+                cancel.run_until_cancelled(orlop_grpc::serve_single(listener, register)).await;
+            }
+            Err(error) => {
+                tracing::warn!(%error, socket = %own.display(), "device plugins cannot register; choose another --kubelet-dir")
+            }
         }
+        cancel.cancelled().await;
+        self.watches.lock().clear();
     }
-    cancel.cancelled().await;
-    shared.devices.watches.lock().clear();
 }
 
 impl Plugin {
-    async fn call<A: Message + Default>(&self, method: &str, request: &impl Message) -> Result<A, String> {
-        let answer = self.client.call(&format!("/v1beta1.DevicePlugin/{method}"), request, TIMEOUT).await;
-        answer.map_err(|status| format!("{method} failed due to {}", describe(&status)))
+    async fn call<A: Message + Default>(
+        &self,
+        method: &'static str,
+        request: &impl Message,
+    ) -> Result<A, DeviceError> {
+        let response = self.client.call(&format!("/v1beta1.DevicePlugin/{method}"), request, TIMEOUT).await;
+        response.map_err(|status| DeviceError::Call { method, status: status.into() })
     }
 
-    /// `count` of those that are free, first those that go well together.
-    pub(crate) async fn choose(&self, mut free: Vec<String>, count: usize) -> Result<Vec<String>, String> {
+    /// Picks `count` of the free devices, starting with those that the plugin prefers.
+    pub(crate) async fn choose(
+        &self,
+        mut free: Vec<String>,
+        count: usize,
+    ) -> Result<Vec<String>, DeviceError> {
         if self.options.get_preferred_allocation_available && free.len() > count {
             let request = IdsOfContainers { containers: vec![Ids { ids: free.clone(), size: count as u64 }] };
             let IdsOfContainers { containers } = self.call("GetPreferredAllocation", &request).await?;
@@ -189,13 +215,17 @@ impl Plugin {
         Ok(free)
     }
 
-    /// Gives devices to a container that is about to start.
-    pub(crate) async fn equip(&self, ids: Vec<String>, config: &mut ContainerConfig) -> Result<(), String> {
+    /// Allocates devices to a container that is about to start, and adds them to its configuration.
+    pub(crate) async fn apply_to_container(
+        &self,
+        ids: Vec<String>,
+        config: &mut ContainerConfig,
+    ) -> Result<(), DeviceError> {
         let ids = Ids { ids, size: 0 };
         let AllocateResponse { mut containers } =
             self.call("Allocate", &IdsOfContainers { containers: vec![ids.clone()] }).await?;
-        let grant = containers.pop().ok_or("the device plugin allocated nothing")?;
-        // What the pod says comes later, and wins.
+        let grant = containers.pop().ok_or(DeviceError::EmptyAllocation)?;
+        // The pod's own variables come later, so they win.
         config.envs.splice(0..0, grant.envs.into_iter().map(|(key, value)| cri::KeyValue { key, value }));
         config.mounts.extend(grant.mounts.into_iter().map(|m| cri::Mount {
             container_path: m.container_path,

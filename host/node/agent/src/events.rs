@@ -1,5 +1,6 @@
-//! Events about pods and the node, in upstream's words.
+//! Records events about pods and the node.
 
+use crate::pod::model::Role;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use orlop_client::write::Reference;
@@ -14,7 +15,7 @@ pub(crate) enum Severity {
     Warning,
 }
 
-/// What an event is about: `involvedObject`.
+/// The `involvedObject` of an event.
 #[derive(Clone, Debug)]
 pub(crate) struct Subject {
     reference: Reference,
@@ -50,7 +51,7 @@ impl Subject {
 pub(crate) struct Recorder(EventRecorder);
 
 impl Recorder {
-    /// A recorder, and the future that sends what it records until `cancel`.
+    /// Returns a recorder, and the future that sends its events until `cancel`.
     pub(crate) fn new(
         client: Arc<dyn ApiClient>,
         node: &str,
@@ -61,6 +62,24 @@ impl Recorder {
         (Self(recorder), async move {
             cancel.run_until_cancelled(write).await;
         })
+    }
+
+    /// Records an event about a pod, or about one of its containers.
+    pub(crate) fn pod_event(
+        &self,
+        pod: &Pod,
+        uid: &str,
+        container: Option<(Role, &str)>,
+        severity: Severity,
+        reason: impl Into<String>,
+        message: impl Into<String>,
+    ) {
+        let path = container.map(|(role, name)| match role {
+            Role::Main => format!("spec.containers{{{name}}}"),
+            Role::Init | Role::Sidecar => format!("spec.initContainers{{{name}}}"),
+            Role::Ephemeral => format!("spec.ephemeralContainers{{{name}}}"),
+        });
+        self.record(Subject::pod(pod, uid, path), severity, reason, message);
     }
 
     pub(crate) fn record(

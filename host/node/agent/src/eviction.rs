@@ -1,39 +1,58 @@
-//! Ends pods when the machine runs short of memory, disk, inodes or processes, and those that write more than their limit.
+//! Evicts pods when the node is low on memory, disk space, inodes or PIDs, and pods that exceed their ephemeral storage
+//! limits.
 //!
-//! One pod goes at a time, and the next one only when what the first had is free. Static and critical pods stay.
+//! Pods are evicted one at a time, each after the resources of the previous one are freed. Static and critical pods are
+//! never evicted.
 
 pub(crate) mod storage;
 pub(crate) mod thresholds;
 
-use crate::events::{Severity, Subject};
+use crate::config::NodeConfig;
+use crate::events::{Recorder, Severity, Subject};
 use crate::images::collect::Collector;
-use crate::pod::actions::Shared;
-use crate::pod::model::spec_of;
-use crate::pod::worker::{Failure, Handle};
-use crate::pods::admission::is_critical;
+use crate::pod::handle::{Failure, Handle};
+use crate::pod::model::{is_critical, spec_of};
 use crate::quantity::from_bytes;
+use crate::registry::Registry;
 use crate::{host_facts, qos};
+use orlop_apimachinery::ErrorChain;
+use orlop_container::Runtime;
 use orlop_container::cri::{LinuxContainerResources, PodSandboxStats};
+use parking_lot::Mutex;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use storage::Storage;
 use thresholds::{History, Readings, Signal, Threshold};
+use tokio::sync::watch;
 
-/// Between two looks at the machine, which take a few system calls.
-const EVERY: Duration = Duration::from_secs(1);
-/// Between two looks at pods with limits, whose files are counted; and after an eviction that found nobody.
-const SELDOM: Duration = Duration::from_secs(10);
-/// How long the end of a pod is waited for, beyond its grace.
-const CLEANUP: Duration = Duration::from_secs(30);
+/// The interval between checks of the node, which take a few system calls.
+const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between checks of storage limits, which walk the pods' files. It also applies after an eviction found
+/// no candidate.
+const SLOW_INTERVAL: Duration = Duration::from_secs(10);
+/// How long to wait for an evicted pod to stop, in addition to its grace period.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// See the module.
+/// The number of evictions by signal, for `kubelet_evictions`.
+pub(crate) type EvictionCounts = Mutex<BTreeMap<&'static str, u64>>;
+
+/// Monitors the node and evicts pods.
 pub(crate) struct Evictor {
-    pub(crate) node: Arc<Shared>,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) recorder: Recorder,
+    /// In bytes.
+    pub(crate) memory_capacity: i64,
+    /// Publishes the node's pressure conditions.
+    pub(crate) pressures: watch::Sender<Vec<&'static str>>,
+    pub(crate) evictions: Arc<EvictionCounts>,
     pub(crate) images: Collector,
 }
 
-/// Who uses more than it requested goes first, then the lowest priority, then who is farthest above.
+/// Orders pods for eviction: first those that exceed their request, then by lowest priority, then by largest excess.
 fn rank(signal: Signal, priority: i32, used: i64, requested: i64) -> impl Ord {
     let can_be_requested = matches!(signal, Signal::Memory | Signal::NodeFs | Signal::ImageFs);
     (can_be_requested && used <= requested, priority, Reverse(used - requested))
@@ -42,46 +61,48 @@ fn rank(signal: Signal, priority: i32, used: i64, requested: i64) -> impl Ord {
 impl Evictor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
-        self.keep_reserve().await;
-        tokio::join!(self.watch_machine(), self.watch_limits());
+        self.enforce_reserved_memory().await;
+        tokio::join!(self.monitor_node(), self.monitor_limits());
     }
 
-    /// Holds all pods together to the memory that is not reserved.
-    async fn keep_reserve(&self) {
-        let (node, root) = (&self.node, format!("/{}", self.node.config.cgroup_root));
-        let note = node.config.root_dir.join("reserve.json");
-        let limit = match node.config.reserved_memory_bytes {
-            0 if !note.exists() => return,
+    /// Limits the cgroup of all pods to the memory that is not reserved.
+    async fn enforce_reserved_memory(&self) {
+        let root = format!("/{}", self.config.cgroup_root);
+        let file = self.config.root_dir.join("reserve.json");
+        let limit = match self.config.reserved_memory_bytes {
+            0 if !file.exists() => return,
             0 => -1,
-            reserved => node.memory_capacity - reserved,
+            reserved => self.memory_capacity - reserved,
         };
-        let noted = crate::notes::write(&note, &limit).map_err(|e| e.to_string());
-        let limited = node
+        if let Err(error) = crate::state_file::write(&file, &limit) {
+            tracing::warn!(%error, "cannot save the memory limit of the pods' cgroup");
+        }
+        let limited = self
             .runtime
             .limit_cgroup(
                 &root,
                 LinuxContainerResources { memory_limit_in_bytes: limit, ..Default::default() },
             )
             .await;
-        if let Err(error) = noted.and(limited.map_err(|e| e.to_string())) {
-            tracing::warn!(error, "pods cannot be kept from the reserved memory");
+        if let Err(error) = limited {
+            tracing::warn!(error = %ErrorChain(&error), "cannot limit pods to the unreserved memory");
         }
     }
 
     fn readings(&self) -> Readings {
-        let (node, config) = (&self.node, &self.node.config);
+        let config = &self.config;
         let mut memory = host_facts::memory_usage().available_bytes.cast_signed();
         if config.reserved_memory_bytes > 0
-            && let Some(pods) = node.runtime.cgroup_stats(&format!("/{}", config.cgroup_root))
+            && let Some(pods) = self.runtime.cgroup_stats(&format!("/{}", config.cgroup_root))
         {
             memory = memory.min(
-                node.memory_capacity
+                self.memory_capacity
                     - config.reserved_memory_bytes
                     - pods.memory.working_set_bytes.cast_signed(),
             );
         }
         let mut readings = Readings::from([
-            (Signal::Memory, (memory, node.memory_capacity)),
+            (Signal::Memory, (memory, self.memory_capacity)),
             (Signal::Pids, host_facts::pids()),
         ]);
         readings.extend(
@@ -93,37 +114,37 @@ impl Evictor {
         readings
     }
 
-    async fn watch_machine(&self) {
+    async fn monitor_node(&self) {
         let mut history = History::default();
         loop {
-            let due = history.observe(&self.node.config.eviction, &self.readings(), Instant::now());
+            let due = history.observe(&self.config.eviction, &self.readings(), Instant::now());
             let now: Vec<_> = history.conditions.keys().copied().collect();
-            self.node.pressures.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
+            self.pressures.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
             let is_stuck = match due {
-                Some(threshold) => !self.relieve(threshold).await,
+                Some(threshold) => !self.reclaim(threshold).await,
                 None => false,
             };
-            tokio::time::sleep(if is_stuck { SELDOM } else { EVERY }).await;
+            tokio::time::sleep(if is_stuck { SLOW_INTERVAL } else { MONITOR_INTERVAL }).await;
         }
     }
 
     fn candidates(&self) -> Vec<Arc<Handle>> {
-        let may_go = |pod: &Arc<Handle>| {
+        let is_evictable = |pod: &Arc<Handle>| {
             let published = pod.published.borrow();
-            !pod.is_static && !published.over && !is_critical(&published.pod)
+            !pod.is_static && !published.is_finished && !is_critical(&published.pod)
         };
-        self.node.registry.all().into_iter().filter(may_go).collect()
+        self.registry.all().into_iter().filter(is_evictable).collect()
     }
 
     async fn stats(&self, pod: &Handle) -> Option<PodSandboxStats> {
-        self.node.runtime.pod_sandbox_stats(&pod.published().sandbox_id?).await.ok()
+        self.runtime.pod_sandbox_stats(&pod.published().sandbox_id?).await.ok()
     }
 
-    /// Whether anything could be done.
-    async fn relieve(&self, threshold: Threshold) -> bool {
-        let (signal, resource, node) = (threshold.signal, threshold.signal.resource(), &self.node);
-        node.recorder.record(
-            Subject::node(&node.config.node_name),
+    /// Reclaims a resource by removing images or evicting a pod. Returns `false` if there was no pod to evict.
+    async fn reclaim(&self, threshold: Threshold) -> bool {
+        let (signal, resource) = (threshold.signal, threshold.signal.resource());
+        self.recorder.record(
+            Subject::node(&self.config.node_name),
             Severity::Warning,
             "EvictionThresholdMet",
             format!("Attempting to reclaim {resource}"),
@@ -143,11 +164,11 @@ impl Evictor {
                 Signal::Memory => (stats.memory.working_set_bytes, qos::requests_of(spec_of(&pod)).memory),
                 Signal::Pids => (stats.pids, 0),
                 Signal::NodeFs | Signal::ImageFs => (
-                    Storage::measure(node, &pod, &stats).await.total().0,
+                    Storage::measure(&self.config, &pod, &stats).await.total().0,
                     qos::request_of(spec_of(&pod), resource),
                 ),
                 Signal::NodeFsInodes | Signal::ImageFsInodes => {
-                    (Storage::measure(node, &pod, &stats).await.total().1, 0)
+                    (Storage::measure(&self.config, &pod, &stats).await.total().1, 0)
                 }
             };
             ranked.push((spec_of(&pod).priority.unwrap_or(0), used.cast_signed(), requested, handle));
@@ -163,7 +184,7 @@ impl Evictor {
         let message = format!(
             "The node was low on resource: {resource}. Threshold quantity: {least}, available: {left}. The pod was using {used}, request is {requested}. "
         );
-        let grace = threshold.grace.map_or(0, |_| node.config.eviction.max_pod_grace_period);
+        let grace = threshold.grace.map_or(0, |_| self.config.eviction.max_pod_grace_period);
         self.evict(
             &pod,
             signal.name(),
@@ -178,17 +199,17 @@ impl Evictor {
         true
     }
 
-    async fn watch_limits(&self) {
+    async fn monitor_limits(&self) {
         loop {
-            tokio::time::sleep(SELDOM).await;
+            tokio::time::sleep(SLOW_INTERVAL).await;
             for handle in self.candidates() {
                 let pod = handle.published().pod;
                 if storage::has_limits(&pod)
                     && let Some(stats) = self.stats(&handle).await
                     && let Some((signal, message)) =
-                        Storage::measure(&self.node, &pod, &stats).await.excess(&pod)
+                        Storage::measure(&self.config, &pod, &stats).await.excess(&pod)
                 {
-                    // Its own fault, which a Job is to count.
+                    // The pod caused this itself, so it gets no `DisruptionTarget` and a Job counts the failure.
                     self.evict(
                         &handle,
                         signal,
@@ -206,24 +227,25 @@ impl Evictor {
     }
 
     async fn evict(&self, pod: &Handle, signal: &'static str, failure: Failure) {
-        let (node, before) = (&self.node, pod.published());
+        let before = pod.published();
         let (namespace, name) =
             (before.pod.metadata.namespace.as_deref(), before.pod.metadata.name.as_deref());
         tracing::warn!(namespace, name, why = %failure.message, "evicting a pod");
-        *node.evictions.lock().entry(signal).or_default() += 1;
-        let until = Instant::now() + CLEANUP + Duration::from_secs(failure.grace.unwrap_or(0).unsigned_abs());
+        *self.evictions.lock().entry(signal).or_default() += 1;
+        let until =
+            Instant::now() + CLEANUP_TIMEOUT + Duration::from_secs(failure.grace.unwrap_or(0).unsigned_abs());
         pod.fail(failure);
-        while !pod.published.borrow().over || node.config.pod_dir(&pod.uid).exists() {
+        while !pod.published.borrow().is_finished || self.config.pod_dir(&pod.uid).exists() {
             if Instant::now() > until {
                 return;
             }
-            tokio::time::sleep(EVERY / 10).await;
+            tokio::time::sleep(MONITOR_INTERVAL / 10).await;
         }
-        // What its containers wrote would stay as long as its object.
+        // Otherwise the writable layers would stay until the pod's object is deleted.
         if let Some(sandbox) = before.sandbox_id
-            && let Err(error) = node.runtime.remove_pod_sandbox(&sandbox).await
+            && let Err(error) = self.runtime.remove_pod_sandbox(&sandbox).await
         {
-            tracing::warn!(namespace, name, %error, "the containers of an evicted pod stayed");
+            tracing::warn!(namespace, name, error = %ErrorChain(&error), "cannot remove the containers of an evicted pod");
         }
     }
 }
@@ -233,8 +255,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pods_go_in_upstreams_order() {
-        // Priority, use and request.
+    fn pods_are_ranked_as_upstream() {
+        // Priority, usage and request.
         let order = [(0, 50, 10), (0, 90, 80), (9, 500, 0), (-1, 5, 10), (0, 10, 10)];
         assert!(order.is_sorted_by_key(|&(priority, used, requested)| rank(
             Signal::Memory,

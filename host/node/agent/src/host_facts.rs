@@ -1,4 +1,4 @@
-//! What the machine says of itself: size, names, pressure.
+//! Reads the host's capacity, identity and resource usage.
 
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use nix::sys::statvfs::statvfs;
@@ -6,7 +6,7 @@ use orlop_container::cri::{CpuUsage, MemoryUsage};
 use std::fs;
 use std::path::Path;
 
-/// Size of the machine.
+/// The capacity of the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Capacity {
     pub(crate) cpu_millis: i64,
@@ -39,18 +39,18 @@ pub(crate) fn capacity(root: &Path) -> Capacity {
     }
 }
 
-/// Of bytes and of inodes: what is left, and of how many.
+/// Returns the available and total bytes, then the available and total inodes.
 pub(crate) fn disk(path: &Path) -> [(i64, i64); 2] {
-    statvfs(path).map(|s| room(&s)).unwrap_or_default()
+    statvfs(path).map(|s| free_and_total(&s)).unwrap_or_default()
 }
 
-/// The same of a file system that has answered.
-pub(crate) fn room(s: &nix::sys::statvfs::Statvfs) -> [(i64, i64); 2] {
+/// Like [`disk`], for the result of `statvfs`.
+pub(crate) fn free_and_total(s: &nix::sys::statvfs::Statvfs) -> [(i64, i64); 2] {
     let bytes = |blocks: u64| as_i64(blocks.saturating_mul(s.fragment_size()));
     [(bytes(s.blocks_available()), bytes(s.blocks())), (as_i64(s.files_available()), as_i64(s.files()))]
 }
 
-/// The same of process ids.
+/// Returns the available and total number of PIDs.
 pub(crate) fn pids() -> (i64, i64) {
     let max: u64 = read("/proc/sys/kernel/pid_max").parse().unwrap_or(0);
     let loadavg = read("/proc/loadavg");
@@ -63,14 +63,14 @@ pub(crate) fn pids() -> (i64, i64) {
     (as_i64(max.saturating_sub(used)), as_i64(max))
 }
 
-/// Processor time that the machine has used since it started, whoever used it.
+/// Returns the CPU time that the whole host has used since it booted.
 pub(crate) fn cpu_usage() -> CpuUsage {
     CpuUsage { timestamp: now(), usage_core_nano_seconds: busy(&read("/proc/stat")), ..CpuUsage::default() }
 }
 
-/// Sums up the line of all processors, but for what they idled.
+/// Sums the non-idle time of all CPUs in `/proc/stat`, in nanoseconds.
 fn busy(stat: &str) -> u64 {
-    /// What the kernel counts in, whatever its own clock: a hundredth of a second.
+    /// The unit of `/proc/stat` is a hundredth of a second, whatever the kernel's tick rate.
     const TICK: u64 = 10_000_000;
     let line = stat.lines().find_map(|line| line.strip_prefix("cpu ")).unwrap_or_default();
     let fields = line.split_whitespace().map(|n| n.parse::<u64>().unwrap_or(0));
@@ -79,7 +79,7 @@ fn busy(stat: &str) -> u64 {
     used.sum::<u64>().saturating_mul(TICK)
 }
 
-/// Memory of the whole machine.
+/// Returns the memory usage of the whole host.
 pub(crate) fn memory_usage() -> MemoryUsage {
     let text = read("/proc/meminfo");
     let field = |name| meminfo(&text, name).and_then(|n| u64::try_from(n).ok()).unwrap_or(0);
@@ -139,7 +139,7 @@ pub(crate) fn system_info(kubelet: &str, runtime: &str) -> NodeSystemInfo {
     }
 }
 
-/// As Go names it.
+/// Returns the CPU architecture under Go's name.
 pub(crate) const fn architecture() -> &'static str {
     match std::env::consts::ARCH.as_bytes() {
         b"x86_64" => "amd64",
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_has_a_size() {
+    fn the_host_has_a_capacity() {
         let c = capacity(Path::new("/"));
         assert!(c.cpu_millis >= 1000 && c.memory > 1 << 20 && c.ephemeral_storage > 0, "{c:?}");
         assert!([disk(Path::new("/"))[0], pids()].iter().all(|(left, all)| 0 < *left && left < all));

@@ -1,33 +1,35 @@
-//! Images: whether one is there, pulling it, and the secrets for that.
+//! Checks for images and pulls them, using the pod's image pull secrets.
 
-use crate::events::Severity;
-use crate::objects::FIRST_READ;
-use crate::pod::actions::{Shared, chain};
+use crate::events::{Recorder, Severity};
+use crate::objects::{FIRST_READ_TIMEOUT, Objects};
 use crate::pod::model::{Role, spec_of};
 use crate::volumes::ImageVolumes;
 use k8s_openapi::api::core::v1::{Container, Pod, Secret};
-use orlop_container::RuntimeError;
+use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::duration::GoDuration;
 use orlop_container::cri::{AuthConfig, ImageSpec};
 use orlop_container::image::credentials::Keyring;
 use orlop_container::image::reference::ImageName;
+use orlop_container::{Runtime, RuntimeError};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub(crate) mod collect;
 
-/// Why there is no image: the container's waiting reason and message.
+/// Why an image is unavailable: the container's waiting reason and message.
 #[derive(Clone, Debug)]
 pub(crate) struct ImageFailure {
     pub(crate) reason: &'static str,
     pub(crate) message: String,
-    /// Whether a try may succeed later.
+    /// Whether a later attempt may succeed.
     pub(crate) retry: bool,
 }
 
 const OTHER_PLATFORM: &str =
-    "build the image for this node, or choose others by the label kubernetes.io/arch";
+    "build the image for this node's platform, or select other nodes with the label kubernetes.io/arch";
 
-/// The image to ask the runtime for.
+/// Returns the image spec to pass to the runtime.
 pub(crate) fn spec_of_image(reference: &str, container: &Container) -> ImageSpec {
     let image = container.image.clone().unwrap_or_default();
     if reference.is_empty() {
@@ -45,169 +47,186 @@ fn policy(container: &Container) -> &str {
     })
 }
 
-/// Makes sure that a container's image is there, by its pull policy. Returns its reference.
-pub(crate) async fn ensure(
-    shared: &Shared,
-    pod: &Pod,
-    uid: &str,
-    role: Role,
-    container: &Container,
-) -> Result<Box<str>, ImageFailure> {
-    let name = container.image.as_deref().unwrap_or_default();
-    let about = Some((role, container.name.as_str()));
-    let event = |severity, reason, message: String| shared.event(pod, uid, about, severity, reason, message);
-    let check_platform = |foreign: &Option<String>| {
-        if let Some(platform) = foreign {
-            event(
-                Severity::Warning,
-                "ForeignImage",
-                format!("Image {name:?} is for {platform}; where it does not run, {OTHER_PLATFORM}"),
-            );
-        }
-    };
-    let spec = ImageSpec::new(name);
-    let present = match shared.runtime.image_status(&spec).await {
-        Ok(present) => present,
-        Err(e @ RuntimeError::InvalidImageName { .. }) => {
-            let message = format!("Failed to apply default image tag {name:?}: {}", chain(&e));
-            event(Severity::Warning, "InspectFailed", message.clone());
-            return Err(ImageFailure { reason: "InvalidImageName", message, retry: false });
-        }
-        Err(e) => {
-            let message = format!("Failed to inspect image {name:?}: {}", chain(&e));
-            event(Severity::Warning, "InspectFailed", message.clone());
-            return Err(ImageFailure { reason: "ImageInspectError", message, retry: true });
-        }
-    };
-    match (policy(container), present) {
-        ("IfNotPresent" | "Never", Some(image)) => {
-            let message =
-                format!("Container image {name:?} already present on machine and can be accessed by the pod");
-            event(Severity::Normal, "Pulled", message);
-            check_platform(&image.foreign_platform);
-            return Ok(image.id.into());
-        }
-        ("Never", None) => {
-            let message = format!("Container image {name:?} is not present with pull policy of Never");
-            event(Severity::Warning, "ErrImageNeverPull", message.clone());
-            return Err(ImageFailure { reason: "ErrImageNeverPull", message, retry: true });
-        }
-        _ => {}
-    }
-    event(Severity::Normal, "Pulling", format!("Pulling image {name:?}"));
-    let begun = Instant::now();
-    let (mut pulling, mut pause) = (Box::pin(pull(shared, pod, uid, &spec)), Duration::from_secs(3));
-    let pulled = loop {
-        if let Ok(pulled) = tokio::time::timeout(pause, &mut pulling).await {
-            break pulled;
-        }
-        // A pod has a budget of events.
-        pause = (pause * 2).min(Duration::from_secs(300));
-        let far = match shared.runtime.pull_progress(&spec) {
-            Some(p) => format!("{:.1} of {:.1} MB", p.current as f64 / 1e6, p.total as f64 / 1e6),
-            None => "still under way".to_owned(),
+/// Pulls images according to their pull policy.
+pub(crate) struct ImagePuller {
+    pub(crate) runtime: Arc<dyn Runtime>,
+    /// The source of image pull secrets.
+    pub(crate) objects: Arc<Objects>,
+    pub(crate) recorder: Recorder,
+}
+
+impl ImagePuller {
+    /// Ensures that a container's image is present according to its pull policy. Returns the image reference.
+    pub(crate) async fn ensure(
+        &self,
+        pod: &Pod,
+        uid: &str,
+        role: Role,
+        container: &Container,
+    ) -> Result<Box<str>, ImageFailure> {
+        let name = container.image.as_deref().unwrap_or_default();
+        let about = Some((role, container.name.as_str()));
+        let event = |severity, reason, message: String| {
+            self.recorder.pod_event(pod, uid, about, severity, reason, message)
         };
-        event(
-            Severity::Normal,
-            "Pulling",
-            format!("Pulling image {name:?}: {far} after {}s", begun.elapsed().as_secs()),
-        );
-    };
-    match pulled {
-        Ok(reference) => {
-            let took = crate::pod::backoff::go_duration(
-                jiff::SignedDuration::try_from(begun.elapsed()).unwrap_or_default(),
-            );
-            let size = match shared.runtime.image_status(&spec).await {
-                Ok(Some(image)) => {
-                    check_platform(&image.foreign_platform);
-                    image.size
-                }
-                _ => 0,
+        let check_platform = |foreign: &Option<String>| {
+            if let Some(platform) = foreign {
+                event(
+                    Severity::Warning,
+                    "ForeignImage",
+                    format!("Image {name:?} is for {platform}; if it does not run, {OTHER_PLATFORM}"),
+                );
+            }
+        };
+        let spec = ImageSpec::new(name);
+        let present = match self.runtime.image_status(&spec).await {
+            Ok(present) => present,
+            Err(e @ RuntimeError::InvalidImageName { .. }) => {
+                let message = format!("Failed to apply default image tag {name:?}: {}", ErrorChain(&e));
+                event(Severity::Warning, "InspectFailed", message.clone());
+                return Err(ImageFailure { reason: "InvalidImageName", message, retry: false });
+            }
+            Err(e) => {
+                let message = format!("Failed to inspect image {name:?}: {}", ErrorChain(&e));
+                event(Severity::Warning, "InspectFailed", message.clone());
+                return Err(ImageFailure { reason: "ImageInspectError", message, retry: true });
+            }
+        };
+        match (policy(container), present) {
+            ("IfNotPresent" | "Never", Some(image)) => {
+                let message = format!(
+                    "Container image {name:?} already present on machine and can be accessed by the pod"
+                );
+                event(Severity::Normal, "Pulled", message);
+                check_platform(&image.foreign_platform);
+                return Ok(image.id.into());
+            }
+            ("Never", None) => {
+                let message = format!("Container image {name:?} is not present with pull policy of Never");
+                event(Severity::Warning, "ErrImageNeverPull", message.clone());
+                return Err(ImageFailure { reason: "ErrImageNeverPull", message, retry: true });
+            }
+            _ => {}
+        }
+        event(Severity::Normal, "Pulling", format!("Pulling image {name:?}"));
+        let begun = Instant::now();
+        let (mut pulling, mut pause) = (Box::pin(self.pull(pod, uid, &spec)), Duration::from_secs(3));
+        let pulled = loop {
+            if let Ok(pulled) = tokio::time::timeout(pause, &mut pulling).await {
+                break pulled;
+            }
+            // Back off, because a pod's events are rate-limited.
+            pause = (pause * 2).min(Duration::from_secs(300));
+            let far = match self.runtime.pull_progress(&spec) {
+                Some(p) => format!("{:.1} of {:.1} MB", p.current as f64 / 1e6, p.total as f64 / 1e6),
+                None => "still in progress".to_owned(),
             };
-            let message = format!(
-                "Successfully pulled image {name:?} in {took} ({took} including waiting). Image size: {size} bytes."
+            event(
+                Severity::Normal,
+                "Pulling",
+                format!("Pulling image {name:?}: {far} after {}s", begun.elapsed().as_secs()),
             );
-            event(Severity::Normal, "Pulled", message);
-            Ok(reference.into())
-        }
-        Err(e) => {
-            let (reason, why) = match &e {
-                RuntimeError::InvalidImageName { .. } => ("InvalidImageName", chain(&e)),
-                RuntimeError::RegistryUnavailable { .. } => ("RegistryUnavailable", chain(&e)),
-                _ => ("ErrImagePull", chain(&e)),
-            };
-            let why = with_advice(why);
-            event(Severity::Warning, "Failed", format!("Failed to pull image {name:?}: {why}"));
-            event(Severity::Warning, "Failed", format!("Error: {reason}"));
-            Err(ImageFailure { reason, message: why, retry: reason != "InvalidImageName" })
+        };
+        match pulled {
+            Ok(reference) => {
+                let elapsed = begun.elapsed();
+                let took = if elapsed.as_secs() > 0 {
+                    Duration::from_secs(elapsed.as_secs())
+                } else {
+                    Duration::from_millis(elapsed.subsec_millis().into())
+                };
+                let took = GoDuration::from(took);
+                let size = match self.runtime.image_status(&spec).await {
+                    Ok(Some(image)) => {
+                        check_platform(&image.foreign_platform);
+                        image.size
+                    }
+                    _ => 0,
+                };
+                let message = format!(
+                    "Successfully pulled image {name:?} in {took} ({took} including waiting). Image size: {size} bytes."
+                );
+                event(Severity::Normal, "Pulled", message);
+                Ok(reference.into())
+            }
+            Err(e) => {
+                let reason = match &e {
+                    RuntimeError::InvalidImageName { .. } => "InvalidImageName",
+                    RuntimeError::RegistryUnavailable { .. } => "RegistryUnavailable",
+                    _ => "ErrImagePull",
+                };
+                let why = with_advice(ErrorChain(&e).to_string());
+                event(Severity::Warning, "Failed", format!("Failed to pull image {name:?}: {why}"));
+                event(Severity::Warning, "Failed", format!("Error: {reason}"));
+                Err(ImageFailure { reason, message: why, retry: reason != "InvalidImageName" })
+            }
         }
     }
-}
 
-/// Makes sure that the images are there that a container has as volumes.
-pub(crate) async fn ensure_volumes(
-    shared: &Shared,
-    pod: &Pod,
-    uid: &str,
-    role: Role,
-    container: &Container,
-) -> Result<ImageVolumes, ImageFailure> {
-    let mut found = ImageVolumes::new();
-    for volume in spec_of(pod).volumes.iter().flatten() {
-        let is_mounted = || container.volume_mounts.iter().flatten().any(|m| m.name == volume.name);
-        if let Some(source) = volume.image.as_ref().filter(|_| is_mounted()) {
-            let wanted = Container {
-                name: container.name.clone(),
-                image: source.reference.clone(),
-                image_pull_policy: source.pull_policy.clone(),
-                ..Container::default()
-            };
-            let reference = ensure(shared, pod, uid, role, &wanted).await?;
-            found.insert(volume.name.clone(), spec_of_image(&reference, &wanted));
+    /// Ensures that the images of a container's image volumes are present.
+    pub(crate) async fn ensure_volumes(
+        &self,
+        pod: &Pod,
+        uid: &str,
+        role: Role,
+        container: &Container,
+    ) -> Result<ImageVolumes, ImageFailure> {
+        let mut found = ImageVolumes::new();
+        for volume in spec_of(pod).volumes.iter().flatten() {
+            let is_mounted = || container.volume_mounts.iter().flatten().any(|m| m.name == volume.name);
+            if let Some(source) = volume.image.as_ref().filter(|_| is_mounted()) {
+                let wanted = Container {
+                    name: container.name.clone(),
+                    image: source.reference.clone(),
+                    image_pull_policy: source.pull_policy.clone(),
+                    ..Container::default()
+                };
+                let reference = self.ensure(pod, uid, role, &wanted).await?;
+                found.insert(volume.name.clone(), spec_of_image(&reference, &wanted));
+            }
         }
+        Ok(found)
     }
-    Ok(found)
-}
 
-async fn pull(shared: &Shared, pod: &Pod, uid: &str, spec: &ImageSpec) -> Result<String, RuntimeError> {
-    let credentials = credentials(shared, pod, uid, &spec.image).await;
-    let mut last = None;
-    for auth in credentials.into_iter().map(Some) {
-        match shared.runtime.pull_image(spec, auth).await {
-            Ok(reference) => return Ok(reference),
-            Err(e) => last = Some(e),
+    async fn pull(&self, pod: &Pod, uid: &str, spec: &ImageSpec) -> Result<String, RuntimeError> {
+        let credentials = self.credentials(pod, uid, &spec.image).await;
+        let mut last = None;
+        for auth in credentials.into_iter().map(Some) {
+            match self.runtime.pull_image(spec, auth).await {
+                Ok(reference) => return Ok(reference),
+                Err(e) => last = Some(e),
+            }
         }
+        // Fall back to the node's credentials, or to an anonymous pull.
+        self.runtime.pull_image(spec, None).await.map_err(|error| last.unwrap_or(error))
     }
-    // Those of the machine, or none.
-    shared.runtime.pull_image(spec, None).await.map_err(|error| last.unwrap_or(error))
-}
 
-/// Credentials for the image's registry, from the pod's `imagePullSecrets`.
-async fn credentials(shared: &Shared, pod: &Pod, uid: &str, image: &str) -> Vec<AuthConfig> {
-    let secrets: BTreeSet<String> =
-        spec_of(pod).image_pull_secrets.iter().flatten().map(|r| r.name.clone()).collect();
-    if secrets.is_empty() {
-        return Vec::new();
-    }
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let names = crate::container::env::Names { secrets, ..Default::default() };
-    let sources = match shared.objects.fetch(namespace, uid, &names, FIRST_READ).await {
-        Ok(sources) => sources,
-        Err(error) => {
-            tracing::warn!(
-                namespace,
-                name = pod.metadata.name,
-                error,
-                "image pull secrets could not be read"
-            );
+    /// Returns the credentials for the image's registry from the pod's `imagePullSecrets`.
+    async fn credentials(&self, pod: &Pod, uid: &str, image: &str) -> Vec<AuthConfig> {
+        let secrets: BTreeSet<String> =
+            spec_of(pod).image_pull_secrets.iter().flatten().map(|r| r.name.clone()).collect();
+        if secrets.is_empty() {
             return Vec::new();
         }
-    };
-    sources.secrets.values().flatten().flat_map(|secret| matching(secret, image)).collect()
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let names = crate::container::env::Names { secrets, ..Default::default() };
+        let sources = match self.objects.fetch(namespace, uid, &names, FIRST_READ_TIMEOUT).await {
+            Ok(sources) => sources,
+            Err(error) => {
+                tracing::warn!(
+                    namespace,
+                    name = pod.metadata.name,
+                        error = %ErrorChain(&error),
+                    "image pull secrets could not be read"
+                );
+                return Vec::new();
+            }
+        };
+        sources.secrets.values().flatten().flat_map(|secret| matching(secret, image)).collect()
+    }
 }
 
-/// The credentials of a secret that are for the image's registry, the most specific first.
+/// Returns a Secret's credentials for the image's registry, the most specific first.
 fn matching(secret: &Secret, image: &str) -> Vec<AuthConfig> {
     let data = |key| secret.data.as_ref()?.get(key);
     let keyring = match (data(".dockerconfigjson"), data(".dockercfg")) {
@@ -225,16 +244,16 @@ fn matching(secret: &Secret, image: &str) -> Vec<AuthConfig> {
     keyring.zip(ImageName::parse(image).ok()).map(|(keyring, name)| keyring.lookup(&name)).unwrap_or_default()
 }
 
-/// Adds what to do to the words of either runtime.
+/// Appends advice to the error message of either runtime.
 fn with_advice(why: String) -> String {
     let advice = [
-        (&["no space left"][..], "make room on the node's disk"),
+        (&["no space left"][..], "free up space on the node's disk"),
         (&["no match for platform"], OTHER_PLATFORM),
-        (&["unknownissuer", "unknown authority"], "give the node the CA of the registry"),
+        (&["unknownissuer", "unknown authority"], "configure the registry's CA on the node"),
         (&["authoriz", "denied"], "check the image's name, and the pod's imagePullSecrets"),
         (
             &["unavailable", "response body", "unexpected eof", "failed to do request"],
-            "check the registry and the way to it; the pull is tried again",
+            "check the registry and the network path to it; the pull will be retried",
         ),
     ];
     let said = why.to_lowercase();

@@ -1,13 +1,16 @@
 //! The node agent: pod workers, probes, volumes, status, exec and logs.
 //!
-//! [`Node`] stands in for the kubelet. Pods come from the API (those bound to this node) and from
-//! manifests (static pods); one worker per pod compares what is wanted with what the runtime has
-//! and takes the next steps, as decided by a pure function. Everything is level-triggered: a
-//! killed agent that comes back adopts what runs and restarts nothing.
+//! [`Node`] takes the place of the kubelet. Pods come from the API (those bound to this node) and from manifests
+//! (static pods). One worker per pod compares the desired state with the runtime's, and takes the steps that a pure
+//! function decides. Everything is level-triggered: after a crash, the agent adopts the running containers and restarts
+//! nothing.
 //!
-//! The API may be away, also when the agent starts: pods then go on as they were last known.
+//! If the API server is unreachable, even at startup, pods keep running with their last known spec.
+//!
+//! Each part is a struct that holds only its own dependencies. `node/wiring.rs` connects them.
 #![forbid(unsafe_code)]
 
+mod admission;
 mod allocations;
 mod api;
 mod budget;
@@ -18,12 +21,14 @@ mod csi;
 mod devices;
 mod events;
 mod eviction;
+mod health;
+mod histogram;
 mod host_facts;
 mod images;
 mod logs;
 mod node;
+mod node_facts;
 mod node_status;
-mod notes;
 mod objects;
 mod pod;
 mod pods;
@@ -31,8 +36,11 @@ mod qos;
 mod qos_cgroups;
 mod quantity;
 mod registration;
+mod registry;
+mod rpc;
 mod server;
 mod shutdown;
+mod state_file;
 mod static_pods;
 #[cfg(test)]
 mod tests;
@@ -40,12 +48,12 @@ mod tokens;
 mod usage;
 mod volumes;
 
-pub use allocations::cpus::CpuSet;
-pub use config::{CertificateUser, NodeConfig, NodeServer, User};
+pub use config::cpu_set::{CpuSet, InvalidCpuSet};
+pub use config::manifest_url::{InvalidManifestUrl, ManifestUrl};
+pub use config::shutdown::Shutdown;
+pub use config::{CertificateUser, NodeConfig, NodeServer, PodValidator, User};
 pub use container::sysctls::{InvalidSysctl, SysctlAllowlist};
-pub use eviction::thresholds::{Eviction, Signal, Threshold};
+pub use eviction::thresholds::{Eviction, Signal, Threshold, ThresholdError};
 pub use images::collect::ImageCollection;
 pub use logs::rotate::LogRotation;
 pub use node::{Node, NodeError, remove_pod_files};
-pub use shutdown::Shutdown;
-pub use static_pods::url::ManifestUrl;

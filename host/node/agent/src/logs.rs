@@ -1,7 +1,7 @@
-//! Container logs in CRI's format: `<time> <stdout|stderr> <F|P> <text>`.
+//! Container logs in the CRI format: `<time> <stdout|stderr> <F|P> <text>`.
 //!
-//! Reading is by entry and never holds more than one entry and one block in memory. What was rotated away is part
-//! of the log for as long as it is there.
+//! Logs are read entry by entry, with at most one entry and one block in memory. Rotated files are part of the log for
+//! as long as they exist.
 
 use jiff::Timestamp;
 use std::fs::File;
@@ -20,7 +20,7 @@ pub(crate) struct Line<'a> {
     /// RFC 3339, as written.
     pub(crate) time: &'a str,
     pub(crate) stderr: bool,
-    /// The text goes on in the next line of the same stream.
+    /// The text continues in the next entry of the same stream.
     pub(crate) partial: bool,
     pub(crate) text: &'a [u8],
 }
@@ -39,7 +39,7 @@ pub(crate) fn parse(line: &[u8]) -> Option<Line<'_>> {
     Some(Line { time, stderr, partial, text: parts.next().unwrap_or_default() })
 }
 
-/// What of a log is wanted.
+/// Selects the part of a log to return.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LogOptions {
     pub(crate) follow: bool,
@@ -47,18 +47,18 @@ pub(crate) struct LogOptions {
     pub(crate) since: Option<Timestamp>,
     pub(crate) tail_lines: Option<u64>,
     pub(crate) limit_bytes: Option<u64>,
-    /// `Stdout` or `Stderr` only.
+    /// Selects one stream: `true` for stderr, `false` for stdout.
     pub(crate) stream: Option<bool>,
 }
 
-/// Turns log lines into what a client sees.
+/// Formats log entries for a client.
 #[derive(Debug)]
 pub(crate) struct Render {
     timestamps: bool,
     since: Option<Timestamp>,
     stderr_only: Option<bool>,
     left: Option<u64>,
-    /// The last line of each stream was partial: no time is written before its rest.
+    /// Whether the last entry of each stream was partial. Its continuation gets no timestamp.
     open: [bool; 2],
 }
 
@@ -73,7 +73,7 @@ impl Render {
         }
     }
 
-    /// Appends one line to `out`. Returns `false` where the byte limit is reached.
+    /// Appends one line to `out`. Returns `false` if the byte limit is reached.
     pub(crate) fn line(&mut self, raw: &[u8], out: &mut Vec<u8>) -> bool {
         let Some(line) = parse(raw) else { return true };
         if self.stderr_only.is_some_and(|stderr| stderr != line.stderr) {
@@ -109,15 +109,15 @@ impl Render {
     }
 }
 
-/// Cuts a file into entries and renders those that are wanted.
+/// Splits a file into entries and renders the selected ones.
 #[derive(Debug)]
 pub(crate) struct Entries {
     render: Render,
-    /// What of stdout and of stderr is wanted begins at these offsets.
+    /// The offsets at which the selected parts of stdout and stderr start.
     from: [u64; 2],
-    /// Where `rest` begins.
+    /// The file offset of `rest`.
     at: u64,
-    /// An entry without its end yet.
+    /// An incomplete entry.
     rest: Vec<u8>,
 }
 
@@ -126,16 +126,16 @@ impl Entries {
         Self { render, from: [0; 2], at: 0, rest: Vec::new() }
     }
 
-    /// Another file follows, of which this is wanted. Returns where to begin.
+    /// Starts the next file, with these offsets for the two streams. Returns the offset at which to start reading.
     fn begin(&mut self, from: [u64; 2]) -> u64 {
-        // A full disk can leave an entry without its end.
+        // A full disk can leave an incomplete entry behind.
         self.rest.clear();
         self.from = from;
         self.at = from.into_iter().min().unwrap_or(0);
         self.at
     }
 
-    /// Takes the next bytes. Returns `false` where the byte limit is reached.
+    /// Processes the next chunk. Returns `false` if the byte limit is reached.
     fn push(&mut self, chunk: &[u8], out: &mut Vec<u8>) -> bool {
         self.rest.extend_from_slice(chunk);
         let Some(end) = self.rest.iter().rposition(|b| *b == b'\n') else { return true };
@@ -167,7 +167,7 @@ pub(crate) fn tail_of_file(path: &Path, limit: usize) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The last lines of a log, as `terminationMessagePolicy: FallbackToLogsOnError` wants them.
+/// Returns the last lines of a log, for `terminationMessagePolicy: FallbackToLogsOnError`.
 pub(crate) fn tail_of_log(path: &Path, lines: u64, limit: usize) -> io::Result<String> {
     let mut file = File::open(path)?;
     let from = tail::Tail::new(lines).search(&mut file)?;
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(render(&LogOptions { limit_bytes, ..LogOptions::default() }), "one\ntw");
     }
 
-    /// The last lines of files, the oldest first, as a client sees them.
+    /// Returns the last lines as a client sees them. `files` has the oldest first.
     fn tail(files: &[String], lines: u64) -> String {
         let dir = tempfile::tempdir().unwrap();
         let mut search = tail::Tail::new(lines);
@@ -303,7 +303,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_parse_or_not(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = parse(&bytes);
         }
     }

@@ -1,18 +1,20 @@
-//! The status of the Node object: a pure function of the machine, the runtime and the status before.
+//! Computes the status of the Node object as a pure function of the host, the runtime and the previous status.
 //!
-//! [`report`] brings it to the API.
+//! [`report`] writes it to the API.
 
 mod lease;
 pub(crate) mod report;
 
-use crate::Signal;
 use crate::config::NodeConfig;
+use crate::eviction::thresholds::Signal;
 use crate::host_facts::Capacity;
 use crate::quantity::{Resources, from_bytes, from_millis};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use orlop_apimachinery::ErrorChain;
+use orlop_container::RuntimeError;
 use orlop_container::cri::{Image, NETWORK_READY, RUNTIME_READY, RuntimeFeatures, RuntimeStatus};
 use std::collections::BTreeMap;
 
@@ -33,10 +35,10 @@ pub(crate) fn allocatable(config: &NodeConfig, capacity: Capacity) -> Resources 
         capacity.cpu_millis - config.reserved_cpu_millis,
         capacity.memory
             - config.reserved_memory_bytes
-            - config.eviction.kept_free(Signal::Memory, capacity.memory),
+            - config.eviction.hard_threshold(Signal::Memory, capacity.memory),
         (capacity.ephemeral_storage
             - config.reserved_storage_bytes
-            - config.eviction.kept_free(Signal::NodeFs, capacity.ephemeral_storage))
+            - config.eviction.hard_threshold(Signal::NodeFs, capacity.ephemeral_storage))
         .max(0),
     )
 }
@@ -52,15 +54,15 @@ fn resources(config: &NodeConfig, cpu: i64, memory: i64, storage: i64) -> Resour
     ])
 }
 
-/// What the status is made of.
+/// The inputs of the node's status.
 pub(crate) struct Inputs<'a> {
     pub(crate) config: &'a NodeConfig,
     pub(crate) capacity: Capacity,
     pub(crate) pressures: Vec<&'static str>,
-    /// Of each resource of a device plugin: all, and the healthy ones.
+    /// The total and the healthy number of devices of each device plugin resource.
     pub(crate) devices: BTreeMap<String, [usize; 2]>,
-    /// What the runtime says, or why it says nothing.
-    pub(crate) runtime: Result<RuntimeStatus, String>,
+    /// The runtime's status, or the error from reading it.
+    pub(crate) runtime: Result<RuntimeStatus, RuntimeError>,
     pub(crate) info: core::NodeSystemInfo,
     pub(crate) images: Vec<Image>,
     pub(crate) port: Option<u16>,
@@ -92,33 +94,33 @@ fn condition(
     }
 }
 
-fn ready(runtime: &Result<RuntimeStatus, String>) -> (bool, &'static str, String) {
-    let mut faults = Vec::new();
+fn ready(runtime: &Result<RuntimeStatus, RuntimeError>) -> (bool, &'static str, String) {
+    let mut errors = Vec::new();
     match runtime {
-        Err(why) => faults.push(format!("container runtime is down: {why}")),
+        Err(why) => errors.push(format!("container runtime is down: {}", ErrorChain(why))),
         Ok(status) => {
             for (kind, what) in
                 [(RUNTIME_READY, "container runtime"), (NETWORK_READY, "container runtime network")]
             {
                 match status.condition(kind) {
                     Some(c) if c.status => {}
-                    Some(c) => faults.push(format!(
+                    Some(c) => errors.push(format!(
                         "{what} not ready: {kind}=false reason:{} message:{}",
                         c.reason, c.message
                     )),
-                    None => faults.push(format!("{what} not ready: condition {kind} is missing")),
+                    None => errors.push(format!("{what} not ready: condition {kind} is missing")),
                 }
             }
         }
     }
-    if faults.is_empty() {
+    if errors.is_empty() {
         (true, "KubeletReady", "kubelet is posting ready status".to_owned())
     } else {
-        (false, "KubeletNotReady", format!("[{}]", faults.join(", ")))
+        (false, "KubeletNotReady", format!("[{}]", errors.join(", ")))
     }
 }
 
-/// The status, with transition times taken over from `old`.
+/// Computes the status, keeping the transition times of `old`.
 pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -> core::NodeStatus {
     let Inputs { config, capacity, pressures, now, .. } = inputs;
     let going = config
@@ -159,7 +161,7 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
         capacity_of.insert(name.clone(), Quantity(all.to_string()));
         allocatable.insert(name.clone(), Quantity(healthy.to_string()));
     }
-    // What others have added to the capacity (extended resources) can be used, too.
+    // Extended resources that others added to the capacity are also allocatable.
     for (name, quantity) in old.and_then(|s| s.capacity.as_ref()).into_iter().flatten() {
         if !capacity_of.contains_key(name) {
             capacity_of.insert(name.clone(), quantity.clone());
@@ -199,7 +201,7 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
     }
 }
 
-/// The default one has no name.
+/// Lists the runtime handlers. The default handler has an empty name.
 fn handlers(of: &RuntimeFeatures) -> Vec<core::NodeRuntimeHandler> {
     let features = core::NodeRuntimeHandlerFeatures {
         recursive_read_only_mounts: Some(of.recursive_read_only_mounts),
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn conditions_in_upstreams_words() {
+    fn conditions_match_upstream() {
         let good = status_of(&[(RUNTIME_READY, true), (NETWORK_READY, true)], 1 << 29, None, 1000);
         let find = |s: &core::NodeStatus, kind: &str| {
             s.conditions.as_ref().unwrap().iter().find(|c| c.type_ == kind).cloned().unwrap()
@@ -288,7 +290,7 @@ mod tests {
         assert_eq!(good.capacity.as_ref().unwrap()["memory"].0, "1048576Ki");
 
         let later = status_of(&[(RUNTIME_READY, true), (NETWORK_READY, true)], 1 << 29, Some(&good), 1060);
-        assert!(!differs(&good, &later), "a heartbeat is no change");
+        assert!(!differs(&good, &later), "a heartbeat is not a change");
         let bad = status_of(&[(RUNTIME_READY, true), (NETWORK_READY, false)], 1 << 20, Some(&good), 1060);
         assert!(differs(&good, &bad));
         let ready = find(&bad, "Ready");
@@ -306,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_of_others_are_allocatable() {
+    fn extended_resources_are_allocatable() {
         let mut old = status_of(&[], 1 << 29, None, 1000);
         let gpu = ("example.com/gpu".to_owned(), Quantity("4".into()));
         old.capacity.as_mut().unwrap().extend([gpu.clone()]);

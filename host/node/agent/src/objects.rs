@@ -1,5 +1,5 @@
-//! ConfigMaps and Secrets that pods of this node refer to, each kept current by a watch of just
-//! that object for as long as a pod refers to it.
+//! Caches the ConfigMaps and Secrets that pods on this node refer to. Each object has its own watch for as long as a
+//! pod refers to it.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use orlop_apimachinery::{Gvr, Object};
@@ -19,9 +19,23 @@ const CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 const SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 /// How long the first read of an object may take.
-pub(crate) const FIRST_READ: Duration = Duration::from_secs(10);
-/// The same where the last known state will do.
-pub(crate) const KNOWN_READ: Duration = Duration::from_secs(1);
+pub(crate) const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// The shorter timeout for a read that can fall back to the last known state.
+pub(crate) const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why a ConfigMap or Secret cannot be read. The caller retries.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ObjectError {
+    #[error("failed to sync {kind} cache: timed out waiting for the condition")]
+    NotSynced { kind: &'static str },
+    #[error("{kind} \"{name}\"")]
+    Invalid {
+        kind: &'static str,
+        name: String,
+        #[source]
+        source: serde_json::Error,
+    },
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Kind {
@@ -35,15 +49,15 @@ struct Entry {
     cache: Cache,
     stop: CancellationToken,
     pods: Arc<Mutex<HashSet<Box<str>>>>,
-    /// The parsed form and its resource version, shared for as long as somebody uses it: many containers may refer to one
+    /// The parsed object and its resource version. It is shared while in use, because many containers may refer to one
     /// large object at the same time.
     parsed: Option<(u64, Weak<dyn Any + Send + Sync>)>,
 }
 
-/// Told the uid of a pod whose object changed.
+/// Called with the UID of each pod that refers to a changed object.
 pub(crate) type OnChange = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// See the module.
+/// The cache of ConfigMaps and Secrets.
 pub(crate) struct Objects {
     client: Arc<dyn ApiClient>,
     entries: Mutex<HashMap<Key, Entry>>,
@@ -99,14 +113,14 @@ impl Objects {
         namespace: &str,
         name: &str,
         uid: &str,
-        patience: Duration,
-    ) -> Result<Option<Arc<Object>>, String> {
+        timeout: Duration,
+    ) -> Result<Option<Arc<Object>>, ObjectError> {
         let cache = self.watch(kind, namespace, name, uid);
-        match tokio::time::timeout(patience, cache.synced()).await {
+        match tokio::time::timeout(timeout, cache.synced()).await {
             Ok(true) => Ok(cache.get(namespace, name)),
             _ => {
                 let kind = if kind == Kind::ConfigMap { "configmap" } else { "secret" };
-                Err(format!("failed to sync {kind} cache: timed out waiting for the condition"))
+                Err(ObjectError::NotSynced { kind })
             }
         }
     }
@@ -131,8 +145,8 @@ impl Objects {
         Ok(parsed)
     }
 
-    /// Begins to watch all of `names` for the pod `uid`, so that they are at hand when a container starts again, whether
-    /// the API can be reached then or not.
+    /// Starts to watch `names` for the pod `uid`, so that a container can restart even if the API server is unreachable
+    /// by then.
     pub(crate) fn follow(&self, namespace: &str, uid: &str, names: &Names) {
         for name in &names.config_maps {
             self.watch(Kind::ConfigMap, namespace, name, uid);
@@ -142,46 +156,46 @@ impl Objects {
         }
     }
 
-    /// Reads all of `names` for the pod `uid`, and keeps watching them until [`Self::release`]. Each may take `patience`
-    /// until it has been read once.
+    /// Reads `names` for the pod `uid` and watches them until [`Self::release`]. The first read of each object may take
+    /// up to `timeout`.
     pub(crate) async fn fetch(
         &self,
         namespace: &str,
         uid: &str,
         names: &Names,
-        patience: Duration,
-    ) -> Result<Sources, String> {
+        timeout: Duration,
+    ) -> Result<Sources, ObjectError> {
         let maps = futures::future::join_all(
-            names.config_maps.iter().map(|name| self.get(Kind::ConfigMap, namespace, name, uid, patience)),
+            names.config_maps.iter().map(|name| self.get(Kind::ConfigMap, namespace, name, uid, timeout)),
         );
         let secrets = futures::future::join_all(
-            names.secrets.iter().map(|name| self.get(Kind::Secret, namespace, name, uid, patience)),
+            names.secrets.iter().map(|name| self.get(Kind::Secret, namespace, name, uid, timeout)),
         );
         let (maps, secrets) = futures::future::join(maps, secrets).await;
         let mut sources = Sources::default();
         for (name, object) in names.config_maps.iter().zip(maps) {
             let parsed = match object? {
-                Some(o) => Some(
-                    self.parse::<ConfigMap>(Kind::ConfigMap, &o)
-                        .map_err(|e| format!("configmap \"{name}\": {e}"))?,
-                ),
+                Some(o) => Some(self.parse::<ConfigMap>(Kind::ConfigMap, &o).map_err(|source| {
+                    ObjectError::Invalid { kind: "configmap", name: name.clone(), source }
+                })?),
                 None => None,
             };
             sources.config_maps.insert(name.clone(), parsed);
         }
         for (name, object) in names.secrets.iter().zip(secrets) {
-            let parsed = match object? {
-                Some(o) => Some(
-                    self.parse::<Secret>(Kind::Secret, &o).map_err(|e| format!("secret \"{name}\": {e}"))?,
-                ),
-                None => None,
-            };
+            let parsed =
+                match object? {
+                    Some(o) => Some(self.parse::<Secret>(Kind::Secret, &o).map_err(|source| {
+                        ObjectError::Invalid { kind: "secret", name: name.clone(), source }
+                    })?),
+                    None => None,
+                };
             sources.secrets.insert(name.clone(), parsed);
         }
         Ok(sources)
     }
 
-    /// The pod is gone: objects that no other pod refers to are no longer watched.
+    /// Stops watching the objects that only the pod `uid` refers to.
     pub(crate) fn release(&self, uid: &str) {
         self.entries.lock().retain(|_, entry| {
             let mut pods = entry.pods.lock();

@@ -1,33 +1,17 @@
-//! QoS classes, and what the resources of containers and pods mean for their cgroups.
+//! QoS classes, and the cgroup settings that follow from the resources of containers and pods.
 //!
-//! Source of the rules: `k8s.io/kubernetes/pkg/apis/core/v1/helper/qos`, `pkg/kubelet/{cm,qos}` and
+//! Source: `k8s.io/kubernetes/pkg/apis/core/v1/helper/qos`, `pkg/kubelet/{cm,qos}` and
 //! `k8s.io/component-helpers/resource`.
 
 use crate::quantity::{Resources, bytes_of, cpu_millis, milli};
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
+pub(crate) use orlop_apimachinery::resources::QosClass;
+use orlop_apimachinery::resources::{self, Amount};
 
 /// CFS period in microseconds.
 pub(crate) const CPU_PERIOD: i64 = 100_000;
 
-/// `status.qosClass`
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum QosClass {
-    Guaranteed,
-    Burstable,
-    BestEffort,
-}
-
-impl QosClass {
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Guaranteed => "Guaranteed",
-            Self::Burstable => "Burstable",
-            Self::BestEffort => "BestEffort",
-        }
-    }
-}
-
-/// Processor and memory that something requests or is limited to; 0 where it says nothing.
+/// The CPU and memory of a request or limit. Zero means unset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Amounts {
     pub(crate) cpu_millis: i64,
@@ -40,7 +24,7 @@ impl Amounts {
         Self { cpu_millis: amount(cpu_millis(list)), memory: amount(bytes_of(list, "memory")) }
     }
 
-    /// Each amount of the first that has one.
+    /// Fills in the unset amounts from `other`.
     fn or(self, other: Self) -> Self {
         self.with(other, |own, other| if own > 0 { own } else { other })
     }
@@ -55,9 +39,15 @@ impl Amounts {
     fn add(self, other: Self) -> Self {
         self.with(other, i64::saturating_add)
     }
+}
 
-    fn max(self, other: Self) -> Self {
-        self.with(other, i64::max)
+impl Amount for Amounts {
+    fn accumulate(&mut self, other: &Self) {
+        *self = self.add(*other);
+    }
+
+    fn raise(&mut self, other: &Self) {
+        *self = self.with(*other, i64::max);
     }
 }
 
@@ -84,34 +74,26 @@ fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 
-/// Resources of the pod as a whole, where it has any.
+/// Returns the pod-level resources, if any are set.
 fn pod_level(spec: &PodSpec) -> Option<&ResourceRequirements> {
     spec.resources
         .as_ref()
         .filter(|r| [&r.requests, &r.limits].iter().any(|l| l.iter().flatten().next().is_some()))
 }
 
-/// The QoS class of a pod, from what it asks for as a whole, else from what all its containers do.
+/// Returns a pod's QoS class, from its pod-level resources or else from all its containers.
 pub(crate) fn class_of(spec: &PodSpec) -> QosClass {
     let class = |resources: Option<&ResourceRequirements>| {
-        let (requests, limits) = (requests(resources), limits(resources));
-        if (requests, limits) == Default::default() {
-            QosClass::BestEffort
-        } else if limits.cpu_millis > 0 && limits.memory > 0 && requests == limits {
-            QosClass::Guaranteed
-        } else {
-            QosClass::Burstable
-        }
+        let [requests, limits] = [requests(resources), limits(resources)].map(|a| [a.cpu_millis, a.memory]);
+        QosClass::of(requests, limits)
     };
     if let Some(resources) = pod_level(spec) {
         return class(Some(resources));
     }
-    let mut classes = all_containers(spec).map(|c| class(c.resources.as_ref()));
-    let first = classes.next().unwrap_or(QosClass::BestEffort);
-    if classes.all(|other| other == first) { first } else { QosClass::Burstable }
+    QosClass::combine(all_containers(spec).map(|c| class(c.resources.as_ref())))
 }
 
-/// The cgroup of a pod below the root `root`: guaranteed pods directly, others by class.
+/// Returns a pod's cgroup: directly below `root` for a Guaranteed pod, otherwise below the cgroup of its class.
 pub(crate) fn cgroup_parent(root: &str, pod: &Pod, uid: &str) -> String {
     let class = pod.spec.as_ref().map_or(QosClass::BestEffort, class_of);
     match class {
@@ -131,20 +113,10 @@ pub(crate) fn cpu_quota(millis: i64) -> i64 {
     if millis == 0 { 0 } else { (millis.saturating_mul(CPU_PERIOD) / 1000).max(1000) }
 }
 
-/// What the containers have together: main containers and sidecars, or the peak of the init containers where
-/// that is higher; sidecars that started earlier count in it.
-fn together(spec: &PodSpec, of: impl Fn(&Container) -> Amounts) -> Amounts {
-    let mut running = spec.containers.iter().map(&of).fold(Amounts::default(), Amounts::add);
-    let (mut sidecars, mut peak) = (Amounts::default(), Amounts::default());
-    for container in spec.init_containers.iter().flatten() {
-        let own = of(container);
-        peak = peak.max(sidecars.add(own));
-        if is_sidecar(container) {
-            running = running.add(own);
-            sidecars = sidecars.add(own);
-        }
-    }
-    running.max(peak)
+/// Returns the most that the pod's containers use at any one time.
+fn together<A: Amount>(spec: &PodSpec, of: impl Fn(&Container) -> A) -> A {
+    let init_containers = spec.init_containers.iter().flatten().map(|c| (of(c), is_sidecar(c)));
+    resources::aggregate(spec.containers.iter().map(&of), init_containers)
 }
 
 /// Requests of a whole pod as the scheduler counts them, overhead included.
@@ -155,45 +127,44 @@ pub(crate) fn requests_of(spec: &PodSpec) -> Amounts {
     own.or(containers).or(limits(pod)).add(Amounts::of(spec.overhead.as_ref()))
 }
 
-/// The same for one resource in thousandths, which keeps fractions of a byte.
+/// Like [`requests_of`] for one resource, in thousandths, which preserves fractions of a byte.
 pub(crate) fn milli_request_of(spec: &PodSpec, name: &str) -> i64 {
     let amount = |list: Option<&Resources>| milli(&list?.get(name)?.0).map(|n| n.max(0));
     let of = |c: &Container| {
         let given =
             c.resources.as_ref().and_then(|r| amount(r.requests.as_ref()).or(amount(r.limits.as_ref())));
-        Amounts { memory: given.unwrap_or(0), ..Amounts::default() }
+        given.unwrap_or(0)
     };
     let pod = spec.resources.as_ref();
     let own = pod.and_then(|r| amount(r.requests.as_ref()));
-    let candidates = [own, Some(together(spec, of).memory), pod.and_then(|r| amount(r.limits.as_ref()))];
+    let candidates = [own, Some(together(spec, of)), pod.and_then(|r| amount(r.limits.as_ref()))];
     let request = candidates.into_iter().flatten().find(|amount| *amount > 0).unwrap_or(0);
     request.saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
 }
 
-/// What a whole pod requests of a resource other than processor time and memory, overhead included.
+/// Returns a pod's request of a resource other than CPU and memory, including overhead.
 pub(crate) fn request_of(spec: &PodSpec, name: &str) -> i64 {
     let amount = |list: Option<&Resources>| bytes_of(list, name).map(|n| n.max(0));
-    // Every amount is summed up alike: that of `memory` stands for this one.
     let of = |c: &Container| {
         let own = c.resources.as_ref();
         let given =
             amount(own.and_then(|r| r.requests.as_ref())).or(amount(own.and_then(|r| r.limits.as_ref())));
-        Amounts { memory: given.unwrap_or(0), ..Amounts::default() }
+        given.unwrap_or(0)
     };
-    together(spec, of).memory.saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
+    together(spec, of).saturating_add(amount(spec.overhead.as_ref()).unwrap_or(0))
 }
 
-/// The limits that containers have of such a resource, together.
+/// Returns the aggregate limit of the containers for a resource other than CPU and memory.
 pub(crate) fn limit_of(spec: &PodSpec, name: &str) -> i64 {
     let of =
         |c: &Container| bytes_of(c.resources.as_ref().and_then(|r| r.limits.as_ref()), name).unwrap_or(0);
-    together(spec, |c| Amounts { memory: of(c), ..Amounts::default() }).memory
+    together(spec, of)
 }
 
-/// Limits of a whole pod: its own, else those of its containers where every one has a limit. With overhead.
+/// Returns a pod's limits including overhead: the pod-level ones, or else the containers' if every container has one.
 pub(crate) fn limits_of(spec: &PodSpec) -> Amounts {
     let of = |c: &Container| limits(c.resources.as_ref());
-    // 1 where all have a limit, 0 where one has none.
+    // 1 if all containers have a limit, otherwise 0.
     let bounded = all_containers(spec)
         .map(|c| of(c).with(Amounts::default(), |limit, _| i64::from(limit > 0)))
         .reduce(|a, b| a.with(b, i64::min))
@@ -221,7 +192,7 @@ pub(crate) fn oom_score_adj(spec: &PodSpec, container: &Container, capacity: i64
         return 1000;
     }
     let memory = |c: &Container| requests(c.resources.as_ref()).memory;
-    // What the pod requests beyond its containers is shared out evenly.
+    // The part of the pod-level request that exceeds the containers' is divided evenly.
     let of_pod = spec.resources.as_ref().map_or(0, |r| Amounts::of(r.requests.as_ref()).memory);
     let count = i64::try_from(all_containers(spec).count()).unwrap_or(1).max(1);
     let rest = if of_pod > 0 {
@@ -235,7 +206,7 @@ pub(crate) fn oom_score_adj(spec: &PodSpec, container: &Container, capacity: i64
     };
     let mut own = score(memory(container));
     if is_sidecar(container) {
-        // No sidecar goes before the containers that it serves.
+        // A sidecar must not be killed before the containers that it serves.
         let least = spec.containers.iter().map(memory).min().unwrap_or(0);
         own = own.min(score(least));
     }
@@ -283,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_killed_first() {
+    fn oom_score_follows_the_request() {
         let score = |pod: Value, at: usize| {
             let spec = spec(pod);
             let container = all_containers(&spec).nth(at).unwrap();
@@ -321,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_as_bounded_as_its_containers() {
+    fn a_pod_is_limited_only_if_all_containers_are() {
         let limited = |cpu: &str, memory: &str| json!({"name": "a", "resources": {"limits": {"cpu": cpu, "memory": memory}}});
         let of = |pod: Value| {
             let limits = limits_of(&spec(pod));
@@ -343,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pods_own_resources_come_first() {
+    fn pod_level_resources_take_precedence() {
         let pod = spec(json!({
             "resources": {"limits": {"cpu": "2", "memory": "100"}, "requests": {"memory": "50"}},
             "containers": [

@@ -4,8 +4,7 @@
 
 mod auth;
 mod cadvisor;
-pub(crate) mod exposition;
-pub(crate) mod health;
+mod health;
 mod manifests;
 mod metrics;
 mod routes;
@@ -15,10 +14,14 @@ mod system_logs;
 
 pub(crate) use auth::Access;
 
-use crate::pod::actions::Shared;
-use crate::pods::Registry;
+use crate::config::NodeConfig;
+use crate::eviction::EvictionCounts;
+use crate::health::Health;
+use crate::registry::Registry;
+use crate::usage::Usage;
 use axum::{Extension, Router};
 use hyper_util::service::TowerToHyperService;
+use orlop_container::Runtime;
 use orlop_serving::{Limits, Peer};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,37 +29,33 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// What clients may take of the node.
+/// The limits on the connections of clients.
 const LIMITS: Limits = Limits {
     streams: 250,
     connections: 4096,
-    patience: Some(Duration::from_secs(60)),
+    authentication_timeout: Some(Duration::from_secs(60)),
     drain: Duration::from_secs(2),
     idle: Duration::from_hours(1),
 };
 
-/// See the module.
+/// The state of the HTTP handlers.
 #[derive(Clone)]
 pub(crate) struct Server {
-    shared: Arc<Shared>,
-    registry: Arc<Registry>,
-    access: Arc<Access>,
-    tasks: TaskTracker,
-    cancel: CancellationToken,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) runtime: Arc<dyn Runtime>,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) usage: Arc<Usage>,
+    pub(crate) evictions: Arc<EvictionCounts>,
+    /// In bytes.
+    pub(crate) memory_capacity: i64,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) cancel: CancellationToken,
 }
 
 impl Server {
-    pub(crate) fn new(
-        shared: Arc<Shared>,
-        registry: Arc<Registry>,
-        access: Access,
-        tasks: TaskTracker,
-        cancel: CancellationToken,
-    ) -> Self {
-        Self { shared, registry, access: Arc::new(access), tasks, cancel }
-    }
-
-    /// Serves until the cancellation that it was made with.
+    /// Serves until `self.cancel` is cancelled.
     pub(crate) async fn run(self, listener: TcpListener, tls: Arc<rustls::ServerConfig>) {
         let (tasks, cancel) = (self.tasks.clone(), self.cancel.clone());
         let router = routes::router(self);
@@ -64,7 +63,7 @@ impl Server {
         orlop_serving::serve(listener, tls, LIMITS, tasks, cancel, service).await;
     }
 
-    /// Serves one connection whose client has `shown` these certificates.
+    /// Serves one connection whose client has presented the certificates `shown`.
     #[cfg(test)]
     pub(crate) async fn serve<S>(self, stream: S, shown: Vec<rustls::pki_types::CertificateDer<'static>>)
     where
@@ -77,7 +76,7 @@ impl Server {
     }
 }
 
-/// What answers the requests of one connection.
+/// Returns the service for the requests of one connection.
 fn service(router: &Router, peer: &Arc<Peer>) -> TowerToHyperService<Router> {
     TowerToHyperService::new(router.clone().layer(Extension(peer.clone())))
 }

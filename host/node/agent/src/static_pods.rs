@@ -1,17 +1,16 @@
-//! Static pods: manifests in a folder, noticed by inotify and by a slow rescan. Those of a URL and those that are pushed
-//! are put into a second folder, and so outlive the agent.
+//! Static pods: manifests in a directory, detected by inotify and by a periodic rescan. Manifests from a URL and pushed
+//! manifests are stored in a second directory, so they survive a restart of the agent.
 //!
-//! A pod's uid is the hash of its manifest, file and node, so that a changed file is another pod.
-//! A bad manifest is reported and skipped; it keeps the pod of its last good version only while
-//! the file's name lasts, never others from running.
+//! A pod's UID is the hash of its manifest, path and node, so a changed file is a new pod. An invalid manifest is
+//! reported and skipped, and does not keep other pods from running.
 
 pub(crate) mod url;
 
 use crate::config::NodeConfig;
 use crate::logs::follow::Watch;
-use crate::pod::model::spec_of;
-use crate::pods::Key;
+use crate::pod::model::{PodKey, spec_of};
 use k8s_openapi::api::core::v1::{Pod, Toleration};
+use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::names::{dns1123_label, dns1123_subdomain};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -29,12 +28,12 @@ const HASH: &str = "kubernetes.io/config.hash";
 const SOURCE: &str = "kubernetes.io/config.source";
 const SEEN: &str = "kubernetes.io/config.seen";
 
-/// Largest manifest; upstream's number.
+/// The maximum size of a manifest, as upstream.
 pub(crate) const MAX_BYTES: u64 = 10 << 20;
 
 const RECEIVED: &str = "received-manifests";
 
-/// The folder of manifests that came by HTTP.
+/// Returns the directory of the manifests that were received over HTTP.
 pub(crate) fn received(config: &NodeConfig) -> PathBuf {
     config.root_dir.join(RECEIVED)
 }
@@ -46,35 +45,72 @@ pub(crate) struct StaticPod {
     pub(crate) pod: Arc<Pod>,
 }
 
-/// A manifest that can be used.
+/// Why a manifest cannot be used. Its author must correct or remove it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ManifestError {
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    #[error("the manifest is larger than {MAX_BYTES} bytes")]
+    TooLarge,
+    #[error("the manifest is empty")]
+    Empty,
+    #[error(transparent)]
+    Yaml(#[from] orlop_yaml::Error),
+    #[error("apiVersion and kind must be v1 and Pod")]
+    NotAPod,
+    #[error("metadata.name is missing")]
+    NoName,
+    /// The API server would reject the pod.
+    #[error(transparent)]
+    Rejected(Box<dyn std::error::Error + Send + Sync>),
+    #[error("not a valid Pod")]
+    Decode(#[source] serde_json::Error),
+    /// `detail` is upstream's message.
+    #[error("invalid pod name {namespace}/{name}: {detail}")]
+    InvalidName { namespace: String, name: String, detail: String },
+    #[error("spec.containers must name at least one container")]
+    NoContainers,
+    #[error("every container needs a name and an image")]
+    IncompleteContainer,
+    #[error("invalid container or volume name {name:?}")]
+    UnsafeName { name: String },
+    #[error("a static pod may not reference API objects (volume {volume:?})")]
+    ApiVolume { volume: String },
+    #[error("a static pod may not reference Secrets, ConfigMaps or ResourceClaims")]
+    ApiReference,
+    #[error("a static pod may not have a service account")]
+    ServiceAccount,
+}
+
+/// A valid manifest.
 pub(crate) struct Manifest {
-    pub(crate) key: Key,
+    pub(crate) key: PodKey,
     pub(crate) pod: StaticPod,
-    /// What its author should know even so; empty for nothing.
-    pub(crate) remark: String,
-    /// What the API server would warn of: unknown fields.
+    /// Problems that do not make the manifest invalid, such as duplicate fields. Empty if there are none.
+    pub(crate) problems: String,
+    /// The API server's warnings about unknown fields.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Reads one manifest: JSON or YAML, one Pod.
+/// Parses a manifest with one Pod, in JSON or YAML.
 ///
 /// # Errors
-/// What is wrong with it, for the log.
-pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Manifest, String> {
+/// Fails if the manifest is not a valid static pod.
+pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Manifest, ManifestError> {
     let node = config.node_name.as_str();
     let mut documents = orlop_yaml::documents(text);
-    let document = documents.next().ok_or("it is empty")?.map_err(|e| e.to_string())?;
-    let (mut value, duplicates) = document.to_value().map_err(|e| e.to_string())?;
-    let mut remarks: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
+    let document = documents.next().ok_or(ManifestError::Empty)??;
+    let (mut value, duplicates) = document.to_value()?;
+    let mut problems_found: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
     if documents.next().is_some() {
-        remarks.push("only the first document is used".to_owned());
+        problems_found.push("only the first document is used".to_owned());
     }
     let text_of = |field: &str| value.get(field).and_then(Value::as_str);
     if (text_of("apiVersion"), text_of("kind")) != (Some("v1"), Some("Pod")) {
-        return Err("apiVersion and kind must be v1 and Pod".to_owned());
+        return Err(ManifestError::NotAPod);
     }
     let of_metadata = |field: &str| value["metadata"][field].as_str().filter(|text| !text.is_empty());
-    let full = format!("{}-{}", of_metadata("name").ok_or("metadata.name is missing")?, node.to_lowercase());
+    let full = format!("{}-{}", of_metadata("name").ok_or(ManifestError::NoName)?, node.to_lowercase());
     let namespace = of_metadata("namespace").unwrap_or("default").to_owned();
     value["metadata"]["name"] = json!(full);
     if value["metadata"]["namespace"].is_null() || value["metadata"]["namespace"] == "" {
@@ -83,11 +119,11 @@ pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Man
     if let Some(spec) = value.get_mut("spec").and_then(Value::as_object_mut) {
         spec.insert("nodeName".to_owned(), json!(node));
     }
-    let warnings = (config.validate_pod)(&mut value)?;
-    let mut pod: Pod = serde_json::from_value(value).map_err(|e| format!("not a valid Pod: {e}"))?;
-    // Names become paths.
-    if let Some(fault) = dns1123_label(&namespace).first().or(dns1123_subdomain(&full).first()) {
-        return Err(format!("{namespace}/{full} cannot be the name of a pod: {fault}"));
+    let warnings = (config.validate_pod)(&mut value).map_err(ManifestError::Rejected)?;
+    let mut pod: Pod = serde_json::from_value(value).map_err(ManifestError::Decode)?;
+    // The names are used in paths.
+    if let Some(error) = dns1123_label(&namespace).first().or(dns1123_subdomain(&full).first()) {
+        return Err(ManifestError::InvalidName { namespace, name: full, detail: error.to_string() });
     }
     let mut hash = Sha256::new();
     for part in [text, path.as_os_str().as_encoded_bytes(), node.as_bytes()] {
@@ -105,7 +141,7 @@ pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Man
     check(&pod)?;
     let spec = pod.spec.get_or_insert_default();
     spec.enable_service_links.get_or_insert(true);
-    // It outlives taints of its node, as upstream.
+    // A static pod tolerates all `NoExecute` taints, as upstream.
     spec.tolerations.get_or_insert_default().push(Toleration {
         operator: Some("Exists".to_owned()),
         effect: Some("NoExecute".to_owned()),
@@ -115,20 +151,20 @@ pub(crate) fn parse(text: &[u8], path: &Path, config: &NodeConfig) -> Result<Man
     Ok(Manifest {
         key: (namespace.into(), full.into()),
         pod: StaticPod { uid: uid.into(), pod: Arc::new(pod) },
-        remark: remarks.join("; "),
+        problems: problems_found.join("; "),
         warnings,
     })
 }
 
-/// What a pod that the API server does not know cannot have.
-fn check(pod: &Pod) -> Result<(), String> {
+/// Checks the restrictions on static pods, which cannot use API objects.
+fn check(pod: &Pod) -> Result<(), ManifestError> {
     let spec = spec_of(pod);
     if spec.containers.is_empty() {
-        return Err("spec.containers must name at least one container".to_owned());
+        return Err(ManifestError::NoContainers);
     }
     for container in spec.containers.iter().chain(spec.init_containers.iter().flatten()) {
         if container.name.is_empty() || container.image.as_deref().unwrap_or_default().is_empty() {
-            return Err("every container needs a name and an image".to_owned());
+            return Err(ManifestError::IncompleteContainer);
         }
     }
     let names = spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(|c| &c.name);
@@ -136,7 +172,7 @@ fn check(pod: &Pod) -> Result<(), String> {
         .chain(spec.volumes.iter().flatten().map(|v| &v.name))
         .find(|name| name.contains('/') || name.starts_with('.'))
     {
-        return Err(format!("{name:?} cannot be the name of a container or volume"));
+        return Err(ManifestError::UnsafeName { name: name.clone() });
     }
     for volume in spec.volumes.iter().flatten() {
         let mut projections = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
@@ -147,14 +183,14 @@ fn check(pod: &Pod) -> Result<(), String> {
             || volume.ephemeral.is_some()
             || projections.any(|source| source.downward_api.is_none())
         {
-            return Err(format!("a static pod may not reference API objects (volume {:?})", volume.name));
+            return Err(ManifestError::ApiVolume { volume: volume.name.clone() });
         }
     }
     if crate::volumes::count_references(pod) > 0 || spec.resource_claims.iter().flatten().next().is_some() {
-        return Err("a static pod may not reference Secrets, ConfigMaps or ResourceClaims".to_owned());
+        return Err(ManifestError::ApiReference);
     }
     if spec.service_account_name.as_ref().is_some_and(|name| !name.is_empty()) {
-        return Err("a static pod may not have a service account".to_owned());
+        return Err(ManifestError::ServiceAccount);
     }
     Ok(())
 }
@@ -178,10 +214,10 @@ pub(crate) fn mirror_of(static_pod: &StaticPod, node: &str, node_uid: &str) -> V
     value
 }
 
-/// Keeps `out` equal to the folder, until `cancel`.
+/// Publishes the current static pods to `out` until `cancel`.
 pub(crate) async fn follow(
     config: Arc<NodeConfig>,
-    out: watch::Sender<Option<Arc<HashMap<Key, StaticPod>>>>,
+    out: watch::Sender<Option<Arc<HashMap<PodKey, StaticPod>>>>,
     cancel: CancellationToken,
 ) {
     let Some(dir) = config.static_pod_dir.clone() else {
@@ -189,7 +225,7 @@ pub(crate) async fn follow(
         cancel.cancelled().await;
         return;
     };
-    let mut faults: BTreeMap<PathBuf, String> = BTreeMap::new();
+    let mut errors: BTreeMap<PathBuf, String> = BTreeMap::new();
     let (mut watch, mut found) = (None, HashMap::new());
     let (mut more_faults, more) = (BTreeMap::new(), received(&config));
     let more_watch = std::fs::create_dir_all(&more).and_then(|()| Watch::directory(&more)).ok();
@@ -197,15 +233,15 @@ pub(crate) async fn follow(
         if watch.is_none() {
             watch = Watch::directory(&dir).ok();
         }
-        match read(&dir, &config, &mut faults) {
+        match read(&dir, &config, &mut errors) {
             Ok(now) => found = now,
             Err(error) => {
-                tracing::warn!(%error, path = %dir.display(), "the folder of static pods cannot be read");
-                // What ran goes on.
+                tracing::warn!(%error, path = %dir.display(), "cannot read the static pod directory");
+                // The existing pods keep running.
                 watch = None;
             }
         }
-        // What the machine's own folder says wins.
+        // Manifests in the local directory take precedence.
         let mut all = read(&more, &config, &mut more_faults).unwrap_or_default();
         all.extend(found.clone());
         let all = Arc::new(all);
@@ -232,51 +268,51 @@ pub(crate) async fn follow(
 fn read(
     dir: &Path,
     config: &NodeConfig,
-    faults: &mut BTreeMap<PathBuf, String>,
-) -> io::Result<HashMap<Key, StaticPod>> {
+    errors: &mut BTreeMap<PathBuf, String>,
+) -> io::Result<HashMap<PodKey, StaticPod>> {
     let mut paths: Vec<PathBuf> = std::fs::read_dir(dir)?.filter_map(|e| e.ok().map(|e| e.path())).collect();
     paths.sort();
-    faults.retain(|path, _| paths.contains(path));
+    errors.retain(|path, _| paths.contains(path));
     let mut found = HashMap::new();
     for path in paths.into_iter().filter(|path| is_manifest(path)) {
         let result = content(&path).and_then(|text| parse(&text, &path, config));
-        let fault = match result {
+        let error = match result {
             Ok(Manifest { key, .. }) if found.contains_key(&key) => {
                 format!("another manifest already has the name {}/{}", key.0, key.1)
             }
-            Ok(Manifest { key, pod, remark, mut warnings }) => {
+            Ok(Manifest { key, pod, problems, mut warnings }) => {
                 found.insert(key, pod);
-                warnings.extend(Some(remark).filter(|remark| !remark.is_empty()));
+                warnings.extend(Some(problems).filter(|problems| !problems.is_empty()));
                 if warnings.is_empty() {
-                    faults.remove(&path);
+                    errors.remove(&path);
                     continue;
                 }
                 warnings.join("; ")
             }
-            Err(error) => error,
+            Err(error) => ErrorChain(&error).to_string(),
         };
-        // Said once per fault, not at every rescan.
-        if faults.get(&path) != Some(&fault) {
-            tracing::warn!(path = %path.display(), error = fault, "a static pod manifest has a fault; correct or remove the file");
-            faults.insert(path, fault);
+        // Log each problem once, not at every rescan.
+        if errors.get(&path) != Some(&error) {
+            tracing::warn!(path = %path.display(), error = error, "problem in a static pod manifest; correct or remove the file");
+            errors.insert(path, error);
         }
     }
     Ok(found)
 }
 
-/// By its name. Editors leave all kinds of files behind.
+/// Checks the file name, because editors leave temporary and backup files behind.
 fn is_manifest(path: &Path) -> bool {
     let hidden = path.file_name().is_some_and(|n| n.as_encoded_bytes().starts_with(b"."));
     let known = |end: &OsStr| ["yaml", "yml", "json"].iter().any(|known| end.eq_ignore_ascii_case(known));
     !hidden && path.extension().is_some_and(known) && path.is_file()
 }
 
-fn content(path: &Path) -> Result<Vec<u8>, String> {
+fn content(path: &Path) -> Result<Vec<u8>, ManifestError> {
     let mut text = Vec::new();
-    let file = std::fs::File::open(path).map_err(|e| e.to_string())?;
-    file.take(MAX_BYTES + 1).read_to_end(&mut text).map_err(|e| e.to_string())?;
+    let file = std::fs::File::open(path)?;
+    file.take(MAX_BYTES + 1).read_to_end(&mut text)?;
     if text.len() as u64 > MAX_BYTES {
-        return Err(format!("it is larger than {MAX_BYTES} bytes"));
+        return Err(ManifestError::TooLarge);
     }
     Ok(text)
 }
@@ -305,8 +341,8 @@ mod tests {
             let text = GOOD.replace("spec: {", &format!("spec: {{{field}, "));
             assert_eq!(error(&text, &config).is_none(), is_allowed, "{field}");
         }
-        config.validate_pod = |pod| Err(pod["metadata"]["name"].to_string());
-        assert_eq!(error(GOOD, &config).unwrap(), "\"web-n\"");
+        config.validate_pod = |pod| Err(pod["metadata"]["name"].to_string().into());
+        assert_eq!(error(GOOD, &config).unwrap().to_string(), "\"web-n\"");
     }
 
     #[test]
@@ -326,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_manifests_say_why_and_hurt_nobody() {
+    fn invalid_manifests_are_explained_and_do_not_affect_others() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("a.yaml", "}{");
@@ -340,10 +376,10 @@ mod tests {
         write("f.yaml", GOOD);
         write(".g.yaml", GOOD);
         write("h.txt", GOOD);
-        let mut faults = BTreeMap::new();
-        let found = read(dir.path(), &node("n"), &mut faults).unwrap();
+        let mut errors = BTreeMap::new();
+        let found = read(dir.path(), &node("n"), &mut errors).unwrap();
         assert_eq!(found.len(), 1);
-        let names: Vec<&str> = faults.keys().map(|p| p.file_name().unwrap().to_str().unwrap()).collect();
+        let names: Vec<&str> = errors.keys().map(|p| p.file_name().unwrap().to_str().unwrap()).collect();
         assert_eq!(
             names,
             ["a.yaml", "b.yaml", "c.yaml", "d.yaml", "d2.yaml", "d3.json", "d4.yaml", "f.yaml"]
@@ -351,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn files_may_be_named_and_end_in_many_ways() {
+    fn file_names_and_endings_may_vary() {
         let dir = tempfile::tempdir().unwrap();
         let pod = |name: &str| GOOD.replace("web", name);
         let json = r#"{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "d"},
@@ -365,12 +401,12 @@ mod tests {
         for (name, text) in &files {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
-        let mut faults = BTreeMap::new();
-        let found = read(dir.path(), &node("n"), &mut faults).unwrap();
+        let mut errors = BTreeMap::new();
+        let found = read(dir.path(), &node("n"), &mut errors).unwrap();
         let mut names: Vec<&str> = found.keys().map(|key| key.1.as_ref()).collect();
         names.sort_unstable();
         assert_eq!(names, ["a-n", "b-n", "c-n", "d-n"]);
-        let said: Vec<&str> = faults.values().map(String::as_str).collect();
+        let said: Vec<&str> = errors.values().map(String::as_str).collect();
         assert_eq!(said, ["only the first document is used", "line 5: key \"kind\" already set in map"]);
     }
 

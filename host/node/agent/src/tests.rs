@@ -1,7 +1,7 @@
-//! The whole agent against an API in memory and a runtime that only pretends.
+//! Tests of the whole agent against an in-memory API and a fake runtime.
 
 mod admission;
-mod away;
+mod api_unavailable;
 mod debug;
 mod pods;
 mod resize;
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
 
-/// A node under test; dropped, it stops.
+/// A node under test. It stops when it is dropped.
 pub(crate) struct Cluster {
     pub(crate) api: MemoryApi,
     pub(crate) runtime: FakeRuntime,
@@ -36,7 +36,7 @@ impl Cluster {
     pub(crate) fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut config = NodeConfig::new("node-a", "192.0.2.1".parse().unwrap(), dir.path().join("root"));
-        // This machine's disk may be nine tenths full.
+        // The test host's disk may be more than 90% full.
         config.eviction.thresholds.clear();
         config.static_pod_dir = Some(dir.path().join("manifests"));
         std::fs::create_dir_all(dir.path().join("manifests")).unwrap();
@@ -62,14 +62,14 @@ impl Cluster {
         self.agent = Some((cancel, task));
     }
 
-    /// Ends the agent; everything that it spawned must end with it.
+    /// Stops the agent. All its tasks must end with it.
     pub(crate) async fn stop(&mut self) {
         let (cancel, task) = self.agent.take().unwrap();
         cancel.cancel();
         tokio::time::timeout(std::time::Duration::from_secs(20), task).await.unwrap().unwrap();
     }
 
-    /// No call is answered any more, and no watch goes on.
+    /// Makes all requests fail and closes all watches.
     pub(crate) fn lose_api(&self) {
         self.api.intercept(|_| Err(orlop_client::ApiError::Transport { message: "away".into() }));
         self.api.disconnect();
@@ -92,7 +92,7 @@ impl Cluster {
         self.client().delete(at, &DeleteOptions::default()).await.unwrap();
     }
 
-    /// Waits until the pod is as `holds` says.
+    /// Waits until `holds` is true for the pod.
     pub(crate) async fn until(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let result = eventually(what, || self.pod(name).is_some_and(|p| holds(&p))).await;
         let pod = self.pod(name);
@@ -124,7 +124,7 @@ impl Cluster {
 }
 
 impl Drop for Cluster {
-    /// Volumes in memory would stay mounted.
+    /// Unmounts the tmpfs volumes, which would otherwise stay mounted.
     fn drop(&mut self) {
         if let Some((cancel, _)) = &self.agent {
             cancel.cancel();

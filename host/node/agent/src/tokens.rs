@@ -1,9 +1,9 @@
-//! Service-account tokens for pods: requested for one pod, kept until 80 % of their life is over.
+//! Service account tokens that are bound to a pod. They are cached for 80% of their lifetime.
 
-use crate::api::is_for_good;
+use crate::api::is_permanent;
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::Gvr;
+use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -15,17 +15,17 @@ use std::time::Duration;
 
 pub(crate) static SERVICE_ACCOUNTS: Gvr = Gvr::new("", "v1", "serviceaccounts");
 
-/// How long the API may take for a new token where there is an old one.
+/// The timeout of a token request if there is an old token to fall back on.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whose token.
+/// Identifies a token in the cache.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct TokenKey {
     pub(crate) namespace: String,
     pub(crate) service_account: String,
     pub(crate) pod_name: String,
     pub(crate) pod_uid: String,
-    /// Empty for the API server's own.
+    /// Empty for the API server's default audience.
     pub(crate) audience: String,
     pub(crate) expiration_seconds: i64,
 }
@@ -36,38 +36,38 @@ struct Cached {
     expires_at: Timestamp,
 }
 
-/// Why there is no new token.
+/// Why a token request failed.
 #[derive(Debug, thiserror::Error)]
-enum TokenError {
+pub(crate) enum TokenError {
     #[error(transparent)]
     Api(#[from] ApiError),
-    #[error("the answer is no TokenRequest")]
-    Malformed(#[from] serde_json::Error),
-    #[error("the API server takes too long")]
-    Late,
+    #[error("the response is not a valid TokenRequest")]
+    Malformed(#[source] serde_json::Error),
+    #[error("the request to the API server timed out")]
+    Timeout,
 }
 
 impl TokenError {
-    /// Whether the API server has said no, rather than nothing.
-    fn is_refusal(&self) -> bool {
-        matches!(self, Self::Api(error) if is_for_good(error))
+    /// Returns whether the API server rejected the request, as opposed to being unavailable.
+    fn is_rejection(&self) -> bool {
+        matches!(self, Self::Api(error) if is_permanent(error))
     }
 }
 
-/// See the module.
+/// Requests and caches tokens.
 pub(crate) struct Tokens {
     client: Arc<dyn ApiClient>,
     cache: Mutex<HashMap<TokenKey, Cached>>,
 }
 
 #[derive(Deserialize)]
-struct Answer {
-    status: AnswerStatus,
+struct TokenResponse {
+    status: TokenStatus,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct AnswerStatus {
+struct TokenStatus {
     token: String,
     expiration_timestamp: Timestamp,
 }
@@ -77,11 +77,11 @@ impl Tokens {
         Self { client, cache: Mutex::new(HashMap::new()) }
     }
 
-    /// A token with at least a fifth of its life left where the API can be reached, else the
-    /// one at hand while it is valid, else the one that the pod has in the file `kept`.
-    pub(crate) async fn get(&self, key: &TokenKey, kept: &Path) -> Result<Arc<str>, String> {
+    /// Returns a token with at least a fifth of its lifetime left. If the API server is unreachable, falls back to the
+    /// cached token while it is valid, and then to the pod's token in the file `kept`.
+    pub(crate) async fn get(&self, key: &TokenKey, kept: &Path) -> Result<Arc<str>, TokenError> {
         let now = Timestamp::now();
-        let at_hand = {
+        let cached_token = {
             let cache = self.cache.lock();
             match cache.get(key) {
                 Some(c) if now < c.refresh_at => return Ok(c.token.clone()),
@@ -89,24 +89,24 @@ impl Tokens {
                 _ => None,
             }
         };
-        let is_valid = at_hand.is_some();
-        let last = match at_hand {
+        let is_valid = cached_token.is_some();
+        let last = match cached_token {
             Some(token) => Some(token),
             None => tokio::fs::read_to_string(kept).await.ok().map(Arc::from),
         };
-        let asked = self.request(key, now);
-        let answer = match last {
-            Some(_) => tokio::time::timeout(TIMEOUT, asked).await.unwrap_or(Err(TokenError::Late)),
-            None => asked.await,
+        let request = self.request(key, now);
+        let response = match last {
+            Some(_) => tokio::time::timeout(TIMEOUT, request).await.unwrap_or(Err(TokenError::Timeout)),
+            None => request.await,
         };
-        match (answer, last) {
+        match (response, last) {
             (Ok(token), _) => Ok(token),
-            (Err(error), Some(token)) if is_valid || !error.is_refusal() => {
+            (Err(error), Some(token)) if is_valid || !error.is_rejection() => {
                 let (namespace, name) = (&key.namespace, &key.pod_name);
-                tracing::warn!(%namespace, %name, %error, "could not renew a service account token");
+                tracing::warn!(%namespace, %name, error = %ErrorChain(&error), "could not renew a service account token");
                 Ok(token)
             }
-            (Err(error), _) => Err(format!("failed to fetch token: {error}")),
+            (Err(error), _) => Err(error),
         }
     }
 
@@ -122,15 +122,15 @@ impl Tokens {
         let at =
             ResourceRef::new(&SERVICE_ACCOUNTS, &key.namespace, &key.service_account).subresource("token");
         let object = self.client.create(at, Bytes::from(body.to_string()), &WriteOptions::default()).await?;
-        let answer: Answer = object.parse()?;
-        let expires_at = answer.status.expiration_timestamp;
+        let response: TokenResponse = object.parse().map_err(TokenError::Malformed)?;
+        let expires_at = response.status.expiration_timestamp;
         let life = expires_at.duration_since(now);
-        // At 80 % of its life, after a day at the latest; jittered so that a node full of pods
-        // does not ask all at once.
+        // Refresh at 80% of the lifetime, and after a day at the latest. The jitter keeps the pods of a node from all
+        // refreshing at once.
         let wait = (life * 4 / 5).min(SignedDuration::from_hours(24)).as_secs();
         let wait = wait - rand::random_range(0..=10.min(wait.max(0)));
         let refresh_at = now.saturating_add(SignedDuration::from_secs(wait)).unwrap_or(now);
-        let token: Arc<str> = answer.status.token.into();
+        let token: Arc<str> = response.status.token.into();
         let cached = Cached { token: token.clone(), refresh_at, expires_at };
         self.cache.lock().insert(key.clone(), cached);
         Ok(token)

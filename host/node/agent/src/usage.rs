@@ -1,7 +1,8 @@
-//! How much of the processors the node and its pods use: counters of the kernel only grow, so a rate takes two readings.
+//! CPU usage rates of the node and its pods. The kernel's counters are cumulative, so a rate needs two readings.
 
 use crate::host_facts;
-use crate::pod::actions::Shared;
+use orlop_apimachinery::ErrorChain;
+use orlop_container::Runtime;
 use orlop_container::cri::{CpuUsage, PodSandboxFilter, PodSandboxStats};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -9,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Between two readings.
+/// The interval between readings.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A shorter time says nothing of an average.
+/// The shortest period over which an average is meaningful.
 const MIN_NANOS: i64 = 1_000_000_000;
 
-/// The counters of one moment, by the id of sandbox or container; the node's has an empty one.
+/// The counters at one moment, by sandbox or container ID. The node has the empty ID.
 type Reading = HashMap<String, CpuUsage>;
 
 /// Keeps the last two readings.
@@ -24,8 +25,8 @@ pub(crate) struct Usage {
     readings: Mutex<[Arc<Reading>; 2]>,
 }
 
-/// Reads until `cancel`.
-pub(crate) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
+/// Takes readings until `cancel`.
+pub(crate) async fn follow(usage: Arc<Usage>, runtime: Arc<dyn Runtime>, cancel: CancellationToken) {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -33,15 +34,17 @@ pub(crate) async fn follow(shared: Arc<Shared>, cancel: CancellationToken) {
             () = cancel.cancelled() => return,
             _ = ticks.tick() => {}
         }
-        match shared.runtime.list_pod_sandbox_stats(PodSandboxFilter::default()).await {
-            Ok(pods) => shared.usage.keep(host_facts::cpu_usage(), &pods),
-            Err(error) => tracing::debug!(%error, "the usage of the pods cannot be read"),
+        match runtime.list_pod_sandbox_stats(PodSandboxFilter::default()).await {
+            Ok(pods) => usage.store(host_facts::cpu_usage(), &pods),
+            Err(error) => {
+                tracing::debug!(error = %ErrorChain(&error), "the usage of the pods cannot be read")
+            }
         }
     }
 }
 
 impl Usage {
-    fn keep(&self, node: CpuUsage, pods: &[PodSandboxStats]) {
+    fn store(&self, node: CpuUsage, pods: &[PodSandboxStats]) {
         let mut reading = Reading::from([(String::new(), node)]);
         for pod in pods {
             reading.insert(pod.id.clone(), pod.cpu);
@@ -52,8 +55,8 @@ impl Usage {
         readings[0] = Arc::new(reading);
     }
 
-    /// Billionths of a processor that were used up to `now` on average, since the older reading or, of what is younger, the
-    /// newer one. `None` where it is younger still.
+    /// Returns the average usage in nanocores up to `now`, since the older reading or, for a younger container, since
+    /// the newer one. Returns `None` if no reading is old enough.
     pub(crate) fn nano_cores(&self, id: &str, now: CpuUsage) -> Option<u64> {
         let readings = self.readings.lock().clone();
         readings.iter().rev().find_map(|reading| {
@@ -86,14 +89,14 @@ mod tests {
     fn a_rate_goes_back_to_the_older_reading() {
         let usage = Usage::default();
         assert_eq!(usage.nano_cores("", at(0, 0)), None);
-        usage.keep(at(0, 100), &[]);
+        usage.store(at(0, 100), &[]);
         assert_eq!(usage.nano_cores("", at(4, 102)), Some(500_000_000));
         assert_eq!(usage.nano_cores("", at(0, 100)), None, "no time has passed");
-        usage.keep(at(10, 110), &[]);
+        usage.store(at(10, 110), &[]);
         assert_eq!(usage.nano_cores("", at(20, 110)), Some(500_000_000));
-        usage.keep(at(20, 110), &[]);
+        usage.store(at(20, 110), &[]);
         assert_eq!(usage.nano_cores("", at(30, 110)), Some(0));
-        assert_eq!(usage.nano_cores("", at(30, 5)), None, "a counter that began anew says nothing");
+        assert_eq!(usage.nano_cores("", at(30, 5)), None, "a counter that was reset has no rate");
         assert_eq!(usage.nano_cores("other", at(30, 5)), None);
     }
 }

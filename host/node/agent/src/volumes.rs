@@ -1,14 +1,15 @@
-//! The volumes of a pod: made, kept up to date, and taken away.
+//! Sets up, refreshes and removes the volumes of a pod.
 //!
-//! [`VolumeSet::mount`] is idempotent and is also the refresh: a second call brings ConfigMaps,
-//! Secrets and tokens up to date and leaves everything else as it is. Where the API has not answered since the agent
-//! started, volumes that are on disk are used as they are.
+//! [`VolumeSet::mount`] is idempotent and also performs the refresh: a second call updates ConfigMaps, Secrets and
+//! tokens and leaves everything else unchanged. If the API server has not responded since the agent started, the
+//! volumes on disk are used as they are.
 
 pub(crate) mod atomic;
 mod claim;
 mod container;
 mod csi;
 mod empty_dir;
+pub(crate) mod error;
 mod files;
 mod host;
 mod kind;
@@ -17,6 +18,7 @@ mod local;
 pub(crate) mod local_path;
 pub(crate) mod memory;
 pub(crate) mod metrics;
+pub(crate) mod mounted;
 mod nested;
 mod nfs;
 mod ownership;
@@ -31,12 +33,15 @@ use crate::container::env::{self, Names, Sources};
 use crate::container::fields::PodFacts;
 use crate::csi::Csi;
 use crate::events::{Recorder, Severity, Subject};
-use crate::objects::{FIRST_READ, KNOWN_READ, Objects};
+use crate::objects::{FIRST_READ_TIMEOUT, Objects, REFRESH_TIMEOUT};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::tokens::Tokens;
+use error::{SetupError, VolumeError};
 use k8s_openapi::api::core::v1::{Pod, Volume};
-use kind::{Access, Context, Identity, Place, Step};
+use kind::{Context, Identity, Step};
+use mounted::{Access, Mounted, Place};
+use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
 use orlop_container::cri::ImageSpec;
 use std::collections::BTreeMap;
@@ -45,27 +50,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Why a volume could not be made: the message of the `FailedMount` event.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub(crate) struct VolumeError {
-    pub(crate) message: String,
-}
-
-impl VolumeError {
-    fn set_up(volume: &str, why: impl std::fmt::Display) -> Self {
-        Self { message: format!("MountVolume.SetUp failed for volume \"{volume}\" : {why}") }
-    }
-}
-
-/// Where the volumes of a pod are on the node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mounted {
-    places: BTreeMap<String, Place>,
-    /// The plugin of each volume.
-    plugins: BTreeMap<String, &'static str>,
-}
-
 /// A volume whose step is still to run.
 struct Pending {
     name: String,
@@ -73,24 +57,24 @@ struct Pending {
     plugin: Option<&'static str>,
     place: Place,
     step: Step,
-    /// How long it took to get this far.
+    /// The time spent on preparation.
     took: Duration,
 }
 
-/// Images that are volumes of a container, by volume. The runtime mounts them.
+/// The image volumes of a container, by volume name. The runtime mounts them.
 pub(crate) type ImageVolumes = BTreeMap<String, ImageSpec>;
 
-/// See the module.
+/// Manages the volumes of all pods.
 pub(crate) struct VolumeSet {
     config: Arc<NodeConfig>,
     objects: Arc<Objects>,
     client: Arc<dyn ApiClient>,
     tokens: Tokens,
     recorder: Recorder,
-    pub(crate) csi: Csi,
+    csi: Arc<Csi>,
 }
 
-/// Whether a volume's content or size follows objects of the API.
+/// Returns whether the content or size of any volume depends on API objects.
 pub(crate) fn follows_api(pod: &Pod) -> bool {
     spec_of(pod).volumes.iter().flatten().any(|v| {
         v.config_map.is_some()
@@ -137,7 +121,7 @@ pub(crate) fn count_references(pod: &Pod) -> usize {
         + of_volumes.secrets.union(&of_starts.secrets).count()
 }
 
-/// The kind of a volume whose files come from the API, as its folder is called.
+/// Returns the plugin name of a volume whose files come from the API.
 fn plugin_of_api(volume: &Volume) -> Option<&'static str> {
     kind::plugin(volume).filter(|plugin| ["configmap", "secret", "projected"].contains(plugin))
 }
@@ -153,8 +137,8 @@ fn finish(config: &NodeConfig, uid: &str, volume: Pending, mounted: &mut Mounted
     let (began, pod_dir) = (Instant::now(), config.pod_dir(uid));
     let result = step();
     let identity = plugin.map(|plugin| Identity { plugin, name: name.clone() }).or_else(|| {
-        let note = pod_dir.join(layout::kind_dir("claim")).join(&name);
-        result.is_ok().then(|| claim::identity(&note, &place.path, &config.local_path_dir))
+        let record_path = pod_dir.join(layout::kind_dir("claim")).join(&name);
+        result.is_ok().then(|| claim::identity(&record_path, &place.path, &config.local_path_dir))
     });
     metrics::observe(
         "volume_mount",
@@ -183,8 +167,8 @@ impl VolumeSet {
         objects: Arc<Objects>,
         client: Arc<dyn ApiClient>,
         recorder: Recorder,
+        csi: Arc<Csi>,
     ) -> Self {
-        let csi = Csi::load(config.clone(), client.clone());
         Self { config, objects, tokens: Tokens::new(client.clone()), client, recorder, csi }
     }
 
@@ -192,15 +176,15 @@ impl VolumeSet {
         self.recorder.record(Subject::pod(pod, uid, None), Severity::Warning, reason, message);
     }
 
-    /// Whether the node has made the volume at `path`, for this pod or for a claim.
+    /// Returns whether the node created the volume at `path`, for this pod or for a PVC.
     pub(crate) fn has_made(&self, uid: &str, path: &Path) -> bool {
         path.parent() == Some(&self.config.local_path_dir)
             || path.starts_with(self.config.pod_dir(uid)) && !path.starts_with(self.path(uid, "nfs", ""))
     }
 
-    /// Where a volume of that kind is.
+    /// Returns the path of a volume of this plugin.
     pub(crate) fn path(&self, uid: &str, plugin: &str, volume: &str) -> PathBuf {
-        self.config.pod_dir(uid).join(layout::kind_dir(plugin)).join(volume)
+        layout::volume_path(&self.config.pod_dir(uid), plugin, volume)
     }
 
     /// Puts the pod's new volumes of these plugins below the kubelet directory. If that fails, they stay in the data directory.
@@ -212,7 +196,7 @@ impl VolumeSet {
         }
     }
 
-    /// Paths of the volumes whose files come from the API, where all of them are there already.
+    /// Returns the paths of the volumes whose files come from the API, if all of them are already written.
     async fn kept(&self, pod: &Pod, uid: &str) -> Option<BTreeMap<String, PathBuf>> {
         let volumes = spec_of(pod).volumes.iter().flatten();
         let paths: BTreeMap<String, PathBuf> = volumes
@@ -224,19 +208,17 @@ impl VolumeSet {
             .flatten()
     }
 
-    /// Makes the volumes of a pod, or brings them up to date.
+    /// Sets up the volumes of a pod, or refreshes them.
     pub(crate) async fn mount(&self, pod: &Pod, uid: &str, facts: &PodFacts) -> Result<Mounted, VolumeError> {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         self.objects.follow(namespace, uid, &references_of_starts(pod));
         let kept = self.kept(pod, uid).await;
-        let patience = if kept.is_some() { KNOWN_READ } else { FIRST_READ };
+        let timeout = if kept.is_some() { REFRESH_TIMEOUT } else { FIRST_READ_TIMEOUT };
         let (sources, kept) =
-            match (self.objects.fetch(namespace, uid, &references(pod), patience).await, kept) {
+            match (self.objects.fetch(namespace, uid, &references(pod), timeout).await, kept) {
                 (Ok(sources), _) => (sources, BTreeMap::new()),
                 (Err(_), Some(kept)) => (Sources::default(), kept),
-                (Err(message), None) => {
-                    return Err(VolumeError { message: format!("MountVolume.SetUp failed : {message}") });
-                }
+                (Err(error), None) => return Err(VolumeError::Sources(error)),
             };
         let volumes = spec_of(pod).volumes.iter().flatten();
         let plugins: Vec<&str> =
@@ -247,7 +229,7 @@ impl VolumeSet {
         // Images are mounted by the runtime.
         for volume in volumes.filter(|volume| volume.image.is_none()) {
             let (name, plugin, began) = (volume.name.as_str(), kind::plugin(volume), Instant::now());
-            let fail = |why: String| {
+            let fail = |why: SetupError| {
                 metrics::observe("volume_mount", plugin, false, began.elapsed());
                 VolumeError::set_up(name, why)
             };
@@ -264,24 +246,23 @@ impl VolumeSet {
             pending.into_iter().try_for_each(|volume| finish(&config, &uid, volume, &mut mounted))?;
             Ok(mounted)
         })
-        .await
-        .map_err(|e| VolumeError { message: e.to_string() })?
+        .await?
     }
 
-    /// Removes the pod's volumes and managed files, and stops following its objects.
+    /// Removes the pod's volumes and managed files, and stops watching its objects.
     pub(crate) async fn unmount(&self, pod: &Pod, uid: &str) -> io::Result<()> {
         self.objects.release(uid);
         self.tokens.release(uid);
-        // Before the drivers, because the mounts of subPaths keep their volumes busy.
+        // Do this before calling the drivers, because subPath mounts keep their volumes busy.
         remove_pod_dir(self.config.pod_dir(uid)).await?;
-        for why in self.csi.release(|of| of == uid, 2 * FIRST_READ).await {
-            self.warn(pod, uid, "FailedUnmount", why);
+        for why in self.csi.release(|of| of == uid, 2 * FIRST_READ_TIMEOUT).await {
+            self.warn(pod, uid, "FailedUnmount", ErrorChain(&why).to_string());
         }
         Ok(())
     }
 }
 
-/// Removes one pod's folder with all its mounts.
+/// Removes a pod's directory with all its mounts.
 async fn remove_pod_dir(dir: PathBuf) -> io::Result<()> {
     tokio::task::spawn_blocking(move || layout::remove(&dir)).await.map_err(io::Error::other)?
 }

@@ -1,7 +1,7 @@
-//! The agent on real containers: runc, overlayfs, cgroups, mounts; only the API is in memory.
+//! Tests of the agent with real containers: runc, overlayfs, cgroups and mounts. Only the API is in memory.
 //!
-//! Needs root, runc and busybox-static; fails where one is missing. Folders, cgroups and names are
-//! the test's own, and are removed.
+//! They need root, runc and busybox-static, and fail if one is missing. They create their own directories, cgroups and
+//! names, and remove them.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -81,7 +81,7 @@ fn image(path: &Path) {
     std::fs::write(path, archive).unwrap();
 }
 
-struct Machine {
+struct TestNode {
     dir: tempfile::TempDir,
     shim: PathBuf,
     api: MemoryApi,
@@ -89,7 +89,7 @@ struct Machine {
     agent: Option<(CancellationToken, tokio::task::JoinHandle<()>)>,
 }
 
-impl Machine {
+impl TestNode {
     fn new() -> Self {
         assert!(nix::unistd::geteuid().is_root(), "these tests need root");
         let dir = tempfile::Builder::new().prefix("orlop-nd-").tempdir().unwrap();
@@ -110,7 +110,7 @@ impl Machine {
         let runtime = RuncRuntime::open(config.clone()).await.unwrap();
         let mut node = NodeConfig::new("node-a", "192.0.2.1".parse().unwrap(), self.dir.path().join("node"));
         node.cgroup_root = self.name();
-        // This machine's disk may be nine tenths full.
+        // The test host's disk may be more than 90% full.
         node.eviction.thresholds.clear();
         let cancel = CancellationToken::new();
         let node = Node::new(node, self.client(), Arc::new(runtime.clone()));
@@ -119,7 +119,7 @@ impl Machine {
         self.runtime = Some((runtime, config));
     }
 
-    /// Ends agent and driver; containers run on.
+    /// Stops the agent and the driver. Containers keep running.
     async fn stop(&mut self) {
         let (cancel, task) = self.agent.take().unwrap();
         cancel.cancel();
@@ -166,7 +166,7 @@ impl Machine {
     }
 }
 
-/// Removes the node's cgroups above its pods: empty by now.
+/// Removes the node's parent cgroups, which are empty by now.
 fn remove_cgroups(name: &str) {
     for controller in std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten() {
         let root = controller.path().join(name);
@@ -178,7 +178,7 @@ fn remove_cgroups(name: &str) {
     }
 }
 
-impl Drop for Machine {
+impl Drop for TestNode {
     fn drop(&mut self) {
         let result = cleanup_all(&self.dir.path().join("rt"), &self.dir.path().join("run"));
         remove_cgroups(&self.name());
@@ -201,7 +201,7 @@ fn sh(name: &str, script: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_on_real_containers() {
-    let mut m = Machine::new();
+    let mut m = TestNode::new();
     m.start().await;
     let archive = m.dir.path().join("image.tar");
     image(&archive);
@@ -249,7 +249,7 @@ async fn pods_on_real_containers() {
     assert!(m.log("both", &uid, "reader").contains("Kubernetes-managed hosts file"));
     assert!(m.log("both", &uid, "writer").contains("stdout F said"));
 
-    // A container killed from outside comes back, with its last words.
+    // A container that is killed from outside restarts and reports its termination message.
     let id = |pod: &Value, at: usize| {
         let id = pod["status"]["containerStatuses"][at]["containerID"].as_str().unwrap();
         id.rsplit('/').next().unwrap().to_owned()
@@ -264,7 +264,7 @@ async fn pods_on_real_containers() {
     let last = &pod["status"]["containerStatuses"][0]["lastState"]["terminated"];
     assert_eq!((&last["exitCode"], last["message"].as_str().map(str::trim)), (&json!(137), Some("last")));
 
-    // Agent and driver go and come back: nothing restarts, Ready does not flap.
+    // The agent and the driver restart. No container restarts, and Ready does not flap.
     m.stop().await;
     m.start().await;
     eventually("the node is back", || {
@@ -282,7 +282,7 @@ async fn pods_on_real_containers() {
     assert_eq!(after["status"]["conditions"], pod["status"]["conditions"]);
     assert_eq!(after["status"]["containerStatuses"], pod["status"]["containerStatuses"]);
 
-    // The supervisor dies: a new sandbox, new containers.
+    // The shim dies, so the sandbox and the containers are recreated.
     let sandboxes = m.runtime().list_pod_sandbox(PodSandboxFilter::default()).await.unwrap();
     let sandbox = sandboxes.iter().find(|s| s.metadata.name == "both").unwrap();
     let run = m.dir.path().join("run/sandboxes").join(&sandbox.id).join("shim.pid");
@@ -298,7 +298,7 @@ async fn pods_on_real_containers() {
     m.delete("job").await;
     eventually("they are gone", || m.pod("both").is_null() && m.pod("job").is_null()).await.unwrap();
 
-    // How fast it is (reported, not judged).
+    // The timing is reported but not asserted.
     let simple = || json!({"terminationGracePeriodSeconds": 0, "containers": [sh("c", "exec sleep 100000")]});
     let mut times = Vec::new();
     for i in 0..10 {
@@ -331,7 +331,7 @@ async fn pods_on_real_containers() {
     .unwrap();
     assert!(
         std::fs::read_dir(m.dir.path().join("node/pods")).unwrap().next().is_none(),
-        "no pod folder is left"
+        "no pod directory is left"
     );
     m.stop().await;
 }

@@ -1,50 +1,14 @@
-//! The static CPU policy: which processors a container gets for itself.
+//! The static CPU manager policy, which gives containers exclusive CPUs.
 
 use crate::config::NodeConfig;
+use crate::config::cpu_set::{CpuSet, read};
 use crate::qos::{QosClass, class_of};
 use crate::quantity::cpu_millis;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use std::collections::{BTreeMap, BTreeSet};
-use std::{fmt, fs};
+use std::fs;
 
-/// Processors, written as `0-3,8`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CpuSet(pub BTreeSet<u16>);
-
-impl std::str::FromStr for CpuSet {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let range = |part: &str| {
-            let (first, last) = part.split_once('-').unwrap_or((part, part));
-            Some(first.trim().parse::<u16>().ok()?..=last.trim().parse().ok()?)
-                .filter(|range| !range.is_empty())
-        };
-        let ranges: Vec<_> =
-            text.split(',').map(range).collect::<Option<_>>().ok_or("write processors as 0-3,8")?;
-        Ok(Self(ranges.into_iter().flatten().collect()))
-    }
-}
-
-impl fmt::Display for CpuSet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.iter().map(u16::to_string).collect::<Vec<_>>().join(","))
-    }
-}
-
-impl CpuSet {
-    /// Those of this machine.
-    #[must_use]
-    pub fn online() -> Self {
-        read("/sys/devices/system/cpu/online")
-    }
-}
-
-fn read(file: &str) -> CpuSet {
-    fs::read_to_string(file).ok().and_then(|text| text.parse().ok()).unwrap_or_default()
-}
-
-/// How many a container is to have: the whole ones that it asks for in a Guaranteed pod.
+/// Returns the number of exclusive CPUs for a container: its whole-number CPU limit in a Guaranteed pod, otherwise 0.
 pub(crate) fn exclusive(pod: &PodSpec, container: &Container) -> usize {
     let millis = cpu_millis(container.resources.as_ref().and_then(|r| r.limits.as_ref())).unwrap_or(0);
     let is_entitled = class_of(pod) == QosClass::Guaranteed && pod.resources.is_none() && millis % 1000 == 0;
@@ -52,13 +16,13 @@ pub(crate) fn exclusive(pod: &PodSpec, container: &Container) -> usize {
 }
 
 pub(super) struct Topology {
-    /// NUMA node and core of each processor.
+    /// The NUMA node and core of each CPU.
     places: BTreeMap<u16, (u16, u16)>,
     reserved: BTreeSet<u16>,
 }
 
 impl Topology {
-    /// `None` without the policy.
+    /// Returns `None` if the static policy is off.
     pub(super) fn of(config: &NodeConfig) -> Option<Self> {
         let reserved = config.static_cpus.clone()?.0;
         let nodes = read("/sys/devices/system/node/online").0;
@@ -79,17 +43,17 @@ impl Topology {
         Some(this)
     }
 
-    /// What all other containers run on.
+    /// Returns the shared pool, on which all other containers run.
     pub(super) fn shared(&self, taken: &BTreeSet<u16>) -> CpuSet {
         CpuSet(self.places.keys().filter(|cpu| !taken.contains(cpu)).copied().collect())
     }
 
-    /// From as few NUMA nodes and cores as may be, and from the fullest that suffice.
+    /// Picks `count` free CPUs from as few NUMA nodes and cores as possible, preferring the fullest ones that suffice.
     pub(super) fn take(&self, count: usize, taken: &BTreeSet<u16>) -> Option<BTreeSet<u16>> {
         let mut free: Vec<u16> = self.shared(taken).0.difference(&self.reserved).copied().collect();
         let (mut chosen, mut node) = (BTreeSet::new(), Vec::new());
         while let lacking @ 1.. = count - chosen.len() {
-            // A node that is begun is used up first.
+            // Use up one NUMA node before moving to the next.
             if node.is_empty() {
                 node = best(&free, lacking, |cpu| self.places[&cpu].0)?;
                 free.retain(|cpu| !node.contains(cpu));
@@ -101,7 +65,7 @@ impl Topology {
     }
 }
 
-/// The smallest group that has enough, else the largest.
+/// Returns the smallest group that has enough CPUs, or else the largest group.
 fn best(cpus: &[u16], count: usize, group: impl Fn(u16) -> u16) -> Option<Vec<u16>> {
     let mut groups: BTreeMap<u16, Vec<u16>> = BTreeMap::new();
     cpus.iter().for_each(|cpu| groups.entry(group(*cpu)).or_default().push(*cpu));
@@ -114,7 +78,7 @@ mod tests {
 
     #[test]
     fn containers_get_whole_cores_of_one_node() {
-        // Two nodes of two cores, whose threads are n and n + 4.
+        // Two NUMA nodes with two cores each. The threads of a core are n and n + 4.
         let machine = Topology {
             places: (0..8).map(|cpu| (cpu, (cpu % 4 / 2, cpu % 4))).collect(),
             reserved: [0].into(),

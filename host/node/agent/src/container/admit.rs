@@ -1,9 +1,10 @@
-//! Whether this node can give a pod what its spec asks for. What it cannot give is refused before anything
-//! is made, so that no pod runs with less isolation than it was written for.
+//! Checks that this node supports what a pod's spec requires. An unsupported pod is rejected before anything is
+//! created, so that no pod runs with less isolation than it specifies.
 //!
 //! Reasons and messages are those of the kubelet's admit handlers (`pkg/kubelet/{lifecycle,sysctl}`).
 
 use super::confinement::app_armor;
+use super::sysctls::ForbiddenSysctl;
 use crate::config::NodeConfig;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
@@ -11,62 +12,88 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use orlop_container::cri::{RuntimeFeatures, SecurityProfile};
 use orlop_container::kernel::has_apparmor;
 
-/// The node watches each ConfigMap and Secret that a pod refers to.
+/// Limited because the node watches each ConfigMap and Secret that a pod refers to.
 const MAX_REFERENCES: usize = 1000;
-/// Mounts of one container are compared with each other.
+/// Limited because the mounts of a container are compared with each other.
 const MAX_MOUNTS: usize = 1000;
 
-/// `status.reason` of a pod that fails here for good, and why.
-pub(crate) type Refusal = (&'static str, String);
-
-/// Why this node will not run the pod, whatever else runs on it.
-pub(crate) fn refusal(pod: &Pod, node: &NodeConfig, runtime: &RuntimeFeatures) -> Option<Refusal> {
-    check(pod, node, runtime).err()
+/// Why this node can never run a pod.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unsupported {
+    #[error("Failed to admit pod as the OS field doesn't match node OS")]
+    Os,
+    #[error(transparent)]
+    Sysctl(#[from] ForbiddenSysctl),
+    #[error(
+        "Pod requires node features that are not available: hostUsers false, which requires hostNetwork false, \
+         Linux 6.3, and the embedded runtime or containerd 2"
+    )]
+    UserNamespaces,
+    #[error("a node supports at most {limit} {what}")]
+    TooLarge { limit: usize, what: &'static str },
+    #[error("Cannot enforce AppArmor: AppArmor is not enabled on the host")]
+    AppArmor,
 }
 
-fn check(pod: &Pod, node: &NodeConfig, runtime: &RuntimeFeatures) -> Result<(), Refusal> {
+impl Unsupported {
+    /// Returns the pod's `status.reason`.
+    const fn reason(&self) -> &'static str {
+        match self {
+            Self::Os => "PodOSNotSupported",
+            Self::Sysctl(_) => "SysctlForbidden",
+            Self::UserNamespaces => "PodFeatureUnsupported",
+            Self::TooLarge { .. } => "PodTooLarge",
+            Self::AppArmor => "AppArmor",
+        }
+    }
+}
+
+/// Returns `status.reason` and `status.message` if this node can never run the pod.
+pub(crate) fn refusal(
+    pod: &Pod,
+    node: &NodeConfig,
+    runtime: &RuntimeFeatures,
+) -> Option<(&'static str, String)> {
+    check(pod, node, runtime).err().map(|error| (error.reason(), error.to_string()))
+}
+
+fn check(pod: &Pod, node: &NodeConfig, runtime: &RuntimeFeatures) -> Result<(), Unsupported> {
     let spec = spec_of(pod);
     if spec.os.as_ref().is_some_and(|os| os.name != "linux") {
-        return Err((
-            "PodOSNotSupported",
-            "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
-        ));
+        return Err(Unsupported::Os);
     }
-    node.sysctls.check(spec).map_err(|why| ("SysctlForbidden", why))?;
+    node.sysctls.check(spec)?;
     if spec.host_users == Some(false) && (!runtime.user_namespaces || spec.host_network == Some(true)) {
-        let why = "Pod requires node features that are not available: hostUsers false, which takes a network of the pod's own, Linux 6.3, and the embedded runtime or containerd 2";
-        return Err(("PodFeatureUnsupported", why.to_owned()));
+        return Err(Unsupported::UserNamespaces);
     }
     size(pod)?;
     confinement(pod)
 }
 
-fn size(pod: &Pod) -> Result<(), Refusal> {
-    let too_many =
-        |limit: usize, what: &str| Err(("PodTooLarge", format!("a node supports at most {limit} {what}")));
+fn size(pod: &Pod) -> Result<(), Unsupported> {
     if crate::volumes::count_references(pod) > MAX_REFERENCES {
-        return too_many(MAX_REFERENCES, "ConfigMaps and Secrets per pod");
+        return Err(Unsupported::TooLarge { limit: MAX_REFERENCES, what: "ConfigMaps and Secrets per pod" });
     }
     if all_containers(spec_of(pod))
         .any(|c| c.volume_mounts.as_ref().is_some_and(|all| all.len() > MAX_MOUNTS))
     {
-        return too_many(MAX_MOUNTS, "volumeMounts per container");
+        return Err(Unsupported::TooLarge { limit: MAX_MOUNTS, what: "volumeMounts per container" });
     }
     Ok(())
 }
 
-/// Why this node will not run a container that is added to a pod which it runs.
-pub(crate) fn refusal_of(container: &Container) -> Option<Refusal> {
+/// Checks an ephemeral container that is added to a running pod.
+pub(crate) fn check_ephemeral(container: &Container) -> Result<(), Unsupported> {
     let spec = PodSpec { containers: vec![container.clone()], ..PodSpec::default() };
     let pod = Pod { spec: Some(spec), ..Pod::default() };
-    size(&pod).and_then(|()| confinement(&pod)).err()
+    size(&pod).and_then(|()| confinement(&pod))
 }
 
-/// Where the kernel has no SELinux its options say nothing, as with the kubelet.
-fn confinement(pod: &Pod) -> Result<(), Refusal> {
+/// Checks AppArmor. SELinux options are ignored on a kernel without SELinux, as by the kubelet.
+fn confinement(pod: &Pod) -> Result<(), Unsupported> {
     let mut profiles = all_containers(spec_of(pod)).filter_map(|container| app_armor(pod, &container));
     if profiles.any(|profile| profile != SecurityProfile::Unconfined) && !has_apparmor() {
-        return Err(("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host".to_owned()));
+        return Err(Unsupported::AppArmor);
     }
     Ok(())
 }
@@ -76,12 +103,12 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn reason(pod: Value) -> Option<Refusal> {
+    fn reason(pod: Value) -> Option<(&'static str, String)> {
         let node = NodeConfig::new("n", "192.0.2.1".parse().unwrap(), "/r");
         refusal(&serde_json::from_value(pod).unwrap(), &node, &RuntimeFeatures::default())
     }
 
-    fn with(spec: Value, container: Value) -> Option<Refusal> {
+    fn with(spec: Value, container: Value) -> Option<(&'static str, String)> {
         let mut pod =
             json!({"spec": {"containers": [{"name": "a"}, {"name": "b", "securityContext": container}]}});
         pod["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
@@ -89,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_asks_for_nothing_special_runs() {
+    fn an_ordinary_pod_is_admitted() {
         for (spec, container) in [
             (json!({}), json!({})),
             (json!({"runtimeClassName": "", "hostUsers": true, "os": {"name": "linux"}}), json!({})),
@@ -107,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn isolation_that_is_not_there_is_refused() {
+    fn unavailable_isolation_is_rejected() {
         let message = |spec, container| with(spec, container).unwrap();
         assert_eq!(message(json!({"hostUsers": false}), json!({})).0, "PodFeatureUnsupported");
         for (spec, container) in [
@@ -131,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn kernel_settings_of_others_are_refused() {
+    fn forbidden_sysctls_are_rejected() {
         let sysctls = |name: &str| json!({"securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
         assert_eq!(with(sysctls("kernel.shm_rmid_forced"), json!({})), None);
         assert_eq!(

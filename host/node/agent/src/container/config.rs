@@ -1,7 +1,7 @@
-//! What the runtime is told about one container.
+//! Builds the runtime's configuration of a container.
 
 use super::confinement;
-use super::env::Environment;
+use super::env::{EnvError, Environment};
 use super::sandbox::{POD_NAME, POD_NAMESPACE, POD_UID, namespaces};
 use crate::config::NodeConfig;
 use crate::pod::model::{spec_hash, spec_of};
@@ -20,14 +20,14 @@ pub(crate) const CONTAINER_NAME: &str = "io.kubernetes.container.name";
 pub(crate) const HASH: &str = "io.kubernetes.container.hash";
 /// Annotation: how often the container was restarted.
 pub(crate) const RESTART_COUNT: &str = "io.kubernetes.container.restartCount";
-/// Annotation: where the container leaves its last words.
+/// Annotation: the path of the termination message.
 pub(crate) const MESSAGE_PATH: &str = "io.kubernetes.container.terminationMessagePath";
 /// Annotation: `File` or `FallbackToLogsOnError`.
 pub(crate) const MESSAGE_POLICY: &str = "io.kubernetes.container.terminationMessagePolicy";
-/// Annotation: grace of the pod, for when its object is gone.
+/// Annotation: the pod's grace period, which is needed after the pod's object is gone.
 pub(crate) const POD_GRACE: &str = "io.kubernetes.pod.terminationGracePeriod";
 
-/// What goes into a container's configuration besides the spec.
+/// The inputs of a container's configuration, other than the spec.
 pub(crate) struct Inputs<'a> {
     pub(crate) attempt: u32,
     pub(crate) image_ref: &'a str,
@@ -36,7 +36,7 @@ pub(crate) struct Inputs<'a> {
     pub(crate) memory_capacity: i64,
 }
 
-/// Path of a container's log, relative to the pod's log folder.
+/// Returns the path of a container's log, relative to the pod's log directory.
 pub(crate) fn log_path(container: &str, attempt: u32) -> String {
     format!("{container}/{attempt}.log")
 }
@@ -46,22 +46,22 @@ pub(crate) fn message_file(node: &NodeConfig, uid: &str, container: &str, attemp
     node.pod_dir(uid).join("containers").join(container).join(attempt.to_string())
 }
 
-/// Where the container writes its last words.
+/// Returns the path of the termination message inside the container.
 pub(crate) fn message_path(spec: &Container) -> &str {
     spec.termination_message_path.as_deref().filter(|p| !p.is_empty()).unwrap_or("/dev/termination-log")
 }
 
-/// The configuration of one container.
+/// Builds the configuration of a container.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
+/// Fails if the expanded command or arguments are too large.
 pub(crate) fn container_config(
     pod: &Pod,
     uid: &str,
     spec: &Container,
     inputs: Inputs<'_>,
-) -> Result<ContainerConfig, String> {
-    let expand_all = |field: &str, list: &Option<Vec<String>>| {
+) -> Result<ContainerConfig, EnvError> {
+    let expand_all = |field: &'static str, list: &Option<Vec<String>>| {
         list.iter().flatten().map(|text| inputs.env.expand(field, text)).collect::<Result<Vec<_>, _>>()
     };
     let image = spec.image.clone().unwrap_or_default();
@@ -167,11 +167,31 @@ fn security(pod: &Pod, spec: &Container) -> ContainerSecurityContext {
     }
 }
 
-/// `runAsNonRoot`.
+/// A container violates `runAsNonRoot`. The messages are the kubelet's; `container` names the pod and the container.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NonRootError {
+    #[error("container's runAsUser breaks non-root policy {container}")]
+    RunAsUser { container: String },
+    #[error("container has runAsNonRoot and image will run as root {container}")]
+    RootImage { container: String },
+    #[error("container has runAsNonRoot and image has an invalid user ID ({uid}) {container}")]
+    InvalidUid { uid: i64, container: String },
+    #[error(
+        "container has runAsNonRoot and image has non-numeric user ({user}), cannot verify user is non-root {container}"
+    )]
+    NonNumericUser { user: String, container: String },
+}
+
+/// Verifies `runAsNonRoot`.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
-pub(crate) fn verify_non_root(pod: &Pod, uid: &str, spec: &Container, image: &Image) -> Result<(), String> {
+/// Fails if the container would run as root, or if its user cannot be verified.
+pub(crate) fn verify_non_root(
+    pod: &Pod,
+    uid: &str,
+    spec: &Container,
+    image: &Image,
+) -> Result<(), NonRootError> {
     let p = pod.spec.as_ref().and_then(|s| s.security_context.as_ref());
     let c = spec.security_context.as_ref();
     let wanted = c.and_then(|c| c.run_as_non_root).or(p.and_then(|p| p.run_as_non_root));
@@ -180,23 +200,17 @@ pub(crate) fn verify_non_root(pod: &Pod, uid: &str, spec: &Container, image: &Im
     }
     let name = pod.metadata.name.as_deref().unwrap_or_default();
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let whom = format!("(pod: \"{name}_{namespace}({uid})\", container: {})", spec.name);
+    let container = format!("(pod: \"{name}_{namespace}({uid})\", container: {})", spec.name);
     match c.and_then(|c| c.run_as_user).or(p.and_then(|p| p.run_as_user)) {
-        Some(0) => return Err(format!("container's runAsUser breaks non-root policy {whom}")),
+        Some(0) => return Err(NonRootError::RunAsUser { container }),
         Some(_) => return Ok(()),
         None => {}
     }
     match (image.uid, image.username.as_str()) {
-        (Some(0), _) | (None, "") => {
-            Err(format!("container has runAsNonRoot and image will run as root {whom}"))
-        }
+        (Some(0), _) | (None, "") => Err(NonRootError::RootImage { container }),
         (Some(uid), _) if orlop_container::spec::user::is_valid_id(uid) => Ok(()),
-        (Some(uid), _) => {
-            Err(format!("container has runAsNonRoot and image has an invalid user ID ({uid}) {whom}"))
-        }
-        (None, user) => Err(format!(
-            "container has runAsNonRoot and image has non-numeric user ({user}), cannot verify user is non-root {whom}"
-        )),
+        (Some(uid), _) => Err(NonRootError::InvalidUid { uid, container }),
+        (None, user) => Err(NonRootError::NonNumericUser { user: user.to_owned(), container }),
     }
 }
 

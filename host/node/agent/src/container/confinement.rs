@@ -1,13 +1,13 @@
-//! What a pod asks of AppArmor and SELinux.
+//! The AppArmor and SELinux settings of a pod.
 
 use crate::pod::model::spec_of;
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod, PodSpec};
 use orlop_container::cri::{SeLinuxOption, SecurityProfile};
 
-/// An annotation for each container, from before there were fields.
+/// The prefix of the per-container annotation that predates the `appArmorProfile` field.
 const ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 
-/// The container's own profile, else that of its annotation, else the pod's.
+/// Returns the container's profile, or else that of its annotation, or else the pod's.
 pub(crate) fn app_armor(pod: &Pod, container: &Container) -> Option<SecurityProfile> {
     let field = |profile: &AppArmorProfile| match profile.type_.as_str() {
         "Unconfined" => SecurityProfile::Unconfined,
@@ -29,7 +29,7 @@ pub(crate) fn app_armor(pod: &Pod, container: &Container) -> Option<SecurityProf
         .or_else(|| spec_of(pod).security_context.as_ref()?.app_armor_profile.as_ref().map(field))
 }
 
-/// The container's own options, else the pod's.
+/// Returns the container's options, or else the pod's.
 pub(crate) fn se_linux(pod: &PodSpec, container: Option<&Container>) -> Option<SeLinuxOption> {
     let own = container.and_then(|c| c.security_context.as_ref()?.se_linux_options.clone());
     let o = own.or_else(|| pod.security_context.as_ref()?.se_linux_options.clone())?;

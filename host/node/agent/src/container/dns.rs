@@ -1,5 +1,5 @@
-//! A pod's `/etc/resolv.conf`: the host's, or the cluster's servers, and what the pod adds, within
-//! the limits that resolvers have. What the host says is read anew for every pod.
+//! Builds a pod's `/etc/resolv.conf` from the host's or the cluster's servers and the pod's `dnsConfig`, within the
+//! limits of resolvers. The host's file is read again for every pod.
 
 use crate::config::NodeConfig;
 use crate::pod::model::spec_of;
@@ -16,13 +16,13 @@ const MAX_SEARCHES: usize = 32;
 /// Characters of the `search` line.
 const MAX_SEARCH_LENGTH: usize = 2048;
 
-/// What is read of a `resolv.conf`; no real one comes near.
+/// How much of a `resolv.conf` is read. Real files are far smaller.
 const MAX_FILE: u64 = 64 << 10;
 
-/// The servers behind systemd-resolved, where `/etc/resolv.conf` names only its stub.
-const BEHIND_RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
+/// Lists the upstream servers of systemd-resolved. Used if `/etc/resolv.conf` has only its stub.
+const RESOLVED_UPSTREAM: &str = "/run/systemd/resolve/resolv.conf";
 
-/// A pod's resolver configuration, and what its owner should know about it.
+/// A pod's resolver configuration, with warnings for its owner.
 #[derive(Debug, Default)]
 pub(crate) struct PodDns {
     pub(crate) config: DnsConfig,
@@ -30,12 +30,12 @@ pub(crate) struct PodDns {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Makes a pod's resolver configuration by `dnsPolicy` and `dnsConfig`.
+/// Builds a pod's resolver configuration from `dnsPolicy` and `dnsConfig`.
 pub(crate) fn of_pod(pod: &Pod, node: &NodeConfig) -> PodDns {
-    form(pod, node, Path::new(BEHIND_RESOLVED))
+    form(pod, node, Path::new(RESOLVED_UPSTREAM))
 }
 
-fn form(pod: &Pod, node: &NodeConfig, behind: &Path) -> PodDns {
+fn form(pod: &Pod, node: &NodeConfig, upstream: &Path) -> PodDns {
     let spec = spec_of(pod);
     let host_network = spec.host_network == Some(true);
     let policy = spec.dns_policy.as_deref().unwrap_or("ClusterFirst");
@@ -51,15 +51,15 @@ fn form(pod: &Pod, node: &NodeConfig, behind: &Path) -> PodDns {
         let (namespace, domain) =
             (pod.metadata.namespace.as_deref().unwrap_or_default(), &node.cluster_domain);
         let mut searches = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
-        searches.extend(read(&node.resolv_conf, behind).map(|host| host.searches).unwrap_or_default());
+        searches.extend(read(&node.resolv_conf, upstream).map(|host| host.searches).unwrap_or_default());
         DnsConfig {
             servers: node.cluster_dns.iter().map(ToString::to_string).collect(),
             searches,
             options: vec!["ndots:5".to_owned()],
         }
     } else {
-        // Without a DNS of the cluster its pods have that of the host, as upstream.
-        host(&node.resolv_conf, behind, host_network, &mut warnings)
+        // Without a cluster DNS, pods use the host's resolvers, as upstream.
+        host(&node.resolv_conf, upstream, host_network, &mut warnings)
     };
     if let Some(own) = &spec.dns_config {
         merge(&mut config, own);
@@ -70,10 +70,10 @@ fn form(pod: &Pod, node: &NodeConfig, behind: &Path) -> PodDns {
     PodDns { config, warnings }
 }
 
-/// The host's configuration as a pod can use it.
-fn host(path: &Path, behind: &Path, host_network: bool, warnings: &mut Vec<String>) -> DnsConfig {
+/// Returns the part of the host's configuration that a pod can use.
+fn host(path: &Path, upstream: &Path, host_network: bool, warnings: &mut Vec<String>) -> DnsConfig {
     if path.as_os_str().is_empty() {
-        // Upstream's way to say that pods look up nothing.
+        // This is how upstream disables DNS lookups.
         return DnsConfig {
             servers: vec!["127.0.0.1".to_owned()],
             searches: vec![".".to_owned()],
@@ -81,10 +81,10 @@ fn host(path: &Path, behind: &Path, host_network: bool, warnings: &mut Vec<Strin
         };
     }
     if host_network && let Ok(config) = read_file(path) {
-        // What listens on the host's loopback interface answers this pod too.
+        // This pod can reach servers on the host's loopback interface.
         return config;
     }
-    let mut config = read(path, behind).unwrap_or_else(|error| {
+    let mut config = read(path, upstream).unwrap_or_else(|error| {
         warnings
             .push(format!("The host's resolver configuration {} cannot be read: {error}", path.display()));
         DnsConfig::default()
@@ -104,12 +104,13 @@ fn is_loopback(server: &str) -> bool {
     server.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// Reads the host's configuration; the one behind systemd-resolved where `path` leads only to that.
-fn read(path: &Path, behind: &Path) -> std::io::Result<DnsConfig> {
+/// Reads the host's configuration. If `path` has only loopback servers, reads systemd-resolved's `upstream` file
+/// instead.
+fn read(path: &Path, upstream: &Path) -> std::io::Result<DnsConfig> {
     let config = read_file(path)?;
     if !config.servers.is_empty()
         && config.servers.iter().all(|server| is_loopback(server))
-        && let Ok(real) = read_file(behind)
+        && let Ok(real) = read_file(upstream)
         && real.servers.iter().any(|server| !is_loopback(server))
     {
         return Ok(real);
@@ -123,7 +124,7 @@ fn read_file(path: &Path) -> std::io::Result<DnsConfig> {
     Ok(parse(&String::from_utf8_lossy(&text)))
 }
 
-/// Parses a `resolv.conf`: servers and options add up, of the search lists the last one counts.
+/// Parses a `resolv.conf`. Servers and options accumulate, and the last search list wins.
 fn parse(text: &str) -> DnsConfig {
     let mut dns = DnsConfig::default();
     for line in text.lines() {
@@ -153,7 +154,7 @@ fn set_option(options: &mut Vec<String>, option: String) {
     }
 }
 
-/// Adds what a pod says itself.
+/// Merges the pod's `dnsConfig`.
 fn merge(config: &mut DnsConfig, own: &PodDNSConfig) {
     config.servers.extend(own.nameservers.iter().flatten().cloned());
     config.searches.extend(own.searches.iter().flatten().cloned());
@@ -172,7 +173,7 @@ fn dedup(list: &mut Vec<String>) {
     list.retain(|item| seen.insert(item.clone()));
 }
 
-/// Cuts off what resolvers do not read.
+/// Drops the entries that exceed the limits of resolvers.
 fn limit(config: &mut DnsConfig, warnings: &mut Vec<String>) {
     if config.servers.len() > MAX_SERVERS {
         config.servers.truncate(MAX_SERVERS);
@@ -183,7 +184,7 @@ fn limit(config: &mut DnsConfig, warnings: &mut Vec<String>) {
     }
     let mut length = 0;
     let fitting = config.searches.iter().take(MAX_SEARCHES).take_while(|domain| {
-        // With the blank before it, which the first has not.
+        // Count a separating space for each domain. The limit allows for the first having none.
         length += domain.len() + 1;
         length <= MAX_SEARCH_LENGTH + 1
     });
@@ -202,10 +203,10 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    /// A host with a `resolv.conf`, and one behind systemd-resolved.
+    /// A host with a `resolv.conf` and an upstream file of systemd-resolved.
     struct Host {
         node: NodeConfig,
-        behind: std::path::PathBuf,
+        upstream: std::path::PathBuf,
         _temp: tempfile::TempDir,
     }
 
@@ -214,20 +215,20 @@ mod tests {
             let temp = tempfile::tempdir().unwrap();
             let mut node = NodeConfig::new("n", "192.0.2.1".parse().unwrap(), "/tmp");
             node.resolv_conf = temp.path().join("resolv.conf");
-            let behind = temp.path().join("behind");
+            let upstream = temp.path().join("behind");
             std::fs::write(&node.resolv_conf, resolv_conf).unwrap();
             if !behind_resolved.is_empty() {
-                std::fs::write(&behind, behind_resolved).unwrap();
+                std::fs::write(&upstream, behind_resolved).unwrap();
             }
-            Self { node, behind, _temp: temp }
+            Self { node, upstream, _temp: temp }
         }
 
         fn form(&self, spec: &Value) -> PodDns {
             let pod = json!({"metadata": {"name": "web-0", "namespace": "shop"}, "spec": spec});
-            form(&serde_json::from_value(pod).unwrap(), &self.node, &self.behind)
+            form(&serde_json::from_value(pod).unwrap(), &self.node, &self.upstream)
         }
 
-        /// Servers, search list and options, without a word of warning.
+        /// Returns the servers, search list and options, and asserts that there are no warnings.
         fn quiet(&self, spec: &Value) -> [String; 3] {
             let dns = self.form(spec);
             assert!(dns.warnings.is_empty(), "{:?}", dns.warnings);
@@ -250,7 +251,7 @@ mod tests {
             json!({"containers": [], "dnsPolicy": "Default"}),
             json!({"containers": [], "dnsPolicy": "ClusterFirstWithHostNet", "hostNetwork": true}),
         ] {
-            assert_eq!(host.quiet(&spec), plain, "without a DNS of the cluster: {spec}");
+            assert_eq!(host.quiet(&spec), plain, "without a cluster DNS: {spec}");
         }
         host.node.cluster_dns = vec!["10.96.0.10".parse().unwrap()];
         let searches = "shop.svc.cluster.local svc.cluster.local cluster.local example.org";
@@ -270,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_pod_says_is_merged() {
+    fn the_pods_dns_config_is_merged() {
         let host = Host::new("search example.org\nnameserver 192.0.2.53\noptions ndots:1 edns0\n", "");
         let own = json!({
             "nameservers": ["1.1.1.1", "192.0.2.53"], "searches": ["x", "example.org"],

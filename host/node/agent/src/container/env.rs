@@ -1,23 +1,23 @@
 //! The environment of a container.
 //!
-//! Order and precedence as upstream: service variables, then `envFrom`, then `env`; a later
-//! variable wins, and `env` may refer to what came before it.
+//! The order is upstream's: Service variables, then `envFrom`, then `env`. A later variable wins, and `env` may refer
+//! to earlier variables.
 
-use super::fields::{PodFacts, field, resource};
-use crate::budget::{Budget, MAX_STRING_BYTES};
+use super::fields::{FieldError, PodFacts, field, resource};
+use crate::budget::{Budget, BudgetExceeded, MAX_STRING_BYTES};
 use k8s_openapi::api::core::v1::{ConfigMap, Container, EnvVar, Pod, Secret};
 use orlop_container::cri::KeyValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// ConfigMaps and Secrets that a pod refers to; `None` where the object does not exist.
+/// The ConfigMaps and Secrets that a pod refers to. The value is `None` if the object does not exist.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sources {
     pub(crate) config_maps: BTreeMap<String, Option<Arc<ConfigMap>>>,
     pub(crate) secrets: BTreeMap<String, Option<Arc<Secret>>>,
 }
 
-/// What the kernel needs for a string beside its bytes: a NUL and a pointer.
+/// The kernel's overhead for each string: a NUL and a pointer.
 const STRING_OVERHEAD: usize = 1 + size_of::<usize>();
 
 /// Names of ConfigMaps and Secrets.
@@ -27,7 +27,7 @@ pub(crate) struct Names {
     pub(crate) secrets: BTreeSet<String>,
 }
 
-/// What the environment of `container` refers to.
+/// Returns the ConfigMaps and Secrets that the environment of `container` refers to.
 pub(crate) fn references(container: &Container) -> Names {
     let mut names = Names::default();
     for from in container.env_from.iter().flatten() {
@@ -41,7 +41,7 @@ pub(crate) fn references(container: &Container) -> Names {
     names
 }
 
-/// The parts of `maps` that the environment of `container` is made of.
+/// Returns the parts of `maps` that the environment of `container` uses.
 pub(crate) fn used_config_maps(
     container: &Container,
     maps: &BTreeMap<String, Option<Arc<ConfigMap>>>,
@@ -68,12 +68,32 @@ pub(crate) fn used_config_maps(
     maps.iter().map(|(name, map)| (name.clone(), map.as_ref().map(|map| used(name, map)))).collect()
 }
 
-fn too_long(what: impl std::fmt::Display) -> String {
-    format!("{what} exceeds {MAX_STRING_BYTES} bytes, the most that Linux passes to a process in one string")
+/// Why a container's environment is invalid. It is reported as `CreateContainerConfigError`.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum EnvError {
+    #[error(
+        "environment variable {name:.256} exceeds {MAX_STRING_BYTES} bytes, the Linux limit for one string"
+    )]
+    VariableTooLong { name: String },
+    #[error("a value of {field} exceeds {MAX_STRING_BYTES} bytes, the Linux limit for one string")]
+    ValueTooLong { field: &'static str },
+    #[error(transparent)]
+    Budget(#[from] BudgetExceeded),
+    /// The variables of Services alone use up the budget.
+    #[error("{0}; set enableServiceLinks to false")]
+    TooManyServices(BudgetExceeded),
+    #[error("{kind} \"{name}\" not found")]
+    NotFound { kind: &'static str, name: String },
+    #[error("couldn't find key {key} in {kind} {namespace}/{name}")]
+    KeyNotFound { kind: &'static str, namespace: String, name: String, key: String },
+    #[error("environment variable {name:?}: fileKeyRef is not supported")]
+    FileKeyRef { name: String },
+    #[error(transparent)]
+    Field(#[from] FieldError),
 }
 
-/// Replaces `$(NAME)` by what `lookup` knows; unknown references stay, `$$` is a dollar. `None` if the result would be
-/// too long for a process.
+/// Replaces each `$(NAME)` with its value from `lookup`. Unknown references are kept, and `$$` becomes `$`. Returns
+/// `None` if the result would be too long for a process.
 fn expand<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
     let mut out = String::new();
     let mut push = |part: &str| (out.len() + part.len() < MAX_STRING_BYTES).then(|| out.push_str(part));
@@ -99,20 +119,20 @@ fn expand<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Option<St
     Some(out)
 }
 
-/// The environment, in the order of definition.
+/// Builds the environment, in the order of definition.
 ///
 /// # Errors
-/// The message of `CreateContainerConfigError`.
+/// Fails if a reference cannot be resolved or the environment is too large.
 pub(crate) fn environment(
     pod: &Pod,
     container: &Container,
     services: Vec<(String, String)>,
     sources: &Sources,
     facts: &PodFacts,
-) -> Result<Environment, String> {
+) -> Result<Environment, EnvError> {
     let mut vars = Environment::new(pod);
     for (key, value) in services {
-        vars.set(key, value).map_err(|why| format!("{why}; set enableServiceLinks to false"))?;
+        vars.set(key, value).map_err(EnvError::TooManyServices)?;
     }
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     for from in container.env_from.iter().flatten() {
@@ -125,7 +145,7 @@ pub(crate) fn environment(
                     }
                 }
                 None if r.optional == Some(true) => {}
-                None => return Err(format!("configmap \"{}\" not found", r.name)),
+                None => return Err(EnvError::NotFound { kind: "configmap", name: r.name.clone() }),
             }
         }
         if let Some(r) = &from.secret_ref {
@@ -136,7 +156,7 @@ pub(crate) fn environment(
                     }
                 }
                 None if r.optional == Some(true) => {}
-                None => return Err(format!("secret \"{}\" not found", r.name)),
+                None => return Err(EnvError::NotFound { kind: "secret", name: r.name.clone() }),
             }
         }
     }
@@ -145,9 +165,9 @@ pub(crate) fn environment(
             vars.set(e.name.clone(), value)?;
         }
     }
-    // Not in `set`: a later variable may replace a long one.
+    // This is not checked in `set`, because a later variable may replace a long one.
     match vars.list.iter().find(|kv| kv.key.len() + 1 + kv.value.len() >= MAX_STRING_BYTES) {
-        Some(kv) => Err(too_long(format_args!("environment variable {:.256}", kv.key))),
+        Some(kv) => Err(EnvError::VariableTooLong { name: kv.key.clone() }),
         None => Ok(vars),
     }
 }
@@ -160,13 +180,13 @@ pub(crate) struct Environment {
 }
 
 impl Environment {
-    /// An empty one for a container of `pod`.
+    /// Creates an empty environment for a container of `pod`.
     pub(crate) fn new(pod: &Pod) -> Self {
         let budget = Budget::of_container(crate::pod::model::spec_of(pod));
         Self { list: Vec::new(), at: BTreeMap::new(), budget }
     }
 
-    pub(crate) fn set(&mut self, key: String, value: String) -> Result<(), String> {
+    pub(crate) fn set(&mut self, key: String, value: String) -> Result<(), BudgetExceeded> {
         self.budget.charge(key.len() + 1 + value.len() + STRING_OVERHEAD)?;
         match self.at.get(&key).and_then(|at| self.list.get_mut(*at)) {
             Some(old) => old.value = value,
@@ -185,15 +205,14 @@ impl Environment {
     /// Expands `text`, an element of the container's `field`.
     ///
     /// # Errors
-    /// The message of `CreateContainerConfigError`.
-    pub(crate) fn expand(&self, field: &str, text: &str) -> Result<String, String> {
-        let expanded = expand(text, |name| self.get(name))
-            .ok_or_else(|| too_long(format_args!("a value of {field}")))?;
+    /// Fails if the result is too long or exceeds the budget.
+    pub(crate) fn expand(&self, field: &'static str, text: &str) -> Result<String, EnvError> {
+        let expanded = expand(text, |name| self.get(name)).ok_or(EnvError::ValueTooLong { field })?;
         self.budget.charge(expanded.len() + STRING_OVERHEAD)?;
         Ok(expanded)
     }
 
-    /// In the order of definition.
+    /// Returns the variables in the order of definition.
     pub(crate) fn into_list(self) -> Vec<KeyValue> {
         self.list
     }
@@ -207,26 +226,31 @@ fn value_of(
     vars: &Environment,
     sources: &Sources,
     facts: &PodFacts,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, EnvError> {
     let Some(from) = &e.value_from else {
         let value = expand(e.value.as_deref().unwrap_or_default(), |name| vars.get(name));
-        return value.map(Some).ok_or_else(|| too_long(format_args!("environment variable {:.256}", e.name)));
+        return value.map(Some).ok_or_else(|| EnvError::VariableTooLong { name: e.name.clone() });
     };
     if let Some(r) = &from.field_ref {
-        return field(pod, facts, &r.field_path).map(Some);
+        return Ok(Some(field(pod, facts, &r.field_path)?));
     }
     if let Some(r) = &from.resource_field_ref {
-        return resource(pod, facts, &container.name, r).map(Some);
+        return Ok(Some(resource(pod, facts, &container.name, r)?));
     }
     if let Some(r) = &from.config_map_key_ref {
         let optional = r.optional == Some(true);
         return match sources.config_maps.get(&r.name).and_then(Option::as_ref) {
             None if optional => Ok(None),
-            None => Err(format!("configmap \"{}\" not found", r.name)),
+            None => Err(EnvError::NotFound { kind: "configmap", name: r.name.clone() }),
             Some(map) => match map.data.as_ref().and_then(|d| d.get(&r.key)) {
                 Some(value) => Ok(Some(value.clone())),
                 None if optional => Ok(None),
-                None => Err(format!("couldn't find key {} in ConfigMap {namespace}/{}", r.key, r.name)),
+                None => Err(EnvError::KeyNotFound {
+                    kind: "ConfigMap",
+                    namespace: namespace.to_owned(),
+                    name: r.name.clone(),
+                    key: r.key.clone(),
+                }),
             },
         };
     }
@@ -234,16 +258,21 @@ fn value_of(
         let optional = r.optional == Some(true);
         return match sources.secrets.get(&r.name).and_then(Option::as_ref) {
             None if optional => Ok(None),
-            None => Err(format!("secret \"{}\" not found", r.name)),
+            None => Err(EnvError::NotFound { kind: "secret", name: r.name.clone() }),
             Some(secret) => match secret.data.as_ref().and_then(|d| d.get(&r.key)) {
                 Some(value) => Ok(Some(String::from_utf8_lossy(&value.0).into_owned())),
                 None if optional => Ok(None),
-                None => Err(format!("couldn't find key {} in Secret {namespace}/{}", r.key, r.name)),
+                None => Err(EnvError::KeyNotFound {
+                    kind: "Secret",
+                    namespace: namespace.to_owned(),
+                    name: r.name.clone(),
+                    key: r.key.clone(),
+                }),
             },
         };
     }
     if from.file_key_ref.is_some() {
-        return Err(format!("environment variable {:?}: fileKeyRef is not supported", e.name));
+        return Err(EnvError::FileKeyRef { name: e.name.clone() });
     }
     Ok(Some(String::new()))
 }
@@ -317,11 +346,11 @@ mod tests {
         assert_eq!(flat, ["SVC=10.0.0.1", "P_x=over", "A=1-$(B)", "B=1", "C=1-$(B)10.0.0.1", "IP=10.0.0.7"]);
 
         sources.config_maps.insert("m".into(), None);
-        let error = environment(&pod, &container, services, &sources, &facts()).err().unwrap();
+        let error = environment(&pod, &container, services, &sources, &facts()).err().unwrap().to_string();
         assert_eq!(error, "configmap \"m\" not found");
     }
 
-    fn build(containers: usize, container: serde_json::Value) -> Result<Environment, String> {
+    fn build(containers: usize, container: serde_json::Value) -> Result<Environment, EnvError> {
         let pod = json!({"spec": {"containers": vec![json!({"name": "c"}); containers]}});
         let map = json!({"data": {"big": "x".repeat(100_000), "small": "x"}});
         let mut sources = Sources::default();
@@ -339,19 +368,32 @@ mod tests {
             let env: Vec<_> = std::iter::once(json!({"name": "V0", "value": "x"})).chain(more).collect();
             json!({"name": "c", "env": env})
         };
-        assert!(build(1, doubling(64)).err().unwrap().starts_with("environment variable V17 exceeds"));
+        assert!(
+            build(1, doubling(64)).err().unwrap().to_string().starts_with("environment variable V17 exceeds")
+        );
         let env = build(1, doubling(16)).unwrap();
-        assert!(env.expand("args", "$(V16)$(V16)").unwrap_err().starts_with("a value of args exceeds"));
+        assert!(
+            env.expand("args", "$(V16)$(V16)")
+                .unwrap_err()
+                .to_string()
+                .starts_with("a value of args exceeds")
+        );
         assert_eq!((0..100).take_while(|_| env.expand("args", "$(V16)").is_ok()).count(), 29);
         assert!(
-            build(1000, doubling(16)).err().unwrap().contains("exceed the limit"),
+            build(1000, doubling(16)).err().unwrap().to_string().contains("exceed the limit"),
             "containers share a limit"
         );
 
         let copies: Vec<_> =
             (0..30).map(|n| json!({"prefix": format!("P{n}"), "configMapRef": {"name": "m"}})).collect();
         assert!(build(1, json!({"name": "c", "envFrom": copies[..20]})).is_ok());
-        assert!(build(1, json!({"name": "c", "envFrom": copies})).err().unwrap().contains("2097152 bytes"));
+        assert!(
+            build(1, json!({"name": "c", "envFrom": copies}))
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("2097152 bytes")
+        );
     }
 
     #[test]

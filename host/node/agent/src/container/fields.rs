@@ -6,18 +6,33 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-/// What the API object does not (yet) say.
+/// Values for the downward API that the pod's object does not have, or not yet.
 #[derive(Clone, Debug)]
 pub(crate) struct PodFacts {
     pub(crate) host_ip: IpAddr,
     pub(crate) pod_ips: Vec<IpAddr>,
-    /// Takes the place of limits that are not set.
+    /// The default for limits that are not set.
     pub(crate) allocatable: Resources,
 }
 
-/// A field of the pod, or why there is none. Labels and annotations as a whole are written one
-/// per line, quoted, as in a downward API volume.
-pub(crate) fn field(pod: &Pod, facts: &PodFacts, path: &str) -> Result<String, String> {
+/// An invalid reference to the downward API. The messages are the kubelet's.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum FieldError {
+    #[error("fieldPath {path:?} does not support subscript")]
+    Subscript { path: String },
+    #[error("unsupported fieldPath: {path}")]
+    UnsupportedPath { path: String },
+    #[error("container {name} not found")]
+    ContainerNotFound { name: String },
+    #[error("unsupported container resource : {resource}")]
+    UnsupportedResource { resource: String },
+    #[error("invalid quantity in {resource}")]
+    InvalidQuantity { resource: String },
+}
+
+/// Returns a field of the pod. The full labels and annotations are written one per line and quoted, as in a downward
+/// API volume.
+pub(crate) fn field(pod: &Pod, facts: &PodFacts, path: &str) -> Result<String, FieldError> {
     let meta = &pod.metadata;
     let spec = pod.spec.as_ref();
     let text = |s: Option<&String>| Ok(s.cloned().unwrap_or_default());
@@ -26,7 +41,7 @@ pub(crate) fn field(pod: &Pod, facts: &PodFacts, path: &str) -> Result<String, S
         let values = match map {
             "metadata.labels" => meta.labels.as_ref(),
             "metadata.annotations" => meta.annotations.as_ref(),
-            _ => return Err(format!("fieldPath {map:?} does not support subscript")),
+            _ => return Err(FieldError::Subscript { path: map.to_owned() }),
         };
         return Ok(values.and_then(|v| v.get(key)).cloned().unwrap_or_default());
     }
@@ -41,7 +56,7 @@ pub(crate) fn field(pod: &Pod, facts: &PodFacts, path: &str) -> Result<String, S
         "status.hostIP" | "status.hostIPs" => Ok(facts.host_ip.to_string()),
         "status.podIP" => Ok(facts.pod_ips.first().map(ToString::to_string).unwrap_or_default()),
         "status.podIPs" => Ok(join(&facts.pod_ips)),
-        _ => Err(format!("unsupported fieldPath: {path}")),
+        _ => Err(FieldError::UnsupportedPath { path: path.to_owned() }),
     }
 }
 
@@ -83,33 +98,33 @@ fn quote(text: &str) -> String {
     out
 }
 
-/// A resource of a container, divided and rounded up.
+/// Returns a resource of a container, divided by the divisor and rounded up.
 pub(crate) fn resource(
     pod: &Pod,
     facts: &PodFacts,
     default_container: &str,
     selector: &ResourceFieldSelector,
-) -> Result<String, String> {
+) -> Result<String, FieldError> {
     let name = selector.container_name.as_deref().filter(|n| !n.is_empty()).unwrap_or(default_container);
-    let spec = super::super::pod::model::spec_of(pod);
+    let spec = crate::pod::model::spec_of(pod);
     let container = spec
         .containers
         .iter()
         .chain(spec.init_containers.iter().flatten())
         .find(|c| c.name == name)
-        .ok_or_else(|| format!("container {name} not found"))?;
+        .ok_or_else(|| FieldError::ContainerNotFound { name: name.to_owned() })?;
     let resources = container.resources.as_ref();
     let (kind, resource) = selector
         .resource
         .split_once('.')
-        .ok_or_else(|| format!("unsupported container resource : {}", selector.resource))?;
+        .ok_or_else(|| FieldError::UnsupportedResource { resource: selector.resource.clone() })?;
     let limit = || resources.and_then(|r| r.limits.as_ref()).and_then(|l| l.get(resource));
     let amount = match kind {
         "limits" => limit().or_else(|| facts.allocatable.get(resource)),
         "requests" => {
             resources.and_then(|r| r.requests.as_ref()).and_then(|l| l.get(resource)).or_else(limit)
         }
-        _ => return Err(format!("unsupported container resource : {}", selector.resource)),
+        _ => return Err(FieldError::UnsupportedResource { resource: selector.resource.clone() }),
     };
     let divisor =
         selector.divisor.as_ref().map(|d| d.0.as_str()).filter(|d| !matches!(*d, "" | "0")).unwrap_or("1");
@@ -120,7 +135,7 @@ pub(crate) fn resource(
         (Some(amount), Some(divisor)) => {
             Ok((amount.unsigned_abs().div_ceil(divisor.unsigned_abs())).to_string())
         }
-        _ => Err(format!("invalid quantity in {}", selector.resource)),
+        _ => Err(FieldError::InvalidQuantity { resource: selector.resource.clone() }),
     }
 }
 

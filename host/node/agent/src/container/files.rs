@@ -7,9 +7,20 @@ use std::net::IpAddr;
 /// The longest host name that the kernel accepts.
 const MAX_FQDN: usize = 64;
 
+/// `setHostnameAsFQDN` yields a name that the kernel rejects.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "FQDN {name} is too long for a host name ({} characters, at most {MAX_FQDN}); shorten spec.hostname or \
+     spec.subdomain, or unset spec.setHostnameAsFQDN",
+    .name.len()
+)]
+pub(crate) struct HostnameTooLong {
+    name: String,
+}
+
 /// Host name within the pod: `spec.hostnameOverride`, else `spec.hostname`, else the pod's name, cut to 63 bytes.
 pub(crate) fn hostname(pod: &Pod) -> String {
-    let spec = super::super::pod::model::spec_of(pod);
+    let spec = crate::pod::model::spec_of(pod);
     let chosen = spec.hostname_override.as_deref().or(spec.hostname.as_deref()).filter(|h| !h.is_empty());
     let name = chosen.unwrap_or_else(|| pod.metadata.name.as_deref().unwrap_or_default());
     let mut end = name.len().min(63);
@@ -19,7 +30,7 @@ pub(crate) fn hostname(pod: &Pod) -> String {
     name[..end].trim_end_matches(['-', '.']).to_owned()
 }
 
-/// `<hostname>.<subdomain>.<namespace>.svc.<domain>` where the pod has a subdomain and no `hostnameOverride`.
+/// Returns `<hostname>.<subdomain>.<namespace>.svc.<domain>` if the pod has a subdomain and no `hostnameOverride`.
 fn fqdn(pod: &Pod, domain: &str) -> Option<String> {
     let spec = pod.spec.as_ref().filter(|spec| spec.hostname_override.is_none())?;
     let subdomain = spec.subdomain.as_deref().filter(|s| !s.is_empty())?;
@@ -28,14 +39,10 @@ fn fqdn(pod: &Pod, domain: &str) -> Option<String> {
 }
 
 /// The name that the pod's UTS namespace gets.
-pub(crate) fn uts_name(pod: &Pod, domain: &str) -> Result<String, String> {
+pub(crate) fn uts_name(pod: &Pod, domain: &str) -> Result<String, HostnameTooLong> {
     let wanted = pod.spec.as_ref().is_some_and(|s| s.set_hostname_as_fqdn == Some(true));
     match wanted.then(|| fqdn(pod, domain)).flatten() {
-        Some(name) if name.len() > MAX_FQDN => Err(format!(
-            "FQDN {name} is too long for a host name ({} characters, at most {MAX_FQDN}); shorten spec.hostname or \
-             spec.subdomain, or unset spec.setHostnameAsFQDN",
-            name.len()
-        )),
+        Some(name) if name.len() > MAX_FQDN => Err(HostnameTooLong { name }),
         name => Ok(name.unwrap_or_else(|| hostname(pod))),
     }
 }
@@ -131,7 +138,7 @@ mod tests {
             uts_name(&pod(spec), "cluster.local")
         };
         assert_eq!(with(39).unwrap().len(), 64);
-        assert!(with(40).unwrap_err().contains("is too long"));
+        assert!(with(40).unwrap_err().to_string().contains("is too long"));
     }
 
     #[test]

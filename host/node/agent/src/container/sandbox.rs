@@ -1,4 +1,4 @@
-//! What the runtime is told about a pod as a whole.
+//! Builds the runtime's configuration of a pod's sandbox.
 
 use super::files;
 use crate::config::NodeConfig;
@@ -74,17 +74,17 @@ fn port_mappings(spec: &PodSpec) -> Vec<PortMapping> {
         .collect()
 }
 
-/// The sandbox of a pod.
+/// Builds the sandbox configuration of a pod.
 ///
 /// # Errors
-/// If its host name is too long.
+/// Fails if the pod's host name is too long.
 pub(crate) fn config(
     pod: &Pod,
     uid: &str,
     attempt: u32,
     node: &NodeConfig,
     dns: DnsConfig,
-) -> Result<PodSandboxConfig, String> {
+) -> Result<PodSandboxConfig, files::HostnameTooLong> {
     let spec = spec_of(pod);
     let name = pod.metadata.name.clone().unwrap_or_default();
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();

@@ -51,7 +51,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn as_docker_links() {
+    fn variables_match_docker_links() {
         let service: Service = serde_json::from_value(json!({"metadata": {"name": "my-web"}, "spec": {
             "clusterIP": "10.0.0.10", "ports": [{"name": "http", "port": 80}, {"name": "q-dns", "port": 53, "protocol": "UDP"}]
         }}))

@@ -1,12 +1,12 @@
-//! Which kernel settings (`securityContext.sysctls`) this node lets pods have.
+//! The sysctls (`securityContext.sysctls`) that pods may set on this node.
 //!
-//! Safe ones are of a namespace of the pod's own and touch nobody else; the node's operator may allow more
-//! of those that have a namespace, never one of the whole machine. Source: `pkg/kubelet/sysctl`.
+//! Safe sysctls are namespaced and cannot affect other pods. The operator may allow more namespaced sysctls, but never
+//! host-wide ones. Source: `pkg/kubelet/sysctl`.
 
 use k8s_openapi::api::core::v1::PodSpec;
 use orlop_container::sysctl::{Namespace, namespace_of, normalize};
 
-/// Name, and the kernel since which it is one of the pod's namespace.
+/// The safe sysctls, each with the kernel version since which it is namespaced.
 const SAFE: [(&str, (u32, u32)); 12] = [
     ("kernel.shm_rmid_forced", (0, 0)),
     ("net.ipv4.ip_local_port_range", (0, 0)),
@@ -25,12 +25,21 @@ const SAFE: [(&str, (u32, u32)); 12] = [
 /// A pattern that cannot be allowed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidSysctl {
-    /// Not a name, nor the beginning of one with `*` after it.
-    #[error("\"{0}\" is neither the name of a sysctl nor the beginning of one with a * at its end")]
+    /// The text is neither a name nor a prefix followed by `*`.
+    #[error("\"{0}\" is neither the name of a sysctl nor a prefix followed by *")]
     Pattern(String),
-    /// A setting of the whole machine, which no pod may change.
+    /// The sysctl affects the whole host, so no pod may set it.
     #[error("the sysctls \"{0}\" are not known to be namespaced")]
     NotNamespaced(String),
+}
+
+/// A pod sets a sysctl that this node forbids. The messages are the kubelet's.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ForbiddenSysctl {
+    #[error("forbidden sysctl: {name:?} not allowlisted")]
+    NotAllowlisted { name: String },
+    #[error("forbidden sysctl: {name:?} not allowed with host {namespace} enabled")]
+    HostNamespace { name: String, namespace: &'static str },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,20 +50,20 @@ struct Allowed {
     namespace: Namespace,
 }
 
-/// The settings that pods of a node may have.
+/// The sysctls that pods on a node may set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SysctlAllowlist {
     allowed: Vec<Allowed>,
 }
 
 impl Default for SysctlAllowlist {
-    /// The safe ones of this machine's kernel.
+    /// Allows the sysctls that are safe on this host's kernel.
     fn default() -> Self {
         Self::safe(orlop_container::kernel::version())
     }
 }
 
-/// The API's rule for names, and a `*` at the end.
+/// Checks the API's rule for sysctl names, also allowing a trailing `*`.
 fn is_pattern(text: &str) -> bool {
     let word = |c: &u8| c.is_ascii_lowercase() || c.is_ascii_digit();
     let inner = text.strip_suffix('*').unwrap_or(text);
@@ -74,10 +83,10 @@ impl SysctlAllowlist {
         Self { allowed: allowed.collect() }
     }
 
-    /// The safe ones, and those of `patterns`: names, or beginnings of names with a `*`.
+    /// Allows the safe sysctls and `patterns`, which are names or prefixes followed by `*`.
     ///
     /// # Errors
-    /// [`InvalidSysctl`] for the first that cannot be allowed.
+    /// Returns [`InvalidSysctl`] for the first pattern that cannot be allowed.
     pub fn with_unsafe(patterns: &[String]) -> Result<Self, InvalidSysctl> {
         let mut list = Self::default();
         for pattern in patterns {
@@ -87,7 +96,7 @@ impl SysctlAllowlist {
             let normalized = normalize(pattern);
             let prefix = normalized.strip_suffix('*');
             let name = prefix.unwrap_or(&normalized);
-            // Groups that have no dot at their end.
+            // These groups of sysctls do not end in a dot.
             let namespace = match name {
                 "kernel.shm" | "kernel.msg" if prefix.is_some() => Some(Namespace::Ipc),
                 name => namespace_of(name),
@@ -100,20 +109,20 @@ impl SysctlAllowlist {
         Ok(list)
     }
 
-    /// Whether a pod may have all that it asks for.
+    /// Checks all sysctls of a pod.
     ///
     /// # Errors
-    /// Upstream's message about the first that it may not have.
-    pub(crate) fn check(&self, spec: &PodSpec) -> Result<(), String> {
+    /// Fails for the first forbidden sysctl.
+    pub(crate) fn check(&self, spec: &PodSpec) -> Result<(), ForbiddenSysctl> {
         let asked = spec.security_context.iter().flat_map(|c| c.sysctls.iter().flatten());
         for sysctl in asked {
             let name = normalize(&sysctl.name);
-            // An exact name counts before a pattern, as upstream has it.
+            // An exact name takes precedence over a pattern, as upstream.
             let exact = self.allowed.iter().find(|a| !a.is_prefix && a.name == name);
             let found = exact
                 .or_else(|| self.allowed.iter().find(|a| a.is_prefix && name.starts_with(a.name.as_str())));
             let Some(allowed) = found else {
-                return Err(format!("forbidden sysctl: {name:?} not allowlisted"));
+                return Err(ForbiddenSysctl::NotAllowlisted { name });
             };
             let of_host = match allowed.namespace {
                 Namespace::Ipc => spec.host_ipc == Some(true),
@@ -122,8 +131,7 @@ impl SysctlAllowlist {
                 Namespace::Uts => false,
             };
             if of_host {
-                let host = allowed.namespace.as_str();
-                return Err(format!("forbidden sysctl: {name:?} not allowed with host {host} enabled"));
+                return Err(ForbiddenSysctl::HostNamespace { name, namespace: allowed.namespace.as_str() });
             }
         }
         Ok(())
@@ -139,7 +147,7 @@ mod tests {
         let mut spec =
             json!({"containers": [], "securityContext": {"sysctls": [{"name": name, "value": "1"}]}});
         spec.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-        list.check(&serde_json::from_value(spec).unwrap())
+        list.check(&serde_json::from_value(spec).unwrap()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -152,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_ordinary_pod_may_have() {
+    fn only_safe_sysctls_are_allowed_by_default() {
         let list = SysctlAllowlist::safe((6, 1));
         for name in ["kernel.shm_rmid_forced", "net.ipv4.tcp_rmem", "net/ipv4/ip_local_port_range"] {
             assert_eq!(check(&list, name, json!({})), Ok(()), "{name}");
@@ -175,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_operator_may_allow() {
+    fn an_operator_may_allow_namespaced_sysctls() {
         let allow = |patterns: &[&str]| {
             SysctlAllowlist::with_unsafe(&patterns.iter().map(|p| (*p).to_owned()).collect::<Vec<_>>())
         };

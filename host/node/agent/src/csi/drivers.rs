@@ -1,17 +1,18 @@
-//! Drivers that have registered, and what the API is told of them: the CSINode, and labels of their topology.
+//! Registers CSI drivers, and publishes them in the CSINode object and the node's topology labels.
 
+use super::error::CsiError;
 use super::{Csi, wire};
 use crate::api::{self, NODES};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ResourceRef, WriteOptions};
-use orlop_grpc::{Client, Code, describe};
+use orlop_grpc::{Client, Code};
 use prost::Message;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
 static CSI_NODES: Gvr = Gvr::new("storage.k8s.io", "v1", "csinodes");
-/// How long a call may take, as with the kubelet.
+/// The timeout of a call, which is the kubelet's.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Driver {
@@ -26,33 +27,33 @@ impl Driver {
 
     pub(crate) async fn call<A: Message + Default>(
         &self,
-        method: &str,
+        method: &'static str,
         request: &impl Message,
-    ) -> Result<A, String> {
-        let answer = self.client.call(&format!("/csi.v1.Node/{method}"), request, TIMEOUT).await;
-        answer.map_err(|status| format!("{method}: {}", describe(&status)))
+    ) -> Result<A, CsiError> {
+        let response = self.client.call(&format!("/csi.v1.Node/{method}"), request, TIMEOUT).await;
+        response.map_err(|status| CsiError::Call { method, source: status.into() })
     }
 
-    /// Of a volume that is gone there is nothing to undo, unless it is still mounted.
-    pub(super) async fn undo(&self, method: &str, request: &wire::Undo) -> Result<(), String> {
+    /// Unpublishes or unstages a volume. `NotFound` counts as success, unless the volume is still mounted.
+    pub(super) async fn undo(&self, method: &'static str, request: &wire::Undo) -> Result<(), CsiError> {
         let is_free =
             || crate::volumes::teardown::is_mount(request.path.as_ref()).is_ok_and(|mounted| !mounted);
         match self.client.call(&format!("/csi.v1.Node/{method}"), request, TIMEOUT).await {
             Err(status) if status.code() == Code::NotFound && is_free() => Ok(()),
-            answer => answer.map_err(|status| format!("{method}: {}", describe(&status))),
+            response => response.map_err(|status| CsiError::Call { method, source: status.into() }),
         }
     }
 }
 
 impl Csi {
-    pub(crate) fn driver(&self, name: &str) -> Result<Arc<Driver>, String> {
-        self.drivers.lock().get(name).cloned().ok_or_else(|| {
-            let dir = self.config.kubelet_dir.display();
-            format!("driver name {name} not found in the list of registered CSI drivers: run it on this node, with {dir} as the kubelet's folder")
+    pub(crate) fn driver(&self, name: &str) -> Result<Arc<Driver>, CsiError> {
+        self.drivers.lock().get(name).cloned().ok_or_else(|| CsiError::NotRegistered {
+            name: name.to_owned(),
+            kubelet_dir: self.config.kubelet_dir.clone(),
         })
     }
 
-    pub(crate) async fn register(&self, name: &str, client: Client) -> Result<(), String> {
+    pub(crate) async fn register(&self, name: &str, client: Client) -> Result<(), CsiError> {
         let mut driver = Driver { client, capabilities: Vec::new() };
         let info: wire::NodeInfo = driver.call("NodeGetInfo", &()).await?;
         let wire::Capabilities { capabilities } = driver.call("NodeGetCapabilities", &()).await?;
@@ -85,19 +86,16 @@ impl Csi {
             }
             known => known,
         };
-        if known.map_err(|e| e.to_string())?.to_value()["spec"]["drivers"]
-            .as_array()
-            .is_some_and(|all| all.contains(&entry))
-        {
+        if known?.to_value()["spec"]["drivers"].as_array().is_some_and(|all| all.contains(&entry)) {
             return Ok(());
         }
-        // An entry cannot be changed.
+        // An entry is immutable, so it is replaced.
         self.announce(json!({"name": name, "$patch": "delete"})).await?;
         self.announce(entry).await
     }
 
-    /// Unless another process of the driver has taken its place.
-    pub(crate) async fn deregister(&self, name: &str, client: &Client) -> Result<(), String> {
+    /// Removes a driver, unless another instance has registered under its name.
+    pub(crate) async fn deregister(&self, name: &str, client: &Client) -> Result<(), CsiError> {
         if self.driver(name).is_ok_and(|driver| driver.client.socket() != client.socket()) {
             return Ok(());
         }
@@ -105,8 +103,9 @@ impl Csi {
         self.announce(json!({"name": name, "$patch": "delete"})).await
     }
 
-    async fn announce(&self, entry: Value) -> Result<(), String> {
+    async fn announce(&self, entry: Value) -> Result<(), CsiError> {
         let at = ResourceRef::new(&CSI_NODES, "", &self.config.node_name);
-        api::patch(self.client.as_ref(), at, &json!({"spec": {"drivers": [entry]}})).await.map(drop)
+        api::patch(self.client.as_ref(), at, &json!({"spec": {"drivers": [entry]}})).await?;
+        Ok(())
     }
 }

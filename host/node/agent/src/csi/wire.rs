@@ -5,7 +5,7 @@ orlop_grpc::messages! {
     Topology { segments: Map = 1 }
     Capabilities { capabilities: Vec<Capability> = 1 }
     Capability { rpc: Option<Number> = 1 }
-    /// A type of call, a mode of access, or bytes.
+    /// An RPC capability type, an access mode or a size in bytes.
     Number { value: i64 = 1 }
     VolumeCapability { block: Option<Block> = 1, mount: Option<Mount> = 2, access_mode: Option<Number> = 3 }
     Block {}
@@ -19,7 +19,7 @@ orlop_grpc::messages! {
         volume_capability: Option<VolumeCapability> = 5, readonly: bool = 6, secrets: Map = 7,
         volume_context: Map = 8,
     }
-    /// To unpublish or to unstage.
+    /// The request of both `NodeUnpublishVolume` and `NodeUnstageVolume`.
     Undo { volume_id: String = 1, path: String = 2 }
     Expand {
         volume_id: String = 1, volume_path: String = 2, capacity_range: Option<Number> = 3,

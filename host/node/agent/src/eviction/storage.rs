@@ -1,16 +1,17 @@
-//! What a pod has on the node's disk, and whether that is more than it may.
+//! Measures a pod's ephemeral storage and checks it against the pod's limits.
 
-use crate::pod::actions::Shared;
+use crate::config::NodeConfig;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::quantity::{from_bytes, whole};
+use crate::volumes::layout::volume_path;
 use k8s_openapi::api::core::v1::{Container, Pod, Volume};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_container::cri::{FilesystemUsage, PodSandboxStats};
 use orlop_container::usage::measure;
 use std::collections::BTreeMap;
 
-/// By the names of containers and volumes.
+/// A pod's disk usage, by container and volume name.
 #[derive(Default)]
 pub(crate) struct Storage {
     pub(crate) layers: BTreeMap<String, FilesystemUsage>,
@@ -32,17 +33,19 @@ pub(super) fn has_limits(pod: &Pod) -> bool {
 }
 
 impl Storage {
-    pub(crate) async fn measure(node: &Shared, pod: &Pod, stats: &PodSandboxStats) -> Self {
+    pub(crate) async fn measure(config: &NodeConfig, pod: &Pod, stats: &PodSandboxStats) -> Self {
         let (m, spec) = (&stats.metadata, spec_of(pod));
-        let logs = node.config.pod_log_dir(&m.namespace, &m.name, &m.uid);
+        let logs = config.pod_log_dir(&m.namespace, &m.name, &m.uid);
         let logs: Vec<_> = all_containers(spec).map(|c| (c.name.clone(), logs.join(&c.name))).collect();
-        // One in memory is held to its size by the kernel.
+        // The kernel enforces the size of a memory-backed volume.
         let on_disk = spec.volumes.iter().flatten().filter(|v| {
             v.empty_dir.as_ref().is_some_and(|dir| dir.medium.as_ref().is_none_or(String::is_empty))
         });
         let directories = [
             logs,
-            on_disk.map(|v| (v.name.clone(), node.volumes.path(&m.uid, "empty-dir", &v.name))).collect(),
+            on_disk
+                .map(|v| (v.name.clone(), volume_path(&config.pod_dir(&m.uid), "empty-dir", &v.name)))
+                .collect(),
         ];
         let measured = tokio::task::spawn_blocking(|| {
             directories
@@ -60,13 +63,13 @@ impl Storage {
         }
     }
 
-    /// Bytes and inodes.
+    /// Returns the total bytes and inodes.
     pub(crate) fn total(&self) -> (u64, u64) {
         let all = self.layers.values().chain(self.logs.values()).chain(self.empty_dirs.values());
         all.fold((0, 0), |(bytes, inodes), one| (bytes + one.used_bytes, inodes + one.inodes_used))
     }
 
-    /// The signal and the message of an eviction, in the kubelet's words.
+    /// Returns the eviction signal and the kubelet's message if the pod exceeds a limit.
     pub(super) fn excess(&self, pod: &Pod) -> Option<(&'static str, String)> {
         let spec = spec_of(pod);
         let used = |of: &BTreeMap<String, FilesystemUsage>, name: &str| {

@@ -1,11 +1,11 @@
-//! When a node is short of something: pure functions of readings and times.
+//! Eviction thresholds, evaluated by pure functions of readings and times.
 
 use crate::quantity::{milli, whole};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
-/// What is watched, in the order in which it is seen to.
+/// An eviction signal. The variants are in the order in which they are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Signal {
     Memory,
@@ -26,7 +26,7 @@ const SIGNALS: [(Signal, &str); 6] = [
 ];
 
 impl Signal {
-    /// As flags write it.
+    /// Returns the name that flags use.
     #[must_use]
     pub const fn name(self) -> &'static str {
         SIGNALS[self as usize].1
@@ -50,39 +50,53 @@ impl Signal {
     }
 }
 
-impl FromStr for Signal {
-    type Err = String;
+/// An eviction signal or threshold cannot be parsed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ThresholdError {
+    /// The name is not that of a [`Signal`].
+    #[error("unknown signal {0:?}; expected one of {names}", names = SIGNALS.map(|(_, name)| name).join(", "))]
+    UnknownSignal(String),
+    /// The operator or the amount is missing or invalid.
+    #[error("expected a threshold such as memory.available<100Mi or nodefs.available<10%")]
+    Malformed,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Signal {
+    type Err = ThresholdError;
+
+    fn from_str(text: &str) -> Result<Self, ThresholdError> {
         let found = SIGNALS.iter().find(|(_, name)| *name == text.trim()).map(|(signal, _)| *signal);
-        found.ok_or_else(|| format!("{text:?} is none of {}", SIGNALS.map(|(_, name)| name).join(", ")))
+        found.ok_or_else(|| ThresholdError::UnknownSignal(text.to_owned()))
     }
 }
 
 /// `memory.available<100Mi` or `nodefs.available<10%`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Threshold {
-    /// Of what.
+    /// The signal to compare.
     pub signal: Signal,
     amount: i64,
     /// In thousandths of a percent.
     share: i64,
-    /// For how long a soft one may be passed; `None` for a hard one.
+    /// The grace period of a soft threshold; `None` for a hard threshold.
     pub grace: Option<Duration>,
 }
 
 impl FromStr for Threshold {
-    type Err = String;
+    type Err = ThresholdError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        const FORM: &str = "write it as memory.available<100Mi or nodefs.available<10%";
-        let (signal, value) = text.split_once('<').ok_or(FORM)?;
+    fn from_str(text: &str) -> Result<Self, ThresholdError> {
+        let (signal, value) = text.split_once('<').ok_or(ThresholdError::Malformed)?;
         let (amount, share) = match value.trim().strip_suffix('%') {
-            // 100% switches it off, as with the kubelet.
-            Some(percent) => {
-                (0, milli(percent).filter(|share| (0..=100_000).contains(share)).ok_or(FORM)? % 100_000)
-            }
-            None => (whole(value.trim()).filter(|amount| *amount >= 0).ok_or(FORM)?, 0),
+            // 100% disables the threshold, as in the kubelet.
+            Some(percent) => (
+                0,
+                milli(percent)
+                    .filter(|share| (0..=100_000).contains(share))
+                    .ok_or(ThresholdError::Malformed)?
+                    % 100_000,
+            ),
+            None => (whole(value.trim()).filter(|amount| *amount >= 0).ok_or(ThresholdError::Malformed)?, 0),
         };
         Ok(Self { signal: signal.parse()?, amount, share, grace: None })
     }
@@ -94,14 +108,14 @@ impl Threshold {
     }
 }
 
-/// When pods are ended because the machine runs short.
+/// The settings for node-pressure eviction.
 #[derive(Clone, Debug)]
 pub struct Eviction {
-    /// Hard and soft ones.
+    /// The hard and soft thresholds.
     pub thresholds: Vec<Threshold>,
-    /// Most seconds in which a pod may end for a soft one.
+    /// The maximum grace period, in seconds, of a pod that is evicted for a soft threshold.
     pub max_pod_grace_period: i64,
-    /// For how long a condition stays after its cause.
+    /// How long a pressure condition stays set after the pressure has ended.
     pub pressure_transition_period: Duration,
 }
 
@@ -119,8 +133,8 @@ impl Eviction {
     /// The default thresholds.
     pub const HARD: &str = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<10%,imagefs.inodesFree<5%,pid.available<5%";
 
-    /// What pods can never have.
-    pub(crate) fn kept_free(&self, signal: Signal, capacity: i64) -> i64 {
+    /// Returns the largest hard threshold of a signal. Pods can never use this amount.
+    pub(crate) fn hard_threshold(&self, signal: Signal, capacity: i64) -> i64 {
         self.thresholds
             .iter()
             .filter(|t| t.signal == signal && t.grace.is_none())
@@ -130,20 +144,20 @@ impl Eviction {
     }
 }
 
-/// What is left, and of how much.
+/// The available amount and the capacity of each signal.
 pub(super) type Readings = BTreeMap<Signal, (i64, i64)>;
 
-/// What earlier readings showed.
+/// The state that is carried from one reading to the next.
 #[derive(Default)]
 pub(super) struct History {
-    /// Since when each threshold is passed, by its number.
+    /// When each threshold was crossed, by its index.
     since: BTreeMap<usize, Instant>,
-    /// When each condition last had a cause.
+    /// When each condition was last observed.
     pub(super) conditions: BTreeMap<&'static str, Instant>,
 }
 
 impl History {
-    /// The threshold that a pod has to go for.
+    /// Records a reading. Returns the threshold that requires an eviction, if any.
     pub(super) fn observe(
         &mut self,
         policy: &Eviction,

@@ -1,15 +1,16 @@
-//! Removes images that nobody uses when the disk gets full, as upstream's image manager: those longest unused go
-//! first, until there is room enough.
+//! Garbage collection of images, like upstream's image manager. When the disk fills up, the least recently used images
+//! are removed until there is enough free space.
 //!
-//! How much a removal frees is read from the file system: images share layers. An image is in use where a container
-//! is made from it, or a pod of this node names it.
+//! Images share layers, so the freed space is read from the file system. An image is in use if a container was created
+//! from it or a pod on this node refers to it.
 
 use crate::events::{Recorder, Severity, Subject};
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
-use crate::pods::Registry;
+use crate::registry::Registry;
 use jiff::{SignedDuration, Timestamp};
 use nix::sys::statvfs::statvfs;
+use orlop_apimachinery::ErrorChain;
 use orlop_container::cri::{ContainerFilter, Image, ImageSpec};
 use orlop_container::{Runtime, RuntimeError};
 use std::collections::HashSet;
@@ -18,17 +19,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often the disk is looked at, which costs one system call.
-const EVERY: Duration = Duration::from_secs(60);
+/// How often disk usage is checked, which costs one system call.
+const INTERVAL: Duration = Duration::from_secs(60);
 
-/// When images are removed.
+/// The settings for image garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageCollection {
-    /// Use of the disk, in percent, above which images are removed; 100 never removes any.
+    /// The disk usage, in percent, above which images are removed. 100 disables garbage collection.
     pub high_threshold_percent: u8,
-    /// Use of the disk, in percent, down to which they are.
+    /// The disk usage, in percent, at which removal stops.
     pub low_threshold_percent: u8,
-    /// An image that was brought or used less long ago stays.
+    /// An image that was pulled or used more recently than this is kept.
     pub minimum_age: Duration,
 }
 
@@ -38,7 +39,7 @@ impl Default for ImageCollection {
     }
 }
 
-/// Bytes of the images' file system.
+/// The size of the image file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Disk {
     capacity: u64,
@@ -52,7 +53,7 @@ impl Disk {
         Ok(Self { capacity: bytes(s.blocks()), available: bytes(s.blocks_available()) })
     }
 
-    /// Bytes that are to be freed; 0 where there is room enough.
+    /// Returns the number of bytes to free, or 0 if usage is below the high threshold.
     fn excess(self, limits: ImageCollection) -> u64 {
         let percent =
             |of: u64| u64::try_from(u128::from(of) * 100 / u128::from(self.capacity.max(1))).unwrap_or(0);
@@ -65,26 +66,26 @@ impl Disk {
     }
 }
 
-/// Why there is still too little room.
+/// Why garbage collection did not free enough space.
 #[derive(Debug, thiserror::Error)]
 enum CollectError {
-    /// The file system does not say how large it is.
+    /// The file system reports no capacity.
     #[error("invalid capacity 0 on image filesystem")]
     Capacity,
-    /// Something else fills the disk; its owner must make room.
+    /// Other data fills the disk. The operator must free up space.
     #[error(
         "Failed to garbage collect required amount of images. Attempted to free {wanted} bytes, but only found {freed} bytes eligible to free."
     )]
     TooLittle { wanted: u64, freed: u64 },
-    /// Tried again at the next round.
+    /// Retried in the next round.
     #[error(transparent)]
     Runtime(#[from] RuntimeError),
-    /// The size of the file system cannot be read. Tried again at the next round.
+    /// The size of the file system cannot be read. Retried in the next round.
     #[error(transparent)]
     Disk(#[from] std::io::Error),
 }
 
-/// See the module.
+/// Removes unused images.
 #[derive(Clone)]
 pub(crate) struct Collector {
     pub(crate) runtime: Arc<dyn Runtime>,
@@ -97,13 +98,13 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    /// Looks after the disk until `cancel`.
+    /// Collects images periodically until `cancel`.
     pub(crate) async fn run(self, cancel: CancellationToken) {
         if self.limits.high_threshold_percent >= 100 {
             return;
         }
         let mut failed = false;
-        while cancel.run_until_cancelled(tokio::time::sleep(EVERY)).await.is_some() {
+        while cancel.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
             let result = self.collect(|| Disk::read(&self.path), Timestamp::now()).await;
             if let Err(error) = &result {
                 self.report(error, failed);
@@ -112,10 +113,10 @@ impl Collector {
         }
     }
 
-    /// Removes all that may go, so that pods need not.
+    /// Removes all unused images, so that no pod has to be evicted.
     pub(crate) async fn remove_unused(&self) {
         if self.limits.high_threshold_percent < 100 {
-            // As on a disk that stays full. Who asks looks at the real one.
+            // Pretend that the disk stays full. The caller checks the real disk afterwards.
             let _ = self.collect(|| Ok(Disk { capacity: 100, available: 0 }), Timestamp::now()).await;
         }
     }
@@ -123,7 +124,7 @@ impl Collector {
     fn report(&self, error: &CollectError, again: bool) {
         let event = |reason| {
             let about = Subject::node(&self.node_name);
-            self.recorder.record(about, Severity::Warning, reason, error.to_string());
+            self.recorder.record(about, Severity::Warning, reason, ErrorChain(error).to_string());
         };
         match error {
             CollectError::Capacity => event("InvalidDiskCapacity"),
@@ -133,11 +134,11 @@ impl Collector {
         if again {
             event("ImageGCFailed");
         } else {
-            tracing::warn!(node = self.node_name, %error, "unused images could not be collected");
+            tracing::warn!(node = self.node_name, error = %ErrorChain(error), "unused images could not be collected");
         }
     }
 
-    /// Removes images until there is room enough.
+    /// Removes images until there is enough free space.
     async fn collect(
         &self,
         disk: impl Fn() -> std::io::Result<Disk>,
@@ -157,7 +158,7 @@ impl Collector {
             if freed(disk()?) >= wanted {
                 break;
             }
-            // A pod may have come for it meanwhile.
+            // A new pod may need the image by now.
             if self.in_use().await?.contains(&image.id) {
                 continue;
             }
@@ -168,7 +169,7 @@ impl Collector {
         if freed < wanted { Err(CollectError::TooLittle { wanted, freed }) } else { Ok(()) }
     }
 
-    /// Ids of images that containers are made from, and of those that pods of this node are to have.
+    /// Returns the IDs of the images that containers use or that pods on this node refer to.
     async fn in_use(&self) -> Result<HashSet<String>, RuntimeError> {
         let mut ids = HashSet::new();
         for container in self.runtime.list_containers(ContainerFilter::default()).await? {
@@ -179,14 +180,14 @@ impl Collector {
             }
         }
         let mut names = HashSet::new();
-        for published in self.registry.all().into_iter().map(|h| h.published()).filter(|p| !p.over) {
+        for published in self.registry.all().into_iter().map(|h| h.published()).filter(|p| !p.is_finished) {
             let spec = spec_of(&published.pod);
             names.extend(all_containers(spec).filter_map(|c| c.image.clone()));
             let volumes = spec.volumes.iter().flatten().filter_map(|v| v.image.as_ref());
             names.extend(volumes.filter_map(|image| image.reference.clone()));
         }
         for name in names {
-            // One that cannot be read as a name is no image either.
+            // An invalid name refers to no image.
             if let Ok(Some(image)) = self.runtime.image_status(&ImageSpec::new(name)).await {
                 ids.insert(image.id);
             }
@@ -195,7 +196,7 @@ impl Collector {
     }
 }
 
-/// The images that may go, those longest unused first.
+/// Returns the removable images, least recently used first.
 fn unused(images: Vec<Image>, in_use: &HashSet<String>, now: Timestamp, minimum_age: Duration) -> Vec<Image> {
     let age = SignedDuration::try_from(minimum_age).unwrap_or(SignedDuration::MAX);
     let newest = now.checked_sub(age).map_or(i128::MIN, |at| at.as_nanosecond());
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn which_and_in_what_order() {
+    fn unused_images_are_ordered_by_last_use() {
         let image = |id: &str, used_at: i64, pinned| Image {
             foreign_platform: None,
             id: id.into(),
@@ -256,14 +257,14 @@ mod tests {
 
     /// Images of one GiB each on a disk of 20 GiB that holds 13 GiB of other things.
     #[tokio::test]
-    async fn room_is_made_and_no_more() {
+    async fn only_as_many_images_as_necessary_are_removed() {
         let mut c = Cluster::new();
         c.start();
         c.create("web", one());
         c.until_ready("web").await;
         c.runtime.add_images(["old:1", "old:2", "old:3", "old:4"]);
         let runtime = c.runtime.clone();
-        // One that waits for an init container has no container of its main image yet.
+        // A pod that waits for an init container has no container for its main image yet.
         let waiting =
             json!({"metadata": {"name": "late"}, "spec": {"containers": [{"name": "c", "image": "old:4"}]}});
         let registry: Arc<Registry> = Arc::default();
@@ -291,9 +292,9 @@ mod tests {
         collector.collect(disk(12), later).await.unwrap();
         assert_eq!(runtime.image_names(), ["busybox:1", "old:2", "old:3", "old:4"]);
         collector.collect(disk(14), Timestamp::UNIX_EPOCH).await.unwrap_err();
-        assert_eq!(runtime.image_names().len(), 4, "what is young stays");
+        assert_eq!(runtime.image_names().len(), 4, "recent images are kept");
         let error = collector.collect(disk(16), later).await.unwrap_err();
-        assert_eq!(runtime.image_names(), ["busybox:1", "old:4"], "never one that a pod has");
+        assert_eq!(runtime.image_names(), ["busybox:1", "old:4"], "images in use are kept");
         assert_eq!(
             error.to_string(),
             "Failed to garbage collect required amount of images. Attempted to free 4294967296 bytes, but only found 2147483648 bytes eligible to free."

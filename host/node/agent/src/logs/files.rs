@@ -1,8 +1,8 @@
-//! The files of one container's log: `0.log`, which is written, and before it those that were rotated away,
-//! `0.log.20260102-150405`, older ones compressed to `….gz`. The names are upstream's.
+//! The files of one container's log: the active `0.log` and rotated files such as `0.log.20260102-150405`, of which the
+//! older ones are compressed to `….gz`. The names are upstream's.
 //!
-//! Names of rotated files rise, even where the clock goes back, and a compressed file has its original's time of
-//! change: so a reader finds what follows the file that it has read.
+//! The names of rotated files increase even if the clock goes back, and a compressed file keeps the modification time
+//! of its original. This lets a reader find the successor of the file that it has read.
 
 use flate2::read::GzDecoder;
 use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
@@ -13,28 +13,28 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const STAMP: &str = "%Y%m%d-%H%M%S";
-/// What a crash may leave; removed at the next rotation.
+/// The suffix of temporary files that a crash may leave behind. The next rotation removes them.
 pub(super) const PARTIAL: &str = ".tmp";
 
-/// A file that was rotated away.
+/// A rotated file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rotated {
-    /// When, as in its name.
+    /// The timestamp in the file's name.
     pub(super) stamp: String,
     pub(super) compressed: bool,
     pub(super) path: PathBuf,
 }
 
-/// Which file a reader has read.
+/// Identifies the file that a reader has read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Place {
-    /// One that had been rotated away.
+pub(super) enum Position {
+    /// A rotated file, by its timestamp.
     Rotated(String),
-    /// The one that was written when it was opened.
+    /// The file that was active when the reader opened it.
     Latest { inode: u64 },
 }
 
-/// A log file as it is read: text, whether it is compressed or not.
+/// An open log file, which is decompressed if necessary.
 pub(super) enum Input {
     Plain(File),
     Compressed(Box<GzDecoder<File>>),
@@ -57,7 +57,7 @@ impl Input {
         }
     }
 
-    /// Goes on at this offset of the text.
+    /// Moves to this offset in the uncompressed text.
     pub(super) fn skip_to(&mut self, offset: u64) -> io::Result<()> {
         match self {
             Self::Plain(file) => file.seek(SeekFrom::Start(offset)).map(drop),
@@ -75,7 +75,7 @@ impl Rotated {
         })
     }
 
-    /// The text as a file that can be read from its end.
+    /// Opens the uncompressed text as a seekable file.
     pub(super) fn open_seekable(&self) -> io::Result<File> {
         static SERIAL: AtomicU64 = AtomicU64::new(0);
         match self.open()? {
@@ -84,7 +84,7 @@ impl Rotated {
                 let serial = SERIAL.fetch_add(1, Ordering::Relaxed);
                 let path = with_suffix(&self.path, &format!(".{serial}{PARTIAL}"));
                 let mut text = File::options().read(true).write(true).create_new(true).open(&path)?;
-                // Nobody else needs its name, and it goes with the reader.
+                // Unlink the file now, so that it disappears when the reader closes it.
                 fs::remove_file(&path)?;
                 io::copy(&mut input, &mut text)?;
                 Ok(text)
@@ -99,7 +99,7 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// What follows the log's own name in the names of its folder: `.20260102-150405`, `….gz`, `….tmp`.
+/// Lists the files whose names extend the log's name, with their suffixes: `.20260102-150405`, `….gz`, `….tmp`.
 fn suffixes(log: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let (Some(directory), Some(own)) = (log.parent(), log.file_name().and_then(|n| n.to_str())) else {
         return Ok(Vec::new());
@@ -119,7 +119,7 @@ fn suffixes(log: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     Ok(found)
 }
 
-/// The rotated files of a log, in no order; one may be there twice, because its compression was interrupted.
+/// Lists the rotated files of a log, unsorted. A file appears twice if its compression was interrupted.
 fn all_rotated(log: &Path) -> io::Result<impl Iterator<Item = Rotated>> {
     Ok(suffixes(log)?.into_iter().filter_map(|(suffix, path)| {
         let stamp = suffix.strip_prefix('.')?;
@@ -132,7 +132,7 @@ fn all_rotated(log: &Path) -> io::Result<impl Iterator<Item = Rotated>> {
     }))
 }
 
-/// The rotated files of a log, the oldest first. Of one that is there twice the original counts.
+/// Lists the rotated files of a log, oldest first. If a file exists twice, the uncompressed one is used.
 pub(super) fn rotated(log: &Path) -> io::Result<Vec<Rotated>> {
     let mut found: Vec<Rotated> = all_rotated(log)?.collect();
     found.sort();
@@ -140,18 +140,18 @@ pub(super) fn rotated(log: &Path) -> io::Result<Vec<Rotated>> {
     Ok(found)
 }
 
-/// A rotated file as it is now.
+/// Looks up a rotated file, which may have been compressed by now.
 pub(super) fn find(log: &Path, stamp: &str) -> io::Result<Option<Rotated>> {
     Ok(rotated(log)?.into_iter().find(|r| r.stamp == stamp))
 }
 
-/// Files that were begun and not finished.
+/// Lists unfinished temporary files.
 pub(super) fn partial(log: &Path) -> io::Result<Vec<PathBuf>> {
     let all = suffixes(log)?;
     Ok(all.into_iter().filter(|(suffix, _)| suffix.ends_with(PARTIAL)).map(|(_, path)| path).collect())
 }
 
-/// The name under which a log is rotated away now.
+/// Returns the timestamp for the next rotation.
 pub(super) fn next_stamp(newest: Option<&str>, now: Timestamp) -> String {
     let fresh = now.strftime(STAMP).to_string();
     let newest = newest.filter(|newest| *newest >= fresh.as_str());
@@ -162,12 +162,12 @@ pub(super) fn next_stamp(newest: Option<&str>, now: Timestamp) -> String {
     after.unwrap_or(fresh)
 }
 
-/// Whether there is anything of a log.
+/// Returns whether the log has an active or a rotated file.
 pub(crate) fn exists(log: &Path) -> bool {
     log.exists() || rotated(log).is_ok_and(|files| !files.is_empty())
 }
 
-/// Removes a log with all that was rotated away of it.
+/// Removes a log with all its rotated files.
 pub(crate) fn remove(log: &Path) -> io::Result<()> {
     let mut paths: Vec<PathBuf> = all_rotated(log)?.map(|r| r.path).collect();
     paths.extend(partial(log)?);
@@ -181,8 +181,7 @@ pub(crate) fn remove(log: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Opens the newest file, and lists those before it. While the log is being rotated, that is one that has its new
-/// name already.
+/// Opens the newest file and lists the older ones. During a rotation, the newest file has already been renamed.
 pub(super) fn open_latest(log: &Path) -> io::Result<(File, Vec<Rotated>)> {
     let file = match File::open(log) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
@@ -202,35 +201,35 @@ fn is_inode(rotated: &Rotated, inode: u64) -> bool {
     !rotated.compressed && fs::metadata(&rotated.path).is_ok_and(|m| m.ino() == inode)
 }
 
-/// What comes after a file that was read to its end; `None` where nothing has been written after it yet.
-pub(super) fn after(log: &Path, place: &Place, read: &File) -> io::Result<Option<(Place, Input)>> {
-    if let Place::Latest { inode } = place
+/// Opens the successor of a file that was read to its end. Returns `None` if there is none yet.
+pub(super) fn after(log: &Path, place: &Position, read: &File) -> io::Result<Option<(Position, Input)>> {
+    if let Position::Latest { inode } = place
         && fs::metadata(log).is_ok_and(|m| m.ino() == *inode)
     {
         return Ok(None);
     }
     let all = rotated(log)?;
     let next = match place {
-        Place::Rotated(stamp) => all.iter().position(|r| r.stamp > *stamp),
-        Place::Latest { inode } => {
+        Position::Rotated(stamp) => all.iter().position(|r| r.stamp > *stamp),
+        Position::Latest { inode } => {
             let changed = read.metadata()?.modified()?;
             let time = |r: &Rotated| fs::metadata(&r.path).and_then(|m| m.modified()).ok();
             let own = all
                 .iter()
                 .position(|r| is_inode(r, *inode) || (r.compressed && time(r).is_some_and(|t| t == changed)));
-            // Where it is gone, everything that is left came after it.
+            // If the file is gone, all remaining files are newer.
             Some(own.map_or(0, |own| own + 1))
         }
     };
     if let Some(next) = next.and_then(|next| all.get(next)) {
-        return Ok(Some((Place::Rotated(next.stamp.clone()), next.open()?)));
+        return Ok(Some((Position::Rotated(next.stamp.clone()), next.open()?)));
     }
     match File::open(log) {
         Ok(file) => {
             let inode = file.metadata()?.ino();
-            Ok(Some((Place::Latest { inode }, Input::Plain(file))))
+            Ok(Some((Position::Latest { inode }, Input::Plain(file))))
         }
-        // It is about to be made.
+        // The new file is about to be created.
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(e) => Err(e),
     }
@@ -260,11 +259,11 @@ mod tests {
         let found: Vec<_> = rotated(&log).unwrap().into_iter().map(|r| (r.stamp, r.compressed)).collect();
         assert_eq!(found, [("20260101-000000".to_owned(), true), ("20260102-150405".to_owned(), false)]);
         remove(&log).unwrap();
-        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4, "what belongs to others stays");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 4, "files of other nodes are kept");
     }
 
     #[test]
-    fn names_rise_though_the_clock_does_not() {
+    fn names_increase_even_if_the_clock_does_not() {
         let now = "2026-01-02T15:04:05Z".parse().unwrap();
         assert_eq!(next_stamp(None, now), "20260102-150405");
         assert_eq!(next_stamp(Some("20260102-150404"), now), "20260102-150405");

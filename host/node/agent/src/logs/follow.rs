@@ -1,9 +1,9 @@
-//! Reads a log to its end and, on request, on as it grows: woken by inotify, never by a timer.
+//! Reads a log to its end and optionally follows it. The reader is woken by inotify, never by a timer.
 //!
-//! Files that were rotated away come first. One that is rotated while it is read is read to its end, then those
-//! that followed it, however many they are by then.
+//! Rotated files come first. If a file is rotated while it is being read, it is read to its end, followed by all its
+//! successors.
 
-use super::files::{self, Input, Place, Rotated};
+use super::files::{self, Input, Position, Rotated};
 use super::tail::Tail;
 use super::{Entries, LogOptions, Render};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 const BLOCK: usize = 32 * 1024;
 
-/// inotify as tokio can wait for it.
+/// An inotify instance that Tokio can poll.
 pub(crate) struct Watch(AsyncFd<Fd>);
 
 struct Fd(Inotify);
@@ -32,7 +32,7 @@ impl AsRawFd for Fd {
 }
 
 impl Watch {
-    /// Watches what happens in a folder.
+    /// Watches a directory for changes.
     pub(crate) fn directory(dir: &Path) -> io::Result<Self> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let flags = AddWatchFlags::IN_MODIFY
@@ -50,7 +50,7 @@ impl Watch {
         Ok(Self(fd))
     }
 
-    /// Waits for something to happen; takes all that has happened. Cancel-safe.
+    /// Waits for a change and consumes the pending events. Cancel-safe.
     pub(crate) async fn changed(&self) -> io::Result<()> {
         loop {
             let mut guard = self.0.readable().await?;
@@ -64,8 +64,8 @@ impl Watch {
     }
 }
 
-/// Sends the log at `path` into `out` until it ends (or, following, until `ended` says that the
-/// container has ended and all was read), the receiver goes, or `cancel`.
+/// Sends the log at `path` to `out`. Stops at the end of the log, when the receiver is dropped, or on `cancel`. When
+/// following, the log ends once `ended` reports that the container has exited and everything has been read.
 pub(crate) async fn stream(
     path: PathBuf,
     options: LogOptions,
@@ -74,18 +74,18 @@ pub(crate) async fn stream(
     cancel: CancellationToken,
 ) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("/"));
-    // Watch first, read then: what is written in between is seen.
+    // Start the watch before reading, so that no write is missed.
     let watch = if options.follow { Some(Watch::directory(dir)?) } else { None };
     let entries = Entries::new(Render::new(&options));
     let (log, tail, since) = (path.clone(), options.tail_lines, options.since);
-    let (latest, parts) = tokio::task::spawn_blocking(move || beginning(&log, tail, since))
+    let (latest, parts) = tokio::task::spawn_blocking(move || find_start(&log, tail, since))
         .await
         .map_err(io::Error::other)??;
-    let place = Place::Latest { inode: latest.metadata()?.ino() };
+    let place = Position::Latest { inode: latest.metadata()?.ino() };
     let mut reader = Reader { input: Input::Plain(latest), entries };
     let newest = parts.newest;
     for (file, from) in parts.older {
-        // It may have been compressed or have made room since it was listed.
+        // The file may have been compressed or removed since it was listed.
         let Some(file) = files::find(&path, &file.stamp)? else { continue };
         let latest = std::mem::replace(&mut reader.input, file.open()?);
         reader.begin(from)?;
@@ -98,13 +98,13 @@ pub(crate) async fn stream(
     reader.begin(newest)?;
     let mut place = place;
     loop {
-        // Whether it has ended is asked before the last read, so that nothing is missed.
+        // Check for the exit before the last read, so that no output is missed.
         let over = *ended.borrow_and_update();
         if !reader.drain(&out).await? {
             return Ok(());
         }
         if let Some((next, input)) = files::after(&path, &place, reader.input.file())? {
-            // What was written before the next one was made is there by now.
+            // Read the entries that were written just before the next file was created.
             if !reader.drain(&out).await? {
                 return Ok(());
             }
@@ -118,7 +118,7 @@ pub(crate) async fn stream(
             () = out.closed() => return Ok(()),
             changed = watch.changed() => changed?,
             known = ended.changed() => if known.is_err() {
-                // The pod itself is gone: read what is left, then end.
+                // The pod is gone. Read the rest and stop.
                 reader.drain(&out).await?;
                 return Ok(());
             },
@@ -126,17 +126,17 @@ pub(crate) async fn stream(
     }
 }
 
-/// What of a log's files is wanted: where each stream begins in them.
+/// The files to read, each with the start offsets of the two streams.
 struct Parts {
     /// The oldest first.
     older: Vec<(Rotated, [u64; 2])>,
     newest: [u64; 2],
 }
 
-/// Opens the newest file, and finds where to begin.
-fn beginning(path: &Path, tail: Option<u64>, since: Option<Timestamp>) -> io::Result<(File, Parts)> {
+/// Opens the newest file and finds the start offsets.
+fn find_start(path: &Path, tail: Option<u64>, since: Option<Timestamp>) -> io::Result<(File, Parts)> {
     let (mut latest, before) = files::open_latest(path)?;
-    // What was last written before then has nothing to tell.
+    // Skip files that were last written before `since`.
     let wanted = |file: &Rotated| {
         let changed = std::fs::metadata(&file.path).and_then(|m| m.modified()).ok();
         let changed = changed.and_then(|at| Timestamp::try_from(at).ok());
@@ -172,11 +172,11 @@ impl Reader {
         self.input.skip_to(at)
     }
 
-    /// Reads to the end. Returns `false` where nothing more is wanted.
+    /// Reads to the end of the file. Returns `false` if the stream should stop.
     async fn drain(&mut self, out: &mpsc::Sender<Bytes>) -> io::Result<bool> {
         let mut block = vec![0; BLOCK];
         loop {
-            // A local file in the page cache: short, and not worth another thread.
+            // This blocking read is not worth another thread: the file is local and in the page cache.
             let n = self.input.read(&mut block)?;
             if n == 0 {
                 return Ok(true);

@@ -1,32 +1,33 @@
-//! Rotates the logs of running containers, as upstream's container log manager: a file that has become too large
-//! gets a name with the time, and the container's supervisor opens a new one. The newest rotated file stays as it
-//! is, older ones are compressed, the oldest go.
+//! Rotates the logs of running containers, like upstream's container log manager. A file that is too large is renamed
+//! with a timestamp, and the runtime opens a new one. The newest rotated file stays uncompressed, older ones are
+//! compressed, and the oldest are removed.
 //!
-//! Source of the numbers: `pkg/kubelet/logs`.
+//! The defaults come from `pkg/kubelet/logs`.
 
 use super::files::{self, PARTIAL, Rotated, with_suffix};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
-use orlop_container::Runtime;
+use orlop_apimachinery::ErrorChain;
 use orlop_container::cri::{ContainerFilter, ContainerState};
+use orlop_container::{Runtime, RuntimeError};
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// How often sizes are looked at.
-const EVERY: Duration = Duration::from_secs(10);
+/// How often log sizes are checked.
+const INTERVAL: Duration = Duration::from_secs(10);
 
-/// When logs are rotated, and what is kept of them.
+/// The settings for container log rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRotation {
-    /// Bytes that a file may have; `None` never rotates.
+    /// The maximum size of a file in bytes; `None` disables rotation.
     pub max_size: Option<u64>,
-    /// Files of one container, the one that is written included; at least 2.
+    /// The maximum number of files per container, including the active one. At least 2.
     pub max_files: usize,
 }
 
@@ -36,33 +37,56 @@ impl Default for LogRotation {
     }
 }
 
+/// Why a log was not rotated. The next round retries.
+#[derive(Debug, thiserror::Error)]
+enum RotateError {
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the log could not be reopened ({}) or renamed back", ErrorChain(.reopen))]
+    Restore {
+        reopen: RuntimeError,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{path}")]
+    Log {
+        path: PathBuf,
+        #[source]
+        source: Box<Self>,
+    },
+}
+
 /// Rotates until `cancel`.
 pub(crate) async fn run(runtime: Arc<dyn Runtime>, limits: LogRotation, cancel: CancellationToken) {
     let Some(max_size) = limits.max_size else { return };
     let mut failed = false;
-    while cancel.run_until_cancelled(tokio::time::sleep(EVERY)).await.is_some() {
+    while cancel.run_until_cancelled(tokio::time::sleep(INTERVAL)).await.is_some() {
         let result = rotate_all(runtime.as_ref(), max_size, limits.max_files).await;
         match &result {
-            // Whatever is wrong with one log is likely to stay so for a while.
-            Err(error) if !failed => tracing::warn!(%error, "container logs are not rotated"),
-            Err(error) => tracing::debug!(%error, "container logs are not rotated"),
+            // The failure is likely to repeat, so only the first is a warning.
+            Err(error) if !failed => {
+                tracing::warn!(error = %ErrorChain(error), "cannot rotate container logs")
+            }
+            Err(error) => tracing::debug!(error = %ErrorChain(error), "cannot rotate container logs"),
             Ok(()) => {}
         }
         failed = result.is_err();
     }
 }
 
-/// One round. A log that fails does not keep others from being rotated.
-async fn rotate_all(runtime: &dyn Runtime, max_size: u64, max_files: usize) -> Result<(), String> {
+/// Runs one round. A failure with one log does not stop the rotation of the others.
+async fn rotate_all(runtime: &dyn Runtime, max_size: u64, max_files: usize) -> Result<(), RotateError> {
     let running = ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
     let mut result = Ok(());
-    for container in runtime.list_containers(running).await.map_err(|e| e.to_string())? {
+    for container in runtime.list_containers(running).await? {
         let Ok(status) = runtime.container_status(&container.id).await else { continue };
         if status.log_path.as_os_str().is_empty() {
             continue;
         }
         if let Err(error) = rotate(runtime, &container.id, &status.log_path, max_size, max_files).await {
-            result = Err(format!("{}: {error}", status.log_path.display()));
+            result = Err(RotateError::Log { path: status.log_path, source: Box::new(error) });
         }
     }
     result
@@ -74,40 +98,39 @@ async fn rotate(
     log: &Path,
     max_size: u64,
     max_files: usize,
-) -> Result<(), String> {
+) -> Result<(), RotateError> {
     match fs::metadata(log) {
         Ok(meta) if meta.len() <= max_size => return Ok(()),
         Ok(_) => {}
-        // It was renamed, and whoever did it died before the new one was asked for.
+        // An earlier rotation was interrupted after the rename, before the log was reopened.
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            return runtime.reopen_container_log(id).await.map_err(|e| e.to_string());
+            return Ok(runtime.reopen_container_log(id).await?);
         }
-        Err(e) => return Err(e.to_string()),
+        Err(e) => return Err(e.into()),
     }
     let path = log.to_owned();
-    let stamp = tokio::task::spawn_blocking(move || make_room(&path, max_files))
+    let stamp = tokio::task::spawn_blocking(move || prune_and_compress(&path, max_files))
         .await
-        .map_err(|e| e.to_string())?
-        .map_err(|e| e.to_string())?;
+        .map_err(io::Error::other)??;
     let rotated = with_suffix(log, &format!(".{stamp}"));
-    fs::rename(log, &rotated).map_err(|e| e.to_string())?;
+    fs::rename(log, &rotated)?;
     runtime.reopen_container_log(id).await.map_err(|error| {
-        // It goes on being written under its new name: better under its old one, unless a new file is there.
+        // The runtime still writes to the renamed file, so restore its name unless a new file exists.
         let restored = if log.exists() { Ok(()) } else { fs::rename(&rotated, log) };
-        restored.map_or_else(
-            |e| format!("{error}; and the log could not be renamed back: {e}"),
-            |()| error.to_string(),
-        )
+        match restored {
+            Ok(()) => error.into(),
+            Err(source) => RotateError::Restore { reopen: error, source },
+        }
     })
 }
 
-/// Removes and compresses old files, so that one more may come. Returns its name.
-fn make_room(log: &Path, max_files: usize) -> io::Result<String> {
+/// Removes and compresses old files before a rotation. Returns the timestamp for the next rotated file.
+fn prune_and_compress(log: &Path, max_files: usize) -> io::Result<String> {
     for path in files::partial(log)? {
         fs::remove_file(path)?;
     }
     let mut rotated = files::rotated(log)?;
-    // Beside them will be the one that is rotated now and the new one.
+    // Leave two slots, for the file that is being rotated and for the new one.
     let excess = rotated.len().saturating_sub(max_files.saturating_sub(2));
     for old in rotated.drain(..excess) {
         fs::remove_file(&old.path)?;
@@ -118,7 +141,7 @@ fn make_room(log: &Path, max_files: usize) -> io::Result<String> {
     Ok(files::next_stamp(rotated.last().map(|newest| newest.stamp.as_str()), Timestamp::now()))
 }
 
-/// Puts a compressed file in the place of a plain one; after a crash one of them is there, whole.
+/// Replaces a file with its compressed form. After a crash, at least one of them is complete.
 fn compress(file: &Rotated) -> io::Result<()> {
     let whole = with_suffix(&file.path, ".gz");
     let partial = with_suffix(&whole, PARTIAL);
@@ -128,7 +151,7 @@ fn compress(file: &Rotated) -> io::Result<()> {
     out.set_permissions(fs::Permissions::from_mode(meta.permissions().mode()))?;
     let mut encoder = GzEncoder::new(out, Compression::default());
     io::copy(&mut plain, &mut encoder)?;
-    // Readers know the file by the time of its last change.
+    // Readers identify the file by its modification time.
     encoder.finish()?.set_modified(meta.modified()?)?;
     orlop_durable::rename(&partial, &whole)?;
     fs::remove_file(&file.path)

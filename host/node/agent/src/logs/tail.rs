@@ -1,22 +1,22 @@
-//! Finds where the last lines of a log begin, from its end.
+//! Searches backwards for the start of a log's last lines.
 //!
-//! A line may be written in several entries, between those of the other stream; one that the program has not
-//! ended yet is a line, too.
+//! A line may span several entries, interleaved with entries of the other stream. An unterminated line also counts as a
+//! line.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
-/// How far the beginning of a long line is looked for behind lines that are not wanted.
-const FAR: u64 = 1 << 20;
+/// How many bytes of unselected lines are scanned to find the start of a long line.
+const MAX_LOOKBEHIND: u64 = 1 << 20;
 
-/// The search; files are given to it from the newest to the oldest.
+/// The state of a search. It receives the files from newest to oldest.
 #[derive(Debug)]
 pub(super) struct Tail {
     /// Lines that are still to be found.
     left: u64,
-    /// Of stdout and stderr.
+    /// The state of stdout and stderr.
     streams: [Stream; 2],
-    /// Bytes passed since the last line was found.
+    /// Bytes scanned since the last line was found.
     passed: u64,
 }
 
@@ -24,7 +24,7 @@ pub(super) struct Tail {
 struct Stream {
     /// An entry was seen.
     seen: bool,
-    /// Everything before is not wanted.
+    /// All earlier entries are outside the selection.
     over: bool,
 }
 
@@ -33,13 +33,14 @@ impl Tail {
         Self { left: lines, streams: [Stream::default(); 2], passed: 0 }
     }
 
-    /// Whether nothing older is wanted.
+    /// Returns whether no older entries are needed.
     pub(super) fn is_done(&self) -> bool {
-        // A stream of which nothing is wanted yet has nothing to look for once all lines are found.
-        self.left == 0 && (self.passed > FAR || self.streams.iter().all(|s| s.over || !s.seen))
+        // Once all lines are found, a stream without a selected line needs no further search.
+        self.left == 0 && (self.passed > MAX_LOOKBEHIND || self.streams.iter().all(|s| s.over || !s.seen))
     }
 
-    /// Searches a file. What is wanted of each stream begins at these offsets, which may be the file's end.
+    /// Searches a file. Returns the offsets at which the selected parts of the two streams start, which may be the end
+    /// of the file.
     pub(super) fn search(&mut self, file: &mut File) -> io::Result<[u64; 2]> {
         let end = file.seek(SeekFrom::End(0))?;
         let mut entries = Entries { file, block_at: end, block: Vec::new() };
@@ -62,7 +63,7 @@ impl Tail {
         Ok(from)
     }
 
-    /// Takes in an entry; whether it is wanted.
+    /// Processes an entry. Returns whether it is selected.
     fn wants(&mut self, stream: usize, partial: bool) -> bool {
         let Some(stream) = self.streams.get_mut(stream) else { return false };
         let ends_line = !partial || !stream.seen;
@@ -88,7 +89,7 @@ struct Entries<'a> {
 impl Entries<'_> {
     const BLOCK: u64 = 64 * 1024;
 
-    /// The bytes up to `upper` of a block that has those from `from` on.
+    /// Returns the buffered bytes before `upper`, reading a new block unless the buffer reaches back to `from`.
     fn until(&mut self, from: u64, upper: u64) -> io::Result<&[u8]> {
         let within = from >= self.block_at && upper - self.block_at <= self.block.len() as u64;
         if !within {
@@ -120,9 +121,9 @@ impl Entries<'_> {
         Ok(Some(0))
     }
 
-    /// Whether an entry is of stderr, and whether its line goes on after it.
+    /// Returns whether an entry belongs to stderr, and whether it is partial.
     fn head(&mut self, start: u64, upper: u64) -> io::Result<Option<(bool, bool)>> {
-        // Times, names of streams and tags are short.
+        // The timestamp, stream name and tags fit in this prefix.
         let to = upper.min(start + 80);
         let bytes = self.until(start, to)?;
         let skip = bytes.len().saturating_sub(usize::try_from(to - start).unwrap_or(0));

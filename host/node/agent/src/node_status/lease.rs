@@ -1,4 +1,4 @@
-//! The node's Lease, which says that it is alive; by itself, so that nothing slow delays it.
+//! The node's heartbeat Lease. It is renewed in a loop of its own, so that a slow status update cannot delay it.
 //!
 //! Source: `k8s.io/component-helpers/apimachinery/lease`.
 
@@ -14,8 +14,8 @@ static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 const NAMESPACE: &str = "kube-node-lease";
 
 impl Reporter {
-    /// Renews the Lease from the registration of the node on.
-    pub(super) async fn keep_lease(&self) {
+    /// Renews the Lease periodically once the node is registered.
+    pub(super) async fn run_lease_loop(&self) {
         let mut uid = self.uid.subscribe();
         if uid.wait_for(|uid| !uid.is_empty()).await.is_err() {
             return;
@@ -27,7 +27,7 @@ impl Reporter {
             let pause = match tokio::time::timeout(period, self.renew_lease()).await {
                 Ok(Ok(())) => {
                     failures = 0;
-                    // Nodes that began together drift apart.
+                    // Add jitter, so that nodes that started together drift apart.
                     period.mul_f64(rand::random_range(1.0..1.04))
                 }
                 failed => {

@@ -1,11 +1,12 @@
-//! Registers the node, and keeps its status current.
+//! Registers the node and keeps its status up to date.
 //!
-//! The status is compared with the object's every 10 s and written where it differs, and at least every 5 minutes. A node
-//! that is not ready yet looks more often, so that nobody waits for it.
+//! The status is computed every 10 seconds. It is written if it differs from the stored one, and at least every 5
+//! minutes. A node that is not ready checks more often, so that it becomes ready without delay.
 
 use super::{Inputs, differs, node_status, ready};
 use crate::api::NODES;
 use crate::config::NodeConfig;
+use crate::devices::Devices;
 use crate::events::{Recorder, Severity, Subject};
 use crate::host_facts::{self, Capacity};
 use crate::quantity::Resources;
@@ -17,7 +18,6 @@ use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{FOLDER, PROVISIONER};
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_container::Runtime;
-use orlop_container::cri::RuntimeStatus;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,13 +26,14 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// An unchanged status is written this often: `nodeStatusReportFrequency`.
-const REPORT: SignedDuration = SignedDuration::from_secs(300);
-/// How often the runtime of a node that is not ready is asked whether it is now.
+const REPORT_INTERVAL: SignedDuration = SignedDuration::from_secs(300);
+/// How often a node that is not ready polls the runtime's status.
 const READY_POLL: Duration = Duration::from_millis(200);
-/// Longest pause between two tries to register. Somebody waits for the node.
-const REGISTER_PAUSE: Duration = Duration::from_secs(1);
+/// The maximum delay between attempts to register. It is short because a user is waiting for the node.
+const MAX_REGISTER_DELAY: Duration = Duration::from_secs(1);
 
-/// Labels that every node has. Others are set when the Node is created, and are nobody's but the administrator's then.
+/// Returns the labels that every node has. Other labels are set only when the Node is created, and then belong to the
+/// administrator.
 fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
     let arch = host_facts::architecture();
     let labels = [
@@ -41,7 +42,7 @@ fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
         ("kubernetes.io/arch", arch),
         ("beta.kubernetes.io/os", "linux"),
         ("beta.kubernetes.io/arch", arch),
-        // The default StorageClass keeps to nodes that make its folders.
+        // The default StorageClass is restricted to nodes that provision its directories.
         (PROVISIONER, "true"),
     ];
     labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
@@ -51,12 +52,12 @@ fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
 struct Sent {
     status: core::NodeStatus,
     at: Timestamp,
-    /// Before the same is sent again, should the API have stored another.
+    /// The delay before the same status is sent again, if the API server stored a different one.
     pause: SignedDuration,
 }
 
 impl Sent {
-    /// Whether `wanted` is to be sent where the object has `stored`: the pause after it.
+    /// Decides whether to send `wanted` when the object has `stored`. If so, returns the delay before the next resend.
     fn pause(
         last: Option<&Self>,
         stored: &core::NodeStatus,
@@ -70,14 +71,14 @@ impl Sent {
             return Some(FIRST);
         }
         if differs(stored, wanted) {
-            return (since >= last.pause).then(|| (last.pause * 2).min(REPORT));
+            return (since >= last.pause).then(|| (last.pause * 2).min(REPORT_INTERVAL));
         }
-        (since > REPORT).then_some(FIRST)
+        (since > REPORT_INTERVAL).then_some(FIRST)
     }
 }
 
-/// What makes `new` of `old`. Resources merge by name, and others write them too: what stays the same is left out, so that
-/// no change is taken back that was made since `old` was read.
+/// Returns the merge patch from `old` to `new`. Unchanged resources are omitted, because others also write resources
+/// and the patch must not undo a change made since `old` was read.
 fn difference(old: Option<&Resources>, new: Option<&Resources>) -> Value {
     let (old, new) = (old.into_iter().flatten(), new.into_iter().flatten());
     let mut patch: BTreeMap<&String, Option<&Quantity>> = old.clone().map(|(name, _)| (name, None)).collect();
@@ -103,23 +104,29 @@ pub(crate) struct Reporter {
     pub(crate) capacity: Capacity,
     pub(crate) port: Option<u16>,
     pub(crate) uid: watch::Sender<String>,
-    pub(crate) node: Arc<crate::pod::actions::Shared>,
+    /// The node's current pressure conditions.
+    pub(crate) pressures: watch::Receiver<Vec<&'static str>>,
+    pub(crate) devices: Arc<Devices>,
 }
 
 impl Reporter {
     /// Reports until `cancel`.
     pub(crate) async fn run(self, cancel: CancellationToken) {
-        cancel.run_until_cancelled(futures::future::join(self.keep_status(), self.keep_lease())).await;
+        cancel
+            .run_until_cancelled(futures::future::join(self.run_status_loop(), self.run_lease_loop()))
+            .await;
     }
 
-    async fn keep_status(&self) {
+    async fn run_status_loop(&self) {
         let mut failures: u32 = 0;
         let mut last = None;
         let mut began = false;
-        let mut pressures = self.node.pressures.subscribe();
+        let mut pressures = self.pressures.clone();
         let info = self.system_info().await;
         let period = self.config.status_update_frequency;
         loop {
+            let shutdown = &self.config.shutdown.begun;
+            let reports_shutdown = shutdown.is_cancelled();
             let pause = match self.report(&info, &mut last).await {
                 Ok(()) => {
                     if !began {
@@ -134,38 +141,36 @@ impl Reporter {
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     let node = &self.config.node_name;
-                    // The first failures of a starting cluster are no news, and later ones are old news.
+                    // Warn once. The first few failures are normal while a cluster starts, and later ones would only
+                    // repeat the warning.
                     if failures == 4 {
-                        tracing::warn!(node, %error, "the node's status could not be reported, trying on");
+                        tracing::warn!(node, %error, "cannot report the node's status, retrying");
                     } else {
-                        tracing::debug!(node, %error, "the node's status could not be reported");
+                        tracing::debug!(node, %error, "cannot report the node's status");
                     }
                     last = None;
-                    let longest = if began { period } else { REGISTER_PAUSE.min(period) };
+                    let longest = if began { period } else { MAX_REGISTER_DELAY.min(period) };
                     let pause = Duration::from_millis(100 << failures.min(7)).min(longest);
-                    // Nodes that lost the same API server do not all come back to it at once.
+                    // Add jitter, so that nodes that lost the same API server do not all reconnect at once.
                     pause.mul_f64(rand::random_range(0.5..1.0))
                 }
             };
             let is_ready = last.as_ref().is_none_or(|sent: &Sent| is_ready(&sent.status));
             let change = async {
-                if is_ready || self.config.shutdown.begun.is_cancelled() {
+                if is_ready || shutdown.is_cancelled() {
                     std::future::pending::<()>().await;
                 }
-                while !ready(&self.runtime_status().await).0 {
+                while !ready(&self.runtime.status().await).0 {
                     tokio::time::sleep(READY_POLL).await;
                 }
             };
             tokio::select! {
                 _ = tokio::time::timeout(pause, change) => {}
-                _ = pressures.changed() => {}
-                () = self.node.devices.changed.notified() => {}
+                Ok(()) = pressures.changed() => {}
+                () = shutdown.cancelled(), if !reports_shutdown => {}
+                () = self.devices.changed.notified() => {}
             }
         }
-    }
-
-    async fn runtime_status(&self) -> Result<RuntimeStatus, String> {
-        self.runtime.status().await.map_err(|e| e.to_string())
     }
 
     async fn system_info(&self) -> core::NodeSystemInfo {
@@ -177,12 +182,12 @@ impl Reporter {
     }
 
     async fn inputs(&self, info: &core::NodeSystemInfo) -> Inputs<'_> {
-        let (runtime, images) = tokio::join!(self.runtime_status(), self.runtime.list_images(None));
+        let (runtime, images) = tokio::join!(self.runtime.status(), self.runtime.list_images(None));
         Inputs {
             config: &self.config,
             capacity: self.capacity,
-            pressures: self.node.pressures.borrow().clone(),
-            devices: self.node.devices.counts(),
+            pressures: self.pressures.borrow().clone(),
+            devices: self.devices.counts(),
             runtime,
             info: info.clone(),
             images: images.unwrap_or_default(),
@@ -224,7 +229,7 @@ impl Reporter {
         Ok(())
     }
 
-    /// Creates the Node, or adopts the one that is there.
+    /// Creates the Node object, or adopts an existing one.
     async fn register(&self, inputs: &Inputs<'_>) -> Result<Arc<Object>, ApiError> {
         let name = &self.config.node_name;
         let at = ResourceRef::new(&NODES, "", name);
@@ -283,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_of_others_are_left_alone() {
+    fn resources_of_other_writers_are_not_patched() {
         let resources = |of: &[(&str, &str)]| -> Resources {
             of.iter().map(|(name, count)| ((*name).to_owned(), Quantity((*count).to_owned()))).collect()
         };
@@ -296,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_that_is_not_taken_is_sent_ever_more_seldom() {
+    fn a_status_that_is_not_stored_is_resent_with_backoff() {
         let wanted = status_of(&[], 1 << 29, None, 1000);
         let stored = core::NodeStatus::default();
         let (mut last, mut at) = (None, Vec::new());

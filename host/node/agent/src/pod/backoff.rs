@@ -10,7 +10,7 @@ pub(crate) const INITIAL: SignedDuration = SignedDuration::from_secs(10);
 /// Longest delay.
 pub(crate) const MAX: SignedDuration = SignedDuration::from_secs(300);
 
-/// The pause after so many failures in a row: 10 s, doubled up to 300 s.
+/// Returns the delay after this many consecutive failures: 10 s, doubling up to 300 s.
 pub(crate) fn repeated(failures: u32) -> SignedDuration {
     (INITIAL * (1_i32 << failures.saturating_sub(1).min(5))).min(MAX)
 }
@@ -22,8 +22,8 @@ pub(crate) struct BackOff {
 }
 
 impl BackOff {
-    /// An entry recovered from what is known after a restart of the agent: `restarts` restarts so
-    /// far, the last of them at `last`.
+    /// Restores the back-off after a restart of the agent, from the container's number of `restarts` and the time of
+    /// the `last` one.
     pub(crate) fn recovered(restarts: u32, last: Timestamp) -> Self {
         if restarts == 0 {
             return Self::default();
@@ -35,7 +35,7 @@ impl BackOff {
         self.entry.filter(|(_, updated)| event.duration_since(*updated) <= MAX * 2)
     }
 
-    /// Until when a retry after `event` has to wait; `None` where it may happen at once.
+    /// Returns the earliest time for a retry after `event`, or `None` if it may happen now.
     pub(crate) fn until(&self, event: Timestamp, now: Timestamp) -> Option<Timestamp> {
         let (delay, _) = self.live(event)?;
         let until = event.saturating_add(delay).unwrap_or(event);
@@ -57,24 +57,10 @@ impl BackOff {
     }
 }
 
-/// A duration as Go prints it: `10s`, `1m20s`, `5m0s`.
-pub(crate) fn go_duration(duration: SignedDuration) -> String {
-    let millis = duration.as_millis();
-    if millis % 1000 != 0 && millis < 1000 {
-        return format!("{millis}ms");
-    }
-    let seconds = duration.as_secs();
-    let (h, m, s) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    match (h, m) {
-        (0, 0) => format!("{s}s"),
-        (0, _) => format!("{m}m{s}s"),
-        _ => format!("{h}h{m}m{s}s"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_apimachinery::duration::GoDuration;
 
     fn at(seconds: i64) -> Timestamp {
         Timestamp::from_second(1_000_000 + seconds).unwrap()
@@ -101,7 +87,7 @@ mod tests {
     #[test]
     fn prints_like_go() {
         for (seconds, text) in [(0, "0s"), (10, "10s"), (80, "1m20s"), (300, "5m0s"), (3661, "1h1m1s")] {
-            assert_eq!(go_duration(SignedDuration::from_secs(seconds)), text);
+            assert_eq!(GoDuration::from(SignedDuration::from_secs(seconds)).to_string(), text);
         }
     }
 }

@@ -1,12 +1,11 @@
-//! What to do next for a pod: a pure function of its model and the clock.
+//! Decides what to do next for a pod, as a pure function of its model and the time.
 //!
-//! Level-triggered: the answer depends only on the present state, and asking twice without a
-//! change gives the same answer. What is under way is part of the state, so nothing is started
-//! twice; the invariant is that a container never has two live instances.
+//! The decision is level-triggered: it depends only on the current state. Operations in progress are part of that
+//! state, so nothing is started twice. The invariant is that a container never has two live instances.
 //!
-//! Source of the rules: `computePodActions` in `pkg/kubelet/kuberuntime`.
+//! Source: `computePodActions` in `pkg/kubelet/kuberuntime`.
 
-use super::model::{ContainerModel, FailedProbe, Farewell, Image, Op, PodModel, Role, SandboxOp, State};
+use super::model::{ContainerModel, FailedProbe, Image, Op, PodModel, Removal, Role, SandboxOp, State};
 use super::model::{Stop, Volumes, spec_hash};
 use super::restart_all;
 use jiff::{SignedDuration, Timestamp};
@@ -15,7 +14,7 @@ use k8s_openapi::api::core::v1::Container;
 #[cfg(test)]
 mod tests;
 
-/// One step for the worker. Positions are those of [`PodModel::containers`].
+/// One step for the worker. `at` is an index into [`PodModel::containers`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     MountVolumes,
@@ -33,7 +32,7 @@ pub(crate) enum Action {
     Kill {
         at: usize,
         deadline: Timestamp,
-        why: Why,
+        why: KillReason,
     },
     StopSandbox,
     RemoveSandbox {
@@ -44,30 +43,30 @@ pub(crate) enum Action {
         id: Box<str>,
     },
     UnmountVolumes,
-    /// Every container is done: the pod ends.
+    /// All containers have finished, so the pod terminates.
     Finish,
     /// `activeDeadlineSeconds` passed: the pod fails.
     FailDeadline,
-    /// Delete the API object and remove what the runtime still has.
+    /// Delete the API object and remove the pod from the runtime.
     Forget,
 }
 
 /// Why a container is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum KillReason {
     PodEnds,
     SandboxChanged,
     Liveness,
     Startup,
     SpecChanged,
-    /// Its `resizePolicy` wants that for other resources.
+    /// Its `resizePolicy` requires a restart.
     Resized,
     /// A restart rule restarts all containers.
     RestartAll,
     Unknown,
 }
 
-/// Actions to take now, and when to ask again where nothing happens before.
+/// The actions to take now, and when to decide again if nothing else happens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) actions: Vec<Action>,
@@ -83,7 +82,7 @@ impl Plan {
         self.wake = Some(self.wake.map_or(at, |w| w.min(at)));
     }
 
-    /// Whether `retry_at` has come; else asks to be woken then.
+    /// Returns whether `retry_at` has passed. If not, schedules a wake-up.
     fn due(&mut self, retry_at: Timestamp, now: Timestamp) -> bool {
         let due = retry_at <= now;
         if !due {
@@ -97,7 +96,7 @@ fn after(now: Timestamp, seconds: i64) -> Timestamp {
     now.saturating_add(SignedDuration::from_secs(seconds)).unwrap_or(now)
 }
 
-/// Decides.
+/// Returns the next actions for a pod.
 pub(crate) fn decide(m: &PodModel, now: Timestamp) -> Plan {
     let mut plan = Plan::default();
     collect_garbage(m, &mut plan);
@@ -109,7 +108,7 @@ pub(crate) fn decide(m: &PodModel, now: Timestamp) -> Plan {
 }
 
 fn collect_garbage(m: &PodModel, plan: &mut Plan) {
-    if m.farewell != Farewell::Open {
+    if m.removal != Removal::Open {
         return;
     }
     for (at, c) in m.containers.iter().enumerate() {
@@ -118,7 +117,7 @@ fn collect_garbage(m: &PodModel, plan: &mut Plan) {
         }
     }
     for (id, _) in m.dead_sandboxes.iter().filter(|(_, busy)| !busy) {
-        // Containers that still belong to it would be removed with it.
+        // Removing a sandbox would also remove the containers that still belong to it.
         let used = m.containers.iter().any(|c| {
             c.current.as_ref().is_some_and(|i| i.sandbox_id == *id)
                 || c.previous.as_ref().is_some_and(|i| i.sandbox_id == *id)
@@ -129,7 +128,7 @@ fn collect_garbage(m: &PodModel, plan: &mut Plan) {
     }
 }
 
-// === a pod that ends ===
+// === terminating pods ===
 
 fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
     let mut busy = false;
@@ -138,10 +137,10 @@ fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
         busy |= c.op == Some(Op::Starting);
         if c.role != Role::Sidecar {
             mains_live |= c.is_live() || c.op.is_some();
-            kill_by(c, at, stop.deadline, Why::PodEnds, plan);
+            kill_by(c, at, stop.deadline, KillReason::PodEnds, plan);
         }
     }
-    // Sidecars go after everything that may use them, the last started first.
+    // Sidecars stop after all containers that may use them, in reverse order.
     if !mains_live {
         let last = m
             .containers
@@ -150,7 +149,7 @@ fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
             .rev()
             .find(|(_, c)| c.role == Role::Sidecar && (c.is_live() || c.op.is_some()));
         if let Some((at, c)) = last {
-            kill_by(c, at, stop.deadline.max(after(now, 2)), Why::PodEnds, plan);
+            kill_by(c, at, stop.deadline.max(after(now, 2)), KillReason::PodEnds, plan);
         }
     }
     let live = m.containers.iter().any(|c| c.is_live() || c.op.is_some());
@@ -180,14 +179,13 @@ fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {
             return;
         }
     }
-    if stop.removes() && m.farewell == Farewell::Open && m.sandbox_retry_at.is_none_or(|at| plan.due(at, now))
-    {
+    if stop.removes() && m.removal == Removal::Open && m.sandbox_retry_at.is_none_or(|at| plan.due(at, now)) {
         plan.push(Action::Forget);
     }
 }
 
-/// Stops a live container, or brings the deadline of a stop under way forward.
-fn kill_by(c: &ContainerModel, at: usize, deadline: Timestamp, why: Why, plan: &mut Plan) {
+/// Stops a live container, or shortens the deadline of a stop in progress.
+fn kill_by(c: &ContainerModel, at: usize, deadline: Timestamp, why: KillReason, plan: &mut Plan) {
     if !c.is_live() {
         return;
     }
@@ -200,7 +198,7 @@ fn kill_by(c: &ContainerModel, at: usize, deadline: Timestamp, why: Why, plan: &
     }
 }
 
-// === a pod that runs ===
+// === running pods ===
 
 fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     if let (Some(limit), Some(start)) = (m.spec().active_deadline_seconds, m.start_time)
@@ -236,7 +234,7 @@ fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     let mut superseded_runs = false;
     for (at, c) in m.containers.iter().enumerate().filter(|(_, c)| m.is_superseded(c)) {
         superseded_runs |= c.is_live() || c.op.is_some();
-        kill_by(c, at, now, Why::RestartAll, plan);
+        kill_by(c, at, now, KillReason::RestartAll, plan);
     }
     if superseded_runs {
         return;
@@ -244,7 +242,7 @@ fn run(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     let ready = sandbox_ready && m.volumes == Volumes::Ready;
     restart_unhealthy(m, now, plan);
     let (to_start, _) = next_to_start(m);
-    // Containers of one role start in order where a postStart hook is to be waited for.
+    // A container's postStart hook must finish before the next container starts.
     let mut held = m.containers.iter().enumerate().any(|(at, c)| {
         let starting = c.op == Some(Op::Starting);
         has_hook(m, at) && (starting || c.current.as_ref().is_some_and(|i| i.is_live() && !i.hook_done))
@@ -265,14 +263,14 @@ fn has_hook(m: &PodModel, at: usize) -> bool {
     m.container_spec(at).and_then(|s| s.lifecycle.as_ref()).is_some_and(|l| l.post_start.is_some())
 }
 
-/// All containers of a lost sandbox stop, then it is stopped, then a new one is made.
+/// Replaces a lost sandbox: stops its containers, then stops it, then creates a new one.
 fn rebuild_sandbox(m: &PodModel, stopped: bool, now: Timestamp, plan: &mut Plan) {
     let mut live = false;
     for (at, c) in m.containers.iter().enumerate() {
         live |= c.is_live() || c.op.is_some();
-        kill_by(c, at, after(now, m.grace()), Why::SandboxChanged, plan);
+        kill_by(c, at, after(now, m.grace()), KillReason::SandboxChanged, plan);
     }
-    // A deadline counted from now would creep forward with the clock: only the first kill counts.
+    // The deadline above moves with the clock, but only that of the first kill applies.
     if live || m.sandbox_op.is_some() {
         return;
     }
@@ -323,7 +321,7 @@ pub(crate) fn finished(m: &PodModel) -> bool {
     if init_failed {
         return true;
     }
-    // The sandbox is gone and no new one is wanted: what did not start never will.
+    // The sandbox is lost and will not be replaced, so the remaining containers will never start.
     if m.sandbox.as_ref().is_some_and(|s| !s.ready) && m.sandbox_op.is_none() && !wants_sandbox(m) {
         return m.containers.iter().all(|c| !c.is_live() && c.op.is_none());
     }
@@ -333,8 +331,7 @@ pub(crate) fn finished(m: &PodModel) -> bool {
     }) && m.containers.iter().any(|c| c.role == Role::Main)
 }
 
-/// Whether an exited container is started again: the container's own policy and rules, else the
-/// pod's.
+/// Returns whether an exited container restarts, according to its own policy and rules or else the pod's.
 pub(crate) fn restarts(m: &PodModel, spec: &Container, c: &ContainerModel) -> bool {
     match c.role {
         Role::Sidecar => return true,
@@ -361,8 +358,7 @@ fn in_sandbox(m: &PodModel, c: &ContainerModel) -> bool {
     }
 }
 
-/// The containers whose turn it is and that do not run, in order; and whether the init containers
-/// are done.
+/// Returns the containers that are due to start, in order, and whether the init containers are done.
 pub(crate) fn next_to_start(m: &PodModel) -> (Vec<usize>, bool) {
     let mut next = Vec::new();
     let idle = |c: &ContainerModel| !in_sandbox(m, c) || !c.is_live();
@@ -406,7 +402,7 @@ pub(crate) fn next_to_start(m: &PodModel) -> (Vec<usize>, bool) {
     (next, true)
 }
 
-/// Kills what a probe has condemned, what was changed, and what cannot be told.
+/// Kills containers that failed a probe, whose spec changed, or whose state is unknown.
 fn restart_unhealthy(m: &PodModel, now: Timestamp, plan: &mut Plan) {
     for (at, c) in m.containers.iter().enumerate() {
         let (Some(spec), Some(instance), None) = (m.container_spec(at), &c.current, c.op) else { continue };
@@ -417,18 +413,18 @@ fn restart_unhealthy(m: &PodModel, now: Timestamp, plan: &mut Plan) {
             probe.and_then(|p| p.termination_grace_period_seconds).unwrap_or_else(|| m.grace())
         };
         let (grace, why) = match c.health.failed {
-            _ if instance.state == State::Unknown => (m.grace(), Why::Unknown),
-            _ if !in_sandbox(m, c) => (m.grace(), Why::SandboxChanged),
-            Some(FailedProbe::Liveness) => (probe_grace(spec.liveness_probe.as_ref()), Why::Liveness),
-            Some(FailedProbe::Startup) => (probe_grace(spec.startup_probe.as_ref()), Why::Startup),
-            None if instance.spec_hash != spec_hash(spec) => (m.grace(), Why::SpecChanged),
+            _ if instance.state == State::Unknown => (m.grace(), KillReason::Unknown),
+            _ if !in_sandbox(m, c) => (m.grace(), KillReason::SandboxChanged),
+            Some(FailedProbe::Liveness) => (probe_grace(spec.liveness_probe.as_ref()), KillReason::Liveness),
+            Some(FailedProbe::Startup) => (probe_grace(spec.startup_probe.as_ref()), KillReason::Startup),
+            None if instance.spec_hash != spec_hash(spec) => (m.grace(), KillReason::SpecChanged),
             None => continue,
         };
         plan.push(Action::Kill { at, deadline: after(now, grace), why });
     }
 }
 
-/// Brings one container closer to its start. Returns whether it starts now.
+/// Takes the next step towards starting a container. Returns whether it starts now.
 fn start(m: &PodModel, at: usize, c: &ContainerModel, ready: bool, now: Timestamp, plan: &mut Plan) -> bool {
     if c.op.is_some() || c.is_live() {
         return false;
@@ -465,7 +461,7 @@ fn start(m: &PodModel, at: usize, c: &ContainerModel, ready: bool, now: Timestam
     false
 }
 
-/// Until when an exited container waits before it is started again.
+/// Returns the end of an exited container's restart back-off.
 pub(crate) fn backoff_until(c: &ContainerModel, now: Timestamp) -> Option<Timestamp> {
     let exited = c.current.as_ref().filter(|i| i.state == State::Exited)?;
     c.backoff.until(exited.finished_at?, now)

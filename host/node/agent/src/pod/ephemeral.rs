@@ -1,11 +1,11 @@
-//! Containers for debugging that a pod gets while it runs: `spec.ephemeralContainers`. They start once, wait for no other,
-//! and nobody waits for them.
+//! Ephemeral containers (`spec.ephemeralContainers`), which are added to a running pod for debugging. They start once
+//! and are independent of the other containers.
 
 use super::model::{ContainerModel, PodModel, Role, State, spec_of};
 use k8s_openapi::api::core::v1::{Container, EphemeralContainer, PodSpec};
 use std::borrow::Cow;
 
-/// The same container without what it is to debug, as everything else reads it.
+/// Converts an ephemeral container to a regular one, dropping its target.
 pub(crate) fn as_container(ephemeral: &EphemeralContainer) -> Container {
     let e = ephemeral.clone();
     Container {
@@ -25,19 +25,19 @@ pub(crate) fn as_container(ephemeral: &EphemeralContainer) -> Container {
         volume_devices: e.volume_devices,
         volume_mounts: e.volume_mounts,
         working_dir: e.working_dir,
-        // The API allows none of the others.
+        // The API forbids the other fields.
         ..Container::default()
     }
 }
 
-/// The containers of all lists.
+/// Iterates over the regular, init and ephemeral containers.
 pub(crate) fn all_containers(spec: &PodSpec) -> impl Iterator<Item = Cow<'_, Container>> {
     let first = spec.containers.iter().chain(spec.init_containers.iter().flatten()).map(Cow::Borrowed);
     first.chain(spec.ephemeral_containers.iter().flatten().map(|e| Cow::Owned(as_container(e))))
 }
 
 impl PodModel {
-    /// Takes in the ephemeral containers that the pod has got since; none ever goes.
+    /// Adds the pod's new ephemeral containers to the model. They are never removed.
     pub(crate) fn take_ephemeral(&mut self) {
         let known = self.ephemeral.len();
         let all = spec_of(&self.pod).ephemeral_containers.iter().flatten();
@@ -48,7 +48,7 @@ impl PodModel {
         }
     }
 
-    /// The container whose processes an ephemeral one is to see: its name, and its id where it runs.
+    /// Returns the name of an ephemeral container's target, and its ID if it is running.
     pub(crate) fn target_of(&self, at: usize) -> Option<(&str, Option<Box<str>>)> {
         let c = self.containers.get(at).filter(|c| c.role == Role::Ephemeral)?;
         let ephemeral = self.spec().ephemeral_containers.as_ref()?.get(c.index)?;

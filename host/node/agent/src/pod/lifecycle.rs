@@ -2,17 +2,34 @@
 
 use super::probe::http;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler};
-use orlop_container::Runtime;
+use orlop_container::{Runtime, RuntimeError};
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// Longest time that a hook without a limit of its own may take.
-const UNBOUNDED: Duration = Duration::from_secs(3600);
+/// The timeout of a hook that has no deadline of its own.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Runs a hook to its end.
+/// Why a hook failed. It is only logged, because the output may contain secrets.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HookError {
+    #[error("command '{command}' exited with {code}: {output}")]
+    Exit { command: String, code: i32, output: String },
+    #[error("command '{command}'")]
+    Exec {
+        command: String,
+        #[source]
+        source: RuntimeError,
+    },
+    #[error(transparent)]
+    Http(#[from] http::HttpError),
+    #[error("invalid handler: tcpSocket hooks are not supported")]
+    Unsupported,
+}
+
+/// Runs a hook to completion.
 ///
 /// # Errors
-/// What `FailedPostStartHook` and `FailedPreStopHook` say.
+/// Fails if the hook cannot be run or its command exits with an error.
 pub(crate) async fn run(
     runtime: &dyn Runtime,
     hook: &LifecycleHandler,
@@ -20,8 +37,8 @@ pub(crate) async fn run(
     container_id: &str,
     pod_ip: Option<IpAddr>,
     limit: Option<Duration>,
-) -> Result<(), String> {
-    let limit = limit.unwrap_or(UNBOUNDED);
+) -> Result<(), HookError> {
+    let limit = limit.unwrap_or(DEFAULT_TIMEOUT);
     if let Some(exec) = &hook.exec {
         let command = exec.command.clone().unwrap_or_default();
         let shown = command.join(" ");
@@ -31,23 +48,21 @@ pub(crate) async fn run(
                 let mut output = r.stdout;
                 output.extend_from_slice(&r.stderr);
                 output.truncate(1024);
-                Err(format!(
-                    "command '{shown}' exited with {}: {}",
-                    r.exit_code,
-                    String::from_utf8_lossy(&output)
-                ))
+                let output = String::from_utf8_lossy(&output).into_owned();
+                Err(HookError::Exit { command: shown, code: r.exit_code, output })
             }
-            Err(e) => Err(format!("command '{shown}': {e}")),
+            Err(source) => Err(HookError::Exec { command: shown, source }),
         };
     }
     if let Some(get) = &hook.http_get {
-        // As upstream: any answer will do, whatever its code.
-        return http::get(get, spec, pod_ip, http::LIFECYCLE, limit).await.map(drop);
+        // As upstream, any response counts as success, whatever its status code.
+        http::get(get, spec, pod_ip, http::LIFECYCLE, limit).await?;
+        return Ok(());
     }
     if let Some(sleep) = &hook.sleep {
         let time = Duration::from_secs(u64::try_from(sleep.seconds).unwrap_or(0));
         tokio::time::sleep(time.min(limit)).await;
         return Ok(());
     }
-    Err("invalid handler: tcpSocket hooks are not supported".to_owned())
+    Err(HookError::Unsupported)
 }

@@ -1,18 +1,24 @@
-//! What the node knows about one pod: desired state, sandbox, containers, and what is under way.
+//! The node's model of one pod: desired state, sandbox, containers and operations in progress.
 //!
-//! The worker owns it and changes it only by the outcome of operations and by what the runtime
-//! reports; [`super::decide`] and [`super::status`] read it.
+//! The worker owns the model and updates it only from the outcomes of operations and the runtime's reports.
+//! [`super::decide`] and [`super::status`] read it.
 
 use super::backoff::BackOff;
 use super::ephemeral::as_container;
-use super::resize::{Resizing, Wanted};
+use super::resize::{PendingResize, Resizing};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use orlop_container::cri::ContainerUser;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Which part a container plays.
+/// The priority of `system-cluster-critical`. Critical pods may preempt others and are never evicted.
+pub(crate) const CRITICAL_PRIORITY: i32 = 2_000_000_000;
+
+/// A pod's namespace and name.
+pub(crate) type PodKey = (Box<str>, Box<str>);
+
+/// The kind of a container within its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// Runs to completion before the next one starts.
@@ -21,7 +27,7 @@ pub(crate) enum Role {
     Sidecar,
     /// One of `spec.containers`.
     Main,
-    /// One of `spec.ephemeralContainers`: it starts once, and the pod goes its way without it.
+    /// One of `spec.ephemeralContainers`. It starts once and does not affect the pod's lifecycle.
     Ephemeral,
 }
 
@@ -41,7 +47,7 @@ pub(crate) enum State {
     Unknown,
 }
 
-/// One container of the runtime.
+/// One container in the runtime.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Instance {
     pub(crate) id: Box<str>,
@@ -55,7 +61,7 @@ pub(crate) struct Instance {
     pub(crate) message: Box<str>,
     pub(crate) image: Box<str>,
     pub(crate) image_ref: Box<str>,
-    /// Hash of the part of the spec it was made from.
+    /// The [`spec_hash`] of the spec that it was created from.
     pub(crate) spec_hash: u64,
     /// See [`super::restart_all`].
     pub(crate) epoch: u32,
@@ -70,21 +76,21 @@ impl Instance {
     }
 }
 
-/// What is known of a container's image.
+/// The state of a container's image.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Image {
     /// To be checked before the next start.
     #[default]
     Unknown,
-    /// Being checked or pulled; what the last try said, so that the status does not flap.
+    /// Being checked or pulled. Keeps the reason and message of the last failure, so that the status does not flap.
     Busy(Option<(&'static str, Box<str>)>),
     /// Present under this reference.
     Present(Box<str>),
-    /// Not to be had before `retry_at`; `None` waits for a change of the pod.
+    /// Unavailable until `retry_at`. `None` waits for a change of the pod.
     Failed { reason: &'static str, message: Box<str>, retry_at: Option<Timestamp> },
 }
 
-/// An operation under way on a container. At most one kind at a time.
+/// An operation in progress on a container. There is at most one kind at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Op {
     /// Creating and starting.
@@ -100,18 +106,18 @@ pub(crate) struct StartFailure {
     pub(crate) reason: &'static str,
     pub(crate) message: Box<str>,
     pub(crate) retry_at: Timestamp,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     pub(crate) tries: u32,
 }
 
-/// What probes have found about the current instance.
+/// The probe results of the current instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Health {
     /// The startup probe has succeeded, or there is none.
     pub(crate) started: bool,
     /// The readiness probe succeeds, or there is none.
     pub(crate) ready: bool,
-    /// Which probe asks for a restart.
+    /// The probe whose failure requires a restart.
     pub(crate) failed: Option<FailedProbe>,
 }
 
@@ -130,16 +136,16 @@ pub(crate) struct ContainerModel {
     pub(crate) index: usize,
     /// Newest instance.
     pub(crate) current: Option<Instance>,
-    /// The one before.
+    /// The previous instance.
     pub(crate) previous: Option<Instance>,
-    /// Older ones, and whether their removal is under way.
+    /// The IDs of older instances, and whether each is being removed.
     pub(crate) dead: Vec<(Box<str>, bool)>,
     pub(crate) op: Option<Op>,
     /// The epoch of the instance that [`Op::Starting`] creates.
     pub(crate) starting_epoch: u32,
     pub(crate) image: Image,
     pub(crate) pull_backoff: BackOff,
-    /// When the last pull failed, and what it said.
+    /// The time and message of the last failed pull.
     pub(crate) pull_failure: Option<(Timestamp, Box<str>)>,
     pub(crate) backoff: BackOff,
     pub(crate) start_failure: Option<StartFailure>,
@@ -173,7 +179,7 @@ impl ContainerModel {
         self.current.as_ref().is_some_and(|i| i.state == State::Running)
     }
 
-    /// Running, its postStart hook done, its startup probe passed.
+    /// Returns whether the container is running and has passed its postStart hook and startup probe.
     pub(crate) fn is_started(&self) -> bool {
         self.health.started && self.current.as_ref().is_some_and(|i| i.state == State::Running && i.hook_done)
     }
@@ -183,12 +189,12 @@ impl ContainerModel {
         self.current.as_ref().map_or(0, |i| i.attempt)
     }
 
-    /// Takes in what the runtime says of an instance of this container; the newest attempt is
-    /// current, the one before it previous, and all others are to be removed.
+    /// Records the runtime's state of an instance. The newest attempt becomes `current` and the one before it
+    /// `previous`. All others are marked for removal.
     pub(crate) fn observe(&mut self, instance: Instance, spec: &Container) {
         match &mut self.current {
             Some(current) if current.id == instance.id => {
-                // An exit is final: a late answer of an earlier question does not undo it.
+                // An exit is final. A late response to an earlier query must not undo it.
                 if current.state == State::Exited && instance.state != State::Exited {
                     return;
                 }
@@ -205,17 +211,17 @@ impl ContainerModel {
             {
                 if let Some(previous) = self.previous.as_ref().filter(|p| p.id != instance.id) {
                     if previous.attempt >= instance.attempt {
-                        self.bury(instance.id);
+                        self.mark_for_removal(instance.id);
                         return;
                     }
                     let id = previous.id.clone();
-                    self.bury(id);
+                    self.mark_for_removal(id);
                 }
                 self.previous = Some(instance);
             }
             _ => {
                 if let Some(previous) = self.previous.take() {
-                    self.bury(previous.id);
+                    self.mark_for_removal(previous.id);
                 }
                 self.previous = self.current.replace(instance);
                 self.health = Health::fresh(spec);
@@ -223,7 +229,7 @@ impl ContainerModel {
         }
     }
 
-    fn bury(&mut self, id: Box<str>) {
+    fn mark_for_removal(&mut self, id: Box<str>) {
         if !self.dead.iter().any(|(d, _)| *d == id) {
             self.dead.push((id, false));
         }
@@ -239,7 +245,7 @@ impl ContainerModel {
             && current.id.as_ref() == id
             && current.state != State::Exited
         {
-            // Removed behind our back: it has ended, and how is not known.
+            // Something else removed the container, so its exit status is unknown.
             current.state = State::Exited;
             current.exit_code = 137;
             current.reason = "ContainerStatusUnknown".into();
@@ -251,7 +257,7 @@ impl ContainerModel {
 }
 
 impl Health {
-    /// Before any probe ran.
+    /// Returns the state before any probe has run.
     pub(crate) fn fresh(spec: &Container) -> Self {
         Self { started: spec.startup_probe.is_none(), ready: spec.readiness_probe.is_none(), failed: None }
     }
@@ -283,52 +289,52 @@ pub(crate) struct Sandbox {
     pub(crate) id: Box<str>,
     pub(crate) attempt: u32,
     pub(crate) ready: bool,
-    /// Stopped by us, network taken back.
+    /// The agent has stopped the sandbox and released its network.
     pub(crate) stopped: bool,
     pub(crate) ips: Vec<std::net::IpAddr>,
 }
 
-/// An operation under way on the sandbox.
+/// An operation in progress on the sandbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SandboxOp {
     Creating,
     Stopping,
 }
 
-/// Why a pod is to end.
+/// Why a pod terminates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StopKind {
-    /// All containers are done: it stays in the API, its containers stay for their logs.
+    /// All containers have finished. The pod stays in the API, and its containers are kept for their logs.
     Finished,
-    /// It was failed by the node (deadline, eviction, admission); it stays in the API.
+    /// The node failed the pod (deadline, eviction or admission). It stays in the API.
     Failed,
     /// It is being deleted.
     Deleted,
-    /// The API no longer knows it.
+    /// It no longer exists in the API.
     Gone,
 }
 
-/// The pod is to end.
+/// A request to terminate the pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stop {
     pub(crate) kind: StopKind,
-    /// Containers that still run then are killed.
+    /// Containers that are still running at this time are killed.
     pub(crate) deadline: Timestamp,
 }
 
 impl Stop {
-    /// Nothing of the pod is to remain.
+    /// Returns whether the pod is removed from the node completely.
     pub(crate) fn removes(self) -> bool {
         matches!(self.kind, StopKind::Deleted | StopKind::Gone)
     }
 }
 
-/// How far the end of a removed pod is.
+/// The progress of a deleted pod's final removal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Farewell {
+pub(crate) enum Removal {
     #[default]
     Open,
-    /// The API object is being deleted, the runtime's objects removed.
+    /// The API object and the runtime's objects are being removed.
     Busy,
     Done,
 }
@@ -340,26 +346,26 @@ pub(crate) struct PodModel {
     pub(crate) pod: Arc<Pod>,
     /// Init containers first, each group in the order of the spec.
     pub(crate) containers: Vec<ContainerModel>,
-    /// Specs of those for debugging, which come last in `containers`.
+    /// The specs of the ephemeral containers, which come last in `containers`.
     pub(crate) ephemeral: Vec<Container>,
     pub(crate) volumes: Volumes,
     pub(crate) sandbox: Option<Sandbox>,
     pub(crate) sandbox_op: Option<SandboxOp>,
     pub(crate) sandbox_retry_at: Option<Timestamp>,
-    /// Older sandboxes, and whether their removal is under way.
+    /// The IDs of older sandboxes, and whether each is being removed.
     pub(crate) dead_sandboxes: Vec<(Box<str>, bool)>,
     pub(crate) stop: Option<Stop>,
-    pub(crate) farewell: Farewell,
+    pub(crate) removal: Removal,
     /// Why the node failed the pod: `status.reason` and `status.message`.
     pub(crate) failure: Option<(Box<str>, Box<str>)>,
-    /// The node had no room: it never began to run the pod.
+    /// Admission rejected the pod, so it never started.
     pub(crate) rejected: bool,
-    /// What the condition `DisruptionTarget` says, where the node ended the pod for the sake of others.
+    /// The message of the `DisruptionTarget` condition, if the pod was terminated through no fault of its own.
     pub(crate) disruption: Option<Box<str>>,
     /// `status.startTime`
     pub(crate) start_time: Option<Timestamp>,
-    /// Resources that the pod is to have and does not.
-    pub(crate) wanted: Option<Wanted>,
+    /// A resize that the node has not granted.
+    pub(crate) wanted: Option<PendingResize>,
     pub(crate) resizing: Option<Resizing>,
     /// See [`super::restart_all`].
     pub(crate) epoch: u32,
@@ -392,7 +398,7 @@ impl PodModel {
             sandbox_retry_at: None,
             dead_sandboxes: Vec::new(),
             stop: None,
-            farewell: Farewell::Open,
+            removal: Removal::Open,
             failure: None,
             rejected: false,
             disruption: None,
@@ -456,6 +462,11 @@ pub(crate) fn spec_of(pod: &Pod) -> &PodSpec {
     pod.spec.as_ref().unwrap_or(&EMPTY)
 }
 
+/// Returns whether the pod has at least the priority of `system-cluster-critical`.
+pub(crate) fn is_critical(pod: &Pod) -> bool {
+    spec_of(pod).priority.is_some_and(|priority| priority >= CRITICAL_PRIORITY)
+}
+
 /// One container of a spec.
 pub(crate) fn spec_at(spec: &PodSpec, role: Role, index: usize) -> Option<Cow<'_, Container>> {
     match role {
@@ -474,7 +485,7 @@ fn listed(spec: &PodSpec, role: Role, index: usize) -> Option<&Container> {
     }
 }
 
-/// Hash of what a running container was made from and may change: name and image (FNV-1a).
+/// Hashes a container's name and image (FNV-1a). A running container is replaced if the hash changes.
 pub(crate) fn spec_hash(container: &Container) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     let image = container.image.as_deref().unwrap_or_default();

@@ -1,15 +1,17 @@
-//! Probes: when each is due, what it asks, and what its answer means.
+//! Liveness, readiness and startup probes: their schedule, execution and thresholds.
 //!
-//! The schedule belongs to the worker and is pure; only [`ask`] does I/O.
+//! The schedule is pure and belongs to the worker. Only [`Prober`] does I/O.
 //!
-//! Source of the rules: `pkg/kubelet/prober`.
+//! Source: `pkg/kubelet/prober`.
 
 use super::model::{FailedProbe, PodModel, Role};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Container, Probe};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use orlop_apimachinery::ErrorChain;
 use orlop_container::Runtime;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
@@ -17,7 +19,7 @@ pub(crate) mod grpc;
 pub(crate) mod http;
 pub(crate) mod metrics;
 
-/// Which probe.
+/// The kind of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProbeKind {
     Liveness,
@@ -28,7 +30,7 @@ pub(crate) enum ProbeKind {
 impl ProbeKind {
     const ALL: [Self; 3] = [Self::Startup, Self::Readiness, Self::Liveness];
 
-    /// As in events.
+    /// Returns the name used in events.
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Liveness => "Liveness",
@@ -54,29 +56,29 @@ pub(crate) struct ProbeState {
     pub(crate) container_id: Box<str>,
     pub(crate) next: Timestamp,
     pub(crate) in_flight: bool,
-    /// Equal answers in a row, and what they were.
+    /// The number of consecutive equal results, and whether they were successes.
     run: (u32, bool),
-    /// Extra tries of a readiness probe before its first period is over.
+    /// The number of quick retries that a readiness probe has used.
     early: u32,
 }
 
-/// What one probe said.
+/// The result of one probe attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum ProbeResult {
     Success,
-    /// A success that the user may not have meant.
+    /// A success that the user may not have intended.
     Warning(String),
     Failure(String),
-    /// The probe itself did not work; counts as neither.
+    /// The probe could not be run. This counts as neither success nor failure.
     Unknown(String),
 }
 
-/// What an answer means.
+/// The effect of a result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verdict {
-    /// The result is now this.
+    /// The new state, if a threshold was reached.
     pub(crate) result: Option<bool>,
-    /// To be reported as an event: its reason and message.
+    /// The reason and message of an event to record.
     pub(crate) event: Option<(&'static str, String)>,
 }
 
@@ -84,8 +86,8 @@ fn period(probe: &Probe) -> SignedDuration {
     SignedDuration::from_secs(i64::from(probe.period_seconds.unwrap_or(10).max(1)))
 }
 
-/// Brings the list of probes to what the model asks for: one per probe of every running instance.
-/// Liveness and readiness wait for startup; liveness and startup end with the pod.
+/// Updates the list of probes to match the model: one entry for each probe of each running instance. Liveness and
+/// readiness probes wait for the startup probe. Liveness and startup probes stop when the pod terminates.
 pub(crate) fn reconcile(m: &PodModel, probes: &mut Vec<ProbeState>, now: Timestamp) {
     let wanted = |at: usize, kind: ProbeKind| {
         let c = m.containers.get(at)?;
@@ -125,25 +127,33 @@ pub(crate) fn reconcile(m: &PodModel, probes: &mut Vec<ProbeState>, now: Timesta
 }
 
 impl ProbeState {
-    /// Takes in an answer: counts it, plans the next probe.
-    pub(crate) fn answer(&mut self, probe: &Probe, answer: &Answer, ready: bool, now: Timestamp) -> Verdict {
+    /// Counts a result and schedules the next attempt.
+    pub(crate) fn record(
+        &mut self,
+        probe: &Probe,
+        probe_result: &ProbeResult,
+        ready: bool,
+        now: Timestamp,
+    ) -> Verdict {
         self.in_flight = false;
         let every = period(probe);
         self.next = now.saturating_add(every).unwrap_or(now);
         let kind = self.kind.as_str();
-        let (ok, event) = match answer {
-            Answer::Success => (true, None),
-            Answer::Warning(output) => {
+        let (ok, event) = match probe_result {
+            ProbeResult::Success => (true, None),
+            ProbeResult::Warning(output) => {
                 (true, Some(("ProbeWarning", format!("{kind} probe warning: {output}"))))
             }
-            Answer::Failure(output) => (false, Some(("Unhealthy", format!("{kind} probe failed: {output}")))),
-            Answer::Unknown(why) => {
+            ProbeResult::Failure(output) => {
+                (false, Some(("Unhealthy", format!("{kind} probe failed: {output}"))))
+            }
+            ProbeResult::Unknown(why) => {
                 let event = format!("{kind} probe errored and resulted in unknown state: {why}");
                 return Verdict { result: None, event: Some(("Unhealthy", event)) };
             }
         };
-        // A server that is about to listen is asked again soon, without counting: a pod need not
-        // be unready for a whole period because it was asked a moment too early.
+        // Retry soon without counting the failure, because the server may be about to listen. A pod should not stay
+        // unready for a whole period because it was probed a moment too early.
         let cheap = probe.exec.is_none();
         if !ok && self.kind == ProbeKind::Readiness && !ready && cheap && self.early < 12 {
             self.early += 1;
@@ -162,7 +172,7 @@ impl ProbeState {
         Verdict { result: reached.then_some(ok), event }
     }
 
-    /// Which restart a failed result asks for.
+    /// Returns the restart that a failure of this probe causes.
     pub(crate) fn failed(&self) -> Option<FailedProbe> {
         match self.kind {
             ProbeKind::Liveness => Some(FailedProbe::Liveness),
@@ -172,80 +182,118 @@ impl ProbeState {
     }
 }
 
-/// The number of a port that may be given by name.
-pub(crate) fn port_number(port: &IntOrString, spec: &Container) -> Result<u16, String> {
+/// The port of a probe or hook is invalid. The pod's author must fix it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum PortError {
+    #[error("couldn't find port: {name:?} in container {container}")]
+    UnknownName { name: String, container: String },
+    #[error("invalid port number: {0}")]
+    OutOfRange(i32),
+}
+
+/// A TCP connection could not be opened. The messages are those of Go's dialer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DialError {
+    #[error("dial tcp {address}: i/o timeout")]
+    Timeout { address: String },
+    #[error("dial tcp {address}: connect: {}", describe_connect_error(.cause))]
+    Connect { address: String, cause: std::io::Error },
+}
+
+fn describe_connect_error(error: &std::io::Error) -> String {
+    match error.kind() {
+        std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        std::io::ErrorKind::HostUnreachable => "no route to host".to_owned(),
+        std::io::ErrorKind::NetworkUnreachable => "network is unreachable".to_owned(),
+        std::io::ErrorKind::ConnectionReset => "connection reset by peer".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+/// Resolves a port that may be given by name.
+pub(crate) fn port_number(port: &IntOrString, spec: &Container) -> Result<u16, PortError> {
     let number = match port {
         IntOrString::Int(n) => *n,
         IntOrString::String(name) => {
             match spec.ports.iter().flatten().find(|p| p.name.as_deref() == Some(name)) {
                 Some(p) => p.container_port,
-                None => name
-                    .parse()
-                    .map_err(|_| format!("couldn't find port: {name:?} in container {}", spec.name))?,
+                None => name.parse().map_err(|_| PortError::UnknownName {
+                    name: name.clone(),
+                    container: spec.name.clone(),
+                })?,
             }
         }
     };
-    u16::try_from(number).ok().filter(|n| *n > 0).ok_or_else(|| format!("invalid port number: {number}"))
+    u16::try_from(number).ok().filter(|n| *n > 0).ok_or(PortError::OutOfRange(number))
 }
 
-/// Asks once.
-pub(crate) async fn ask(
-    runtime: &dyn Runtime,
-    probe: &Probe,
-    spec: &Container,
-    container_id: &str,
-    pod_ip: Option<IpAddr>,
-) -> Answer {
-    let timeout = Duration::from_secs(u64::try_from(probe.timeout_seconds.unwrap_or(1).max(1)).unwrap_or(1));
-    if let Some(exec) = &probe.exec {
-        let command = exec.command.clone().unwrap_or_default();
-        let shown = command.join(" ");
-        return match runtime.exec_probe(container_id, command, timeout).await {
-            Ok(r) => {
-                let mut output = r.stdout;
-                output.extend_from_slice(&r.stderr);
-                output.truncate(orlop_container::cri::MAX_PROBE_OUTPUT);
-                let output = String::from_utf8_lossy(&output).into_owned();
-                if r.exit_code == 0 { Answer::Success } else { Answer::Failure(output) }
-            }
-            Err(orlop_container::RuntimeError::DeadlineExceeded(_)) => Answer::Failure(format!(
-                "command timed out: {shown:?} timed out after {}s",
-                timeout.as_secs()
-            )),
-            Err(e) => Answer::Unknown(e.to_string()),
-        };
-    }
-    if let Some(get) = &probe.http_get {
-        return match http::get(get, spec, pod_ip, http::PROBE, timeout).await {
-            Ok(answer) => match answer.code {
-                200..300 => Answer::Success,
-                300..400 => {
-                    Answer::Warning(format!("Probe terminated redirects, Response body: {}", answer.text()))
+/// Runs probes against containers.
+pub(crate) struct Prober {
+    pub(crate) runtime: Arc<dyn Runtime>,
+}
+
+impl Prober {
+    /// Runs a probe once.
+    pub(crate) async fn probe(
+        &self,
+        probe: &Probe,
+        spec: &Container,
+        container_id: &str,
+        pod_ip: Option<IpAddr>,
+    ) -> ProbeResult {
+        let timeout =
+            Duration::from_secs(u64::try_from(probe.timeout_seconds.unwrap_or(1).max(1)).unwrap_or(1));
+        if let Some(exec) = &probe.exec {
+            let command = exec.command.clone().unwrap_or_default();
+            let shown = command.join(" ");
+            return match self.runtime.exec_probe(container_id, command, timeout).await {
+                Ok(r) => {
+                    let mut output = r.stdout;
+                    output.extend_from_slice(&r.stderr);
+                    output.truncate(orlop_container::cri::MAX_PROBE_OUTPUT);
+                    let output = String::from_utf8_lossy(&output).into_owned();
+                    if r.exit_code == 0 { ProbeResult::Success } else { ProbeResult::Failure(output) }
                 }
-                code => Answer::Failure(format!("HTTP probe failed with statuscode: {code}")),
-            },
-            Err(why) => Answer::Failure(why),
-        };
+                Err(orlop_container::RuntimeError::DeadlineExceeded(_)) => ProbeResult::Failure(format!(
+                    "command timed out: {shown:?} timed out after {}s",
+                    timeout.as_secs()
+                )),
+                Err(e) => ProbeResult::Unknown(ErrorChain(&e).to_string()),
+            };
+        }
+        if let Some(get) = &probe.http_get {
+            return match http::get(get, spec, pod_ip, http::PROBE, timeout).await {
+                Ok(probe_result) => match probe_result.code {
+                    200..300 => ProbeResult::Success,
+                    300..400 => ProbeResult::Warning(format!(
+                        "Probe terminated redirects, Response body: {}",
+                        probe_result.text()
+                    )),
+                    code => ProbeResult::Failure(format!("HTTP probe failed with statuscode: {code}")),
+                },
+                Err(error) => ProbeResult::Failure(ErrorChain(&error).to_string()),
+            };
+        }
+        if let Some(tcp) = &probe.tcp_socket {
+            let port = match port_number(&tcp.port, spec) {
+                Ok(port) => port,
+                Err(error) => return ProbeResult::Unknown(error.to_string()),
+            };
+            let host = host_of(tcp.host.as_deref(), pod_ip);
+            return match connect(&host, port, timeout).await {
+                Ok(_) => ProbeResult::Success,
+                Err(error) => ProbeResult::Failure(ErrorChain(&error).to_string()),
+            };
+        }
+        if let Some(grpc) = &probe.grpc {
+            let Some(port) = u16::try_from(grpc.port).ok().filter(|port| *port > 0) else {
+                return ProbeResult::Unknown(PortError::OutOfRange(grpc.port).to_string());
+            };
+            let service = grpc.service.as_deref().unwrap_or_default();
+            return grpc::check(&host_of(None, pod_ip), port, service, timeout).await;
+        }
+        ProbeResult::Unknown("missing probe handler".to_owned())
     }
-    if let Some(tcp) = &probe.tcp_socket {
-        let port = match port_number(&tcp.port, spec) {
-            Ok(port) => port,
-            Err(why) => return Answer::Unknown(why),
-        };
-        let host = host_of(tcp.host.as_deref(), pod_ip);
-        return match connect(&host, port, timeout).await {
-            Ok(_) => Answer::Success,
-            Err(why) => Answer::Failure(why),
-        };
-    }
-    if let Some(grpc) = &probe.grpc {
-        let Some(port) = u16::try_from(grpc.port).ok().filter(|port| *port > 0) else {
-            return Answer::Unknown(format!("invalid port number: {}", grpc.port));
-        };
-        let service = grpc.service.as_deref().unwrap_or_default();
-        return grpc::check(&host_of(None, pod_ip), port, service, timeout).await;
-    }
-    Answer::Unknown("missing probe handler".to_owned())
 }
 
 fn host_of(host: Option<&str>, pod_ip: Option<IpAddr>) -> String {
@@ -259,37 +307,26 @@ fn authority(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// As Go's dialler words it.
-async fn connect(host: &str, port: u16, timeout: Duration) -> Result<TcpStream, String> {
+async fn connect(host: &str, port: u16, timeout: Duration) -> Result<TcpStream, DialError> {
     let address = authority(host, port);
     match tokio::time::timeout(timeout, TcpStream::connect(&address)).await {
-        Err(_) => Err(format!("dial tcp {address}: i/o timeout")),
-        Ok(Err(e)) => {
-            let why = match e.kind() {
-                std::io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-                std::io::ErrorKind::HostUnreachable => "no route to host".to_owned(),
-                std::io::ErrorKind::NetworkUnreachable => "network is unreachable".to_owned(),
-                std::io::ErrorKind::ConnectionReset => "connection reset by peer".to_owned(),
-                _ => e.to_string(),
-            };
-            Err(format!("dial tcp {address}: connect: {why}"))
-        }
-        Ok(Ok(stream)) => Ok(stream),
+        Ok(connected) => connected.map_err(|cause| DialError::Connect { address, cause }),
+        Err(_) => Err(DialError::Timeout { address }),
     }
 }
 
-/// Drives a connection while something waits for its answers. The connection is dropped with this future:
-/// nothing is left behind.
-async fn beside<T, E: std::fmt::Display>(
-    answer: impl Future<Output = T>,
+/// Polls a connection while a response is awaited. The connection is dropped with this future, so no task is left
+/// behind.
+async fn drive_connection<T, E: std::fmt::Display>(
+    probe_result: impl Future<Output = T>,
     connection: impl Future<Output = Result<(), E>>,
 ) -> T {
-    tokio::pin!(answer, connection);
+    tokio::pin!(probe_result, connection);
     let mut open = true;
     loop {
         tokio::select! {
             biased;
-            answer = &mut answer => return answer,
+            probe_result = &mut probe_result => return probe_result,
             ended = &mut connection, if open => {
                 open = false;
                 if let Err(error) = ended {
@@ -326,30 +363,30 @@ mod tests {
         let p = probe(json!({"exec": {"command": ["x"]}, "failureThreshold": 2, "successThreshold": 1}));
         let mut s = state(ProbeKind::Liveness);
         let now = Timestamp::UNIX_EPOCH;
-        let fail = Answer::Failure("no".into());
-        let first = s.answer(&p, &fail, true, now);
+        let fail = ProbeResult::Failure("no".into());
+        let first = s.record(&p, &fail, true, now);
         let event = Some(("Unhealthy", "Liveness probe failed: no".to_owned()));
         assert_eq!(first, Verdict { result: None, event });
-        assert_eq!(s.answer(&p, &Answer::Success, true, now).result, Some(true));
-        assert_eq!(s.answer(&p, &fail, true, now).result, None, "a success starts the count again");
-        assert_eq!(s.answer(&p, &Answer::Unknown("?".into()), true, now).result, None);
-        assert_eq!(s.answer(&p, &fail, true, now).result, Some(false));
-        let warned = s.answer(&p, &Answer::Warning("moved".into()), true, now);
+        assert_eq!(s.record(&p, &ProbeResult::Success, true, now).result, Some(true));
+        assert_eq!(s.record(&p, &fail, true, now).result, None, "a success starts the count again");
+        assert_eq!(s.record(&p, &ProbeResult::Unknown("?".into()), true, now).result, None);
+        assert_eq!(s.record(&p, &fail, true, now).result, Some(false));
+        let warned = s.record(&p, &ProbeResult::Warning("moved".into()), true, now);
         let event = Some(("ProbeWarning", "Liveness probe warning: moved".to_owned()));
         assert_eq!(warned, Verdict { result: Some(true), event }, "a warning is a success");
         assert_eq!(s.next, now + SignedDuration::from_secs(10));
     }
 
     #[test]
-    fn an_unready_server_is_asked_again_soon() {
+    fn an_unready_server_is_probed_again_soon() {
         let p = probe(json!({"tcpSocket": {"port": 80}, "periodSeconds": 10}));
         let mut s = state(ProbeKind::Readiness);
         let now = Timestamp::UNIX_EPOCH;
-        let fail = Answer::Failure("no".into());
-        s.answer(&p, &fail, false, now);
+        let fail = ProbeResult::Failure("no".into());
+        s.record(&p, &fail, false, now);
         assert!(s.next < now + SignedDuration::from_secs(1));
         for _ in 0..20 {
-            assert!(s.answer(&p, &fail, false, now).result.is_none() || s.early >= 12);
+            assert!(s.record(&p, &fail, false, now).result.is_none() || s.early >= 12);
         }
         assert_eq!(s.next, now + SignedDuration::from_secs(10), "but not for ever");
     }

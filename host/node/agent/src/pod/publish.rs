@@ -1,14 +1,15 @@
-//! The patch that brings the API object's status to the computed one.
+//! Builds the patch that updates the API object's status to the computed one.
 //!
-//! A strategic merge patch on `/status`: conditions of others (readiness gates, the scheduler's)
-//! stay, fields that no longer hold are nulled, and addresses, which merge by key, are removed by
-//! name. The pod's uid is a precondition, so that a status never reaches a namesake.
+//! It is a strategic merge patch on `/status`. Conditions of other writers (readiness gates, the scheduler) are kept,
+//! obsolete fields are set to null, and obsolete addresses, which merge by key, are deleted explicitly. The pod's UID
+//! is a precondition, so that a status never reaches another pod with the same name.
 
 use k8s_openapi::api::core::v1::PodStatus;
+use orlop_apimachinery::json;
 use serde_json::{Map, Value, json};
 
 /// Fields of `status` that the node owns besides conditions.
-const OWNED: [&str; 15] = [
+const OWNED_FIELDS: [&str; 15] = [
     "phase",
     "reason",
     "message",
@@ -26,16 +27,16 @@ const OWNED: [&str; 15] = [
     "allocatedResources",
 ];
 
-/// Conditions of the node that a pod has for a while only.
-const PASSING: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
+/// The node's conditions that are deleted when they no longer apply.
+const TRANSIENT_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
-/// The body of the patch, or `None` where `current` already says the same.
+/// Returns the body of the patch, or `None` if `current` is already up to date.
 pub(crate) fn status_patch(uid: &str, current: &Value, wanted: &PodStatus) -> Option<Value> {
     let Ok(Value::Object(wanted)) = serde_json::to_value(wanted) else { return None };
     let empty = Map::new();
     let current = current.as_object().unwrap_or(&empty);
     let mut status = Map::new();
-    for field in OWNED {
+    for field in OWNED_FIELDS {
         let (old, new) = (current.get(field), wanted.get(field));
         if equal(old, new) {
             continue;
@@ -49,15 +50,17 @@ pub(crate) fn status_patch(uid: &str, current: &Value, wanted: &PodStatus) -> Op
     }
     let changed: Vec<Value> = wanted
         .get("conditions")
-        .and_then(Value::as_array)
         .into_iter()
-        .flatten()
+        .flat_map(json::items)
         .filter(|new| {
-            let old = current.get("conditions").and_then(Value::as_array).into_iter().flatten();
-            !old.into_iter().any(|old| old["type"] == new["type"] && conditions_equal(old, new))
+            !current
+                .get("conditions")
+                .into_iter()
+                .flat_map(json::items)
+                .any(|old| old["type"] == new["type"] && conditions_equal(old, new))
         })
         .map(|new| {
-            // A condition merges by key: what it no longer says has to be taken away.
+            // Conditions merge by key, so fields that are now absent must be cleared.
             let mut new = new.clone();
             if let Some(fields) = new.as_object_mut() {
                 for field in ["reason", "message"] {
@@ -67,10 +70,9 @@ pub(crate) fn status_patch(uid: &str, current: &Value, wanted: &PodStatus) -> Op
             new
         })
         .collect();
-    let is_there = |list: Option<&Value>, kind: &str| {
-        list.and_then(Value::as_array).into_iter().flatten().any(|c| c["type"] == kind)
-    };
-    let over = PASSING
+    let is_there =
+        |list: Option<&Value>, kind: &str| list.into_iter().flat_map(json::items).any(|c| c["type"] == kind);
+    let over = TRANSIENT_CONDITIONS
         .iter()
         .filter(|kind| is_there(current.get("conditions"), kind) && !is_there(wanted.get("conditions"), kind))
         .map(|kind| json!({"type": kind, "$patch": "delete"}));
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_say() {
+    fn an_unchanged_status_needs_no_patch() {
         let s = json!({"phase": "Running", "podIPs": [{"ip": "10.0.0.1"}], "conditions": [
             {"type": "Ready", "status": "True"}, {"type": "example.com/gate", "status": "True"}
         ]});
@@ -139,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_away_what_no_longer_holds() {
+    fn obsolete_values_are_removed() {
         let old = json!({"phase": "Running", "podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}], "conditions": [
             {"type": "Ready", "status": "False", "reason": "ContainersNotReady", "message": "x"}
         ]});

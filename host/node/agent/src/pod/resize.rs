@@ -1,6 +1,7 @@
-//! Amounts of processor time and memory that change while a pod runs: `pods/resize`.
+//! In-place resize of a running pod's CPU and memory: `pods/resize`.
 //!
-//! The model's pod has the resources that the node has granted. What it has no room for waits beside it.
+//! The model's pod has the resources that the node has granted. A request that does not fit is kept separately as a
+//! [`PendingResize`].
 //!
 //! Source of conditions and reasons: `pkg/kubelet/allocation` and `pkg/kubelet/status`.
 
@@ -15,9 +16,9 @@ use orlop_container::cri::LinuxContainerResources;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Resources that the node has no room for yet, or never will.
+/// A resize that does not fit on the node yet, or never will.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct PendingResize {
     pub(crate) pod: Arc<Pod>,
     /// `Deferred` or `Infeasible`.
     pub(crate) reason: &'static str,
@@ -25,27 +26,27 @@ pub(crate) struct Wanted {
     pub(crate) retry_at: Timestamp,
 }
 
-/// Containers that are getting what was granted.
+/// A granted resize that is being applied to the containers.
 #[derive(Clone, Debug)]
 pub(crate) struct Resizing {
-    /// With the resources that they had.
+    /// The pod with its previous resources.
     pub(crate) before: Arc<Pod>,
     pub(crate) busy: bool,
-    /// More has changed since this began.
+    /// The spec changed again after this resize started.
     pub(crate) again: bool,
     /// Why the last try failed.
     pub(crate) error: Option<Box<str>>,
     pub(crate) retry_at: Timestamp,
 }
 
-/// Requests and limits of processor time and memory, by value.
+/// Parses the requests and limits of CPU and memory.
 fn sizes(resources: Option<&ResourceRequirements>) -> [Option<i64>; 4] {
     let requests = resources.and_then(|r| r.requests.as_ref());
     let limits = resources.and_then(|r| r.limits.as_ref());
     [cpu_millis(requests), bytes_of(requests, "memory"), cpu_millis(limits), bytes_of(limits, "memory")]
 }
 
-/// Limits of a pod within which both fit. 0 is no limit, and changes none.
+/// Returns pod limits that accommodate both `a` and `b`. Zero means unlimited and leaves a limit unchanged.
 pub(crate) fn wider(a: &LinuxContainerResources, b: &LinuxContainerResources) -> LinuxContainerResources {
     let limit = |a: i64, b: i64| if a == 0 || b == 0 { 0 } else { a.max(b) };
     LinuxContainerResources {
@@ -55,12 +56,12 @@ pub(crate) fn wider(a: &LinuxContainerResources, b: &LinuxContainerResources) ->
     }
 }
 
-/// Whether a container is to have other resources.
+/// Returns whether a container's resources change.
 fn differs(new: &Container, old: &Container) -> bool {
     sizes(new.resources.as_ref()) != sizes(old.resources.as_ref())
 }
 
-/// Whether it has to start again for them, by its `resizePolicy`.
+/// Returns whether the container's `resizePolicy` requires a restart for this change.
 pub(crate) fn needs_restart(new: &Container, old: &Container) -> bool {
     let (now, before) = (sizes(new.resources.as_ref()), sizes(old.resources.as_ref()));
     let changed = |name: &str| match name {
@@ -76,14 +77,14 @@ fn resizable(spec: &PodSpec) -> impl Iterator<Item = &Container> {
     spec.containers.iter().chain(spec.init_containers.iter().flatten())
 }
 
-/// Whether the pod as a whole, or any container, is to have other resources.
+/// Returns whether the resources of the pod or of any container change.
 pub(crate) fn changes(new: &Pod, old: &Pod) -> bool {
     let (new, old) = (spec_of(new), spec_of(old));
     sizes(new.resources.as_ref()) != sizes(old.resources.as_ref())
         || resizable(new).zip(resizable(old)).any(|(new, old)| differs(new, old))
 }
 
-/// `container` with the limits of the pod where it has none of its own.
+/// Returns `container` with the pod's limits filled in for those that it does not set.
 pub(crate) fn with_pod_limits(container: &Container, pod: &PodSpec) -> Container {
     let mut container = container.clone();
     for (name, limit) in pod.resources.iter().filter_map(|own| own.limits.as_ref()).flatten() {
@@ -95,7 +96,7 @@ pub(crate) fn with_pod_limits(container: &Container, pod: &PodSpec) -> Container
 
 /// `status.allocatedResources`: the CPU and memory that the node has granted to the pod.
 pub(crate) fn allocated(pod: &PodSpec) -> Option<BTreeMap<String, Quantity>> {
-    // In the form in which the API server stores them, or the status would never look current.
+    // Use the API server's canonical form, or the stored status would never compare equal.
     let list = [("cpu", Format::DecimalSi), ("memory", Format::BinarySi)].into_iter().filter_map(
         |(name, format)| {
             let millis = milli_request_of(pod, name);
@@ -109,13 +110,13 @@ pub(crate) fn allocated(pod: &PodSpec) -> Option<BTreeMap<String, Quantity>> {
     Some(list.collect::<BTreeMap<_, _>>()).filter(|list| !list.is_empty())
 }
 
-/// Whether a pod requests more than before: only that takes room.
+/// Returns whether a pod's requests increase. Only then does it need more capacity.
 pub(crate) fn grows(new: &Pod, old: &Pod) -> bool {
     let (new, old) = (requests_of(spec_of(new)), requests_of(spec_of(old)));
     new.cpu_millis > old.cpu_millis || new.memory > old.memory
 }
 
-/// `pod` with `own` pod-level resources, and with other resources where `of` has some for a container.
+/// Returns `pod` with the pod-level resources `own`, and with the container resources that `of` returns.
 fn with(
     pod: &Pod,
     own: Option<&ResourceRequirements>,
@@ -141,8 +142,8 @@ pub(crate) fn with_resources_of(pod: &Pod, old: &Pod) -> Pod {
     })
 }
 
-/// What the containers of a pod had when its status was written, where that is something else than its spec says: it
-/// was changed while no agent ran.
+/// Returns the pod with the resources in its last status, if they differ from the spec. That happens if the pod was
+/// resized while the agent was down.
 pub(crate) fn as_reported(pod: &Pod, status: &PodStatus) -> Option<Pod> {
     let statuses = || status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
     let own = spec_of(pod).resources.as_ref().map(|own| status.resources.as_ref().unwrap_or(own));
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_and_what_restarts() {
+    fn changes_and_restarts_are_detected() {
         let old = pod("1", "64Mi");
         let both = |new: &Pod| {
             let (new, old) = (&spec_of(new).containers[0], &spec_of(&old).containers[0]);
@@ -198,7 +199,7 @@ mod tests {
         assert_eq!(json!(allocated(spec_of(&new))), json!({"cpu": "1", "memory": "200Mi"}));
         assert_eq!(json!(allocated(spec_of(&with_own("10m")))), json!({"cpu": "1", "memory": "10m"}));
 
-        // Only the container without a limit of its own gets another one.
+        // Only the container without its own limit is affected.
         let container = |pod, at: usize| with_pod_limits(&spec_of(pod).containers[at], spec_of(pod));
         assert_eq!([0, 1].map(|at| needs_restart(&container(&new, at), &container(&old, at))), [false, true]);
 
@@ -207,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn both_fit_into_what_is_wider() {
+    fn wider_limits_accommodate_both() {
         let of = |cpu_quota, memory_limit_in_bytes| LinuxContainerResources {
             cpu_quota,
             memory_limit_in_bytes,
@@ -218,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_reported_is_what_they_have() {
+    fn resources_are_restored_from_the_status() {
         let status = |state: Value| -> PodStatus {
             let resources = json!({"requests": {"cpu": "500m"}, "limits": {"memory": "64Mi"}});
             let status = json!({"name": "c", "state": state, "resources": resources,

@@ -1,8 +1,8 @@
-//! The restart rule `RestartAllContainers`: the pod starts over in its sandbox, with its init containers.
+//! The restart rule `RestartAllContainers`: the pod starts over in its sandbox, including its init containers.
 //!
-//! Each such restart begins a new *epoch*, and each container is annotated with the epoch that it was created in. One of
-//! an earlier epoch is *superseded*: it is killed if it runs, and starts again whatever its restart policy. So the
-//! runtime alone has all the state, and a restart that the agent was interrupted in continues.
+//! Each such restart begins a new *epoch*, and each container is annotated with the epoch in which it was created. A
+//! container of an earlier epoch is *superseded*: it is killed if it is running, and restarts regardless of its restart
+//! policy. All state is thus in the runtime, and an interrupted restart continues after the agent restarts.
 
 use super::model::{ContainerModel, Op, PodModel, Role, State};
 use jiff::SignedDuration;
@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::Container;
 pub(crate) const EPOCH: &str = "orlop.dev/restart-epoch";
 /// Type of the pod's condition.
 pub(crate) const CONDITION: &str = "AllContainersRestarting";
-/// Between the exit of a container and its restart. There is no back-off, as with the kubelet.
+/// The delay between a container's exit and its restart. As in the kubelet, there is no back-off.
 pub(crate) const PAUSE: SignedDuration = SignedDuration::from_secs(1);
 
 const ACTION: &str = "RestartAllContainers";
@@ -46,7 +46,7 @@ impl PodModel {
         self.epoch = epochs.fold(self.epoch, u32::max);
     }
 
-    /// See the module. Ephemeral containers are left alone.
+    /// Returns whether the container belongs to an earlier epoch. Ephemeral containers are never superseded.
     pub(crate) fn is_superseded(&self, c: &ContainerModel) -> bool {
         let starting = (c.op == Some(Op::Starting)).then_some(c.starting_epoch);
         let epoch = starting.or(c.current.as_ref().map(|instance| instance.epoch));

@@ -3,7 +3,6 @@
 //! Source of phases, conditions and reasons: `pkg/kubelet/kubelet_pods.go` and
 //! `pkg/kubelet/status/generate.go`.
 
-use super::backoff::go_duration;
 use super::decide::{backoff_until, finished, next_to_start, restarts};
 use super::model::{ContainerModel, Image, Instance, PodModel, Role, State, spec_at, spec_of};
 use super::restart_all;
@@ -11,12 +10,13 @@ use crate::qos;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use orlop_apimachinery::duration::GoDuration;
 use std::net::IpAddr;
 
 #[cfg(test)]
 mod tests;
 
-/// What of the node a pod's status tells.
+/// The properties of the node that appear in a pod's status.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HostFacts<'a> {
     pub(crate) runtime: &'a str,
@@ -24,7 +24,7 @@ pub(crate) struct HostFacts<'a> {
     pub(crate) ip: IpAddr,
 }
 
-/// Seconds only: the API keeps no fractions.
+/// Truncates to seconds, because the API stores no fractions.
 fn time(at: Timestamp) -> Time {
     Time(Timestamp::from_second(at.as_second()).unwrap_or(at))
 }
@@ -35,8 +35,8 @@ fn waiting(reason: &str, message: Option<String>) -> core::ContainerState {
     core::ContainerState { waiting: Some(waiting), ..Default::default() }
 }
 
-/// Adds what depends on the runtime.
-fn of_runtime(mut status: core::ContainerStatus, host: HostFacts<'_>) -> core::ContainerStatus {
+/// Adds the runtime's prefix to container IDs and resolves `recursiveReadOnly: IfPossible`.
+fn with_runtime_details(mut status: core::ContainerStatus, host: HostFacts<'_>) -> core::ContainerStatus {
     let ended = status
         .state
         .iter_mut()
@@ -78,7 +78,7 @@ fn running(i: &Instance) -> core::ContainerState {
 pub(crate) fn crash_loop_message(m: &PodModel, c: &ContainerModel, name: &str) -> String {
     format!(
         "back-off {} restarting failed container={name} pod={}_{}({})",
-        go_duration(c.backoff.delay()),
+        GoDuration::from(c.backoff.delay()),
         m.name(),
         m.namespace(),
         m.uid
@@ -165,7 +165,7 @@ fn container_status(m: &PodModel, at: usize, now: Timestamp) -> Option<core::Con
     })
 }
 
-/// What a container has: while it gets other resources, those from before.
+/// Returns a container's actual resources. During a resize, these are the previous ones.
 fn actual_resources(
     m: &PodModel,
     c: &ContainerModel,
@@ -175,7 +175,7 @@ fn actual_resources(
     before.map_or_else(|| spec.resources.clone(), |before| before.resources.clone())
 }
 
-/// What keeps a container that is not running from being started, in the words of its `waiting`.
+/// Returns the waiting reason and message if something keeps a container from starting.
 fn blocked_on(
     m: &PodModel,
     c: &ContainerModel,
@@ -200,10 +200,10 @@ fn blocked_on(
     waits.then(|| ("CrashLoopBackOff", Some(crash_loop_message(m, c, &spec.name))))
 }
 
-/// Gives an end to containers of a pod that is over and that have none, as upstream's `TerminatePod`: how
-/// they ended is not known. Those whose turn never came go on waiting.
+/// Marks the remaining containers of a finished pod as terminated with an unknown status, like upstream's
+/// `TerminatePod`. Containers that were never due to start stay waiting.
 fn terminate(has_init: bool, init: &mut [core::ContainerStatus], main: &mut [core::ContainerStatus]) {
-    /// The exit code of a state that is an end.
+    /// Returns the exit code of a terminated state.
     fn ended(state: Option<&core::ContainerState>) -> Option<i32> {
         state?.terminated.as_ref().map(|t| t.exit_code)
     }
@@ -213,7 +213,7 @@ fn terminate(has_init: bool, init: &mut [core::ContainerStatus], main: &mut [cor
     };
     let began = |c: &core::ContainerStatus| !waits(c) || ended(c.last_state.as_ref()).is_some();
     let initialized = !has_init || main.iter().any(began) || init.last().is_some_and(succeeded);
-    // At least the first one had its turn.
+    // At least the first init container was due to start.
     let tried = init.iter().rposition(began).map_or(1, |last| last + 1);
     let main = main.iter_mut().filter(|_| initialized);
     for container in init.iter_mut().take(tried).chain(main) {
@@ -250,7 +250,7 @@ impl Phase {
     }
 }
 
-/// The phase. Once final it stays, because the model of a pod that has ended does not move back.
+/// Computes the phase. A terminal phase is final, because the model of a finished pod never changes back.
 pub(crate) fn phase(m: &PodModel) -> Phase {
     let exited = |c: &ContainerModel| c.current.as_ref().is_some_and(|i| i.state == State::Exited);
     let succeeded = |c: &ContainerModel| exited(c) && c.current.as_ref().is_some_and(|i| i.exit_code == 0);
@@ -269,8 +269,7 @@ pub(crate) fn phase(m: &PodModel) -> Phase {
         Role::Sidecar => c.current.is_none() || (!c.is_started() && !exited(c)),
         Role::Main | Role::Ephemeral => false,
     });
-    // Init containers that ran in an earlier sandbox and run again do not take the phase back
-    // where the mains have run already.
+    // Init containers that run again in a new sandbox do not reset the phase if the main containers have already run.
     if init_pending && !mains().any(|c| c.current.is_some()) {
         return Phase::Pending;
     }
@@ -317,7 +316,7 @@ fn names(list: &[&str]) -> String {
     format!("[{}]", list.join(" "))
 }
 
-/// The conditions that the node owns, with their transition times taken over from `old`.
+/// Computes the conditions that the node owns, keeping the transition times of `old`.
 fn conditions(
     m: &PodModel,
     phase: Phase,
@@ -393,7 +392,7 @@ fn conditions(
         };
         all.set(restart_all::CONDITION, no(reason), None);
     }
-    let mut tell = |kind: &str, reason: Option<&str>, message: Option<&str>| {
+    let mut set_true = |kind: &str, reason: Option<&str>, message: Option<&str>| {
         all.set(kind, Ok(()), reason);
         if let Some(condition) = all.out.last_mut() {
             condition.message = message.map(str::to_owned);
@@ -401,40 +400,40 @@ fn conditions(
     };
     if restarts_all {
         let message = "container exited with restart policy rule";
-        tell(restart_all::CONDITION, Some("RestartAllContainersStarted"), Some(message));
+        set_true(restart_all::CONDITION, Some("RestartAllContainersStarted"), Some(message));
     }
     if let Some(message) = &m.disruption {
-        tell("DisruptionTarget", Some("TerminationByKubelet"), Some(message));
+        set_true("DisruptionTarget", Some("TerminationByKubelet"), Some(message));
     }
     if let Some(wanted) = &m.wanted {
-        tell("PodResizePending", Some(wanted.reason), Some(&wanted.message));
+        set_true("PodResizePending", Some(wanted.reason), Some(&wanted.message));
     }
     if let Some(resizing) = &m.resizing {
         let error = resizing.error.as_deref();
-        tell("PodResizeInProgress", error.map(|_| "Error"), error);
+        set_true("PodResizeInProgress", error.map(|_| "Error"), error);
     }
     all.out
 }
 
 fn readiness_gates(m: &PodModel, old: &[core::PodCondition]) -> Result<(), (&'static str, Option<String>)> {
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     for gate in m.spec().readiness_gates.iter().flatten() {
         let kind = &gate.condition_type;
         match old.iter().find(|c| c.type_ == *kind) {
-            None => faults
+            None => errors
                 .push(format!("corresponding condition of pod readiness gate \"{kind}\" does not exist.")),
-            Some(c) if c.status != "True" => faults.push(format!(
+            Some(c) if c.status != "True" => errors.push(format!(
                 "the status of pod readiness gate \"{kind}\" is not \"True\", but {}",
                 c.status
             )),
             Some(_) => {}
         }
     }
-    if faults.is_empty() { Ok(()) } else { Err(("ReadinessGatesNotReady", Some(faults.join(", ")))) }
+    if errors.is_empty() { Ok(()) } else { Err(("ReadinessGatesNotReady", Some(errors.join(", ")))) }
 }
 
-/// The whole status. `old_conditions` are those of the API object as last seen; conditions of
-/// others are not repeated here.
+/// Computes the whole status. `old_conditions` are the last seen conditions of the API object. Conditions of other
+/// writers are not included in the result.
 pub(crate) fn pod_status(
     m: &PodModel,
     host: HostFacts<'_>,
@@ -448,7 +447,7 @@ pub(crate) fn pod_status(
             .enumerate()
             .filter(|(_, c)| belongs(c.role) && !m.rejected)
             .filter_map(|(at, _)| container_status(m, at, now))
-            .map(|status| of_runtime(status, host))
+            .map(|status| with_runtime_details(status, host))
             .collect()
     };
     let (mut init, mut main) = (group(Role::is_init), group(|role| role == Role::Main));

@@ -1,79 +1,109 @@
-//! The pod worker: owns one pod's model, applies what [`decide`] says, and publishes the status.
+//! The pod worker owns one pod's model, applies the actions from [`decide`] and publishes the status.
 //!
-//! One task per pod. Operations are futures that the task itself polls, so nothing outlives it
-//! but what the runtime does on its own; at shutdown it just ends, and containers run on.
+//! There is one task per pod. Operations are futures that the task polls itself, so only work inside the runtime
+//! outlives it. When the agent stops, the task ends and the containers keep running.
 
-use super::actions::{self, Outcome, Shared, StartError, chain};
+use super::actions::Outcome;
+use super::actions::containers::Containers;
+use super::actions::sandboxes::{self, Sandboxes};
+use super::actions::start::{ContainerStarter, StartError};
 use super::backoff::{self, BackOff};
-use super::decide::{Why, decide};
+use super::decide::{KillReason, decide};
+use super::handle::{ApiObject, ContainerSnapshot, Failure, Handle, PodSnapshot, Update};
 use super::model::{
-    Farewell, Image, Instance, Op, PodModel, Sandbox, StartFailure, State, Stop, StopKind, Volumes,
+    Image, Instance, Op, PodModel, Removal, Sandbox, StartFailure, State, Stop, StopKind, Volumes,
 };
-use super::probe::{self, Answer, ProbeKind, ProbeState};
+use super::probe::{self, ProbeKind, ProbeResult, ProbeState, Prober};
 use super::publish::status_patch;
 use super::status::{HostFacts, crash_loop_message, phase, pod_status};
-use crate::events::Severity;
-use crate::volumes::{Mounted, follows_api};
+use crate::admission::ResizeAdmitter;
+use crate::events::{Recorder, Severity};
+use crate::images::ImagePuller;
+use crate::node_facts::NodeFacts;
+use crate::volumes::mounted::Mounted;
+use crate::volumes::{VolumeSet, follows_api};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::ApiClient;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-mod begin;
-mod handle;
-mod measures;
+mod apply;
+mod metrics;
 mod outcome;
-mod pace;
+mod recovery;
 mod resize;
-mod seed;
+mod status_throttle;
 mod suspend;
 
-pub(crate) use handle::{ApiSide, Failure, Handle, Published, PublishedContainer, Update};
-use measures::{Starting, Syncs};
-use pace::Pace;
-pub(crate) use seed::Seed;
+use metrics::{Starting, Syncs};
+pub(crate) use recovery::RecoveredPod;
+use status_throttle::StatusThrottle;
 
-/// Between tries of what failed for no reason of the pod's own.
-const RETRY: SignedDuration = SignedDuration::from_secs(10);
-/// Containers of one pod that are prepared at a time; each holds copies of parts of the pod.
+/// The delay before retrying a failure that the pod did not cause.
+const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+/// How many containers of one pod are prepared at a time. Each holds copies of parts of the pod.
 const MAX_PARALLEL_STARTS: usize = 4;
 
-/// See the module.
+/// The parts that a worker calls. All workers of a node share one instance, and nothing else reads it.
+pub(crate) struct WorkerDeps {
+    pub(crate) facts: Arc<NodeFacts>,
+    /// Used to write the pod's status and to delete the pod.
+    pub(crate) client: Arc<dyn ApiClient>,
+    pub(crate) recorder: Recorder,
+    pub(crate) volumes: Arc<VolumeSet>,
+    pub(crate) images: Arc<ImagePuller>,
+    pub(crate) sandboxes: Sandboxes,
+    pub(crate) starter: ContainerStarter,
+    pub(crate) containers: Arc<Containers>,
+    pub(crate) prober: Prober,
+    pub(crate) resize_admitter: ResizeAdmitter,
+    /// How often volumes are refreshed when no watch reports a change.
+    pub(crate) volume_sync_period: std::time::Duration,
+}
+
+/// Runs one pod.
 pub(crate) struct Worker {
-    shared: Arc<Shared>,
+    deps: Arc<WorkerDeps>,
     handle: Arc<Handle>,
     model: PodModel,
     probes: Vec<ProbeState>,
     ops: FuturesUnordered<BoxFuture<'static, Outcome>>,
     mounted: Arc<Mounted>,
-    api: Option<ApiSide>,
-    /// The pod had ended before this agent saw it: its status is history.
+    api: Option<ApiObject>,
+    /// The pod had finished before this agent saw it, so its status is not written again.
     frozen: bool,
     last_status: Option<Arc<PodStatus>>,
     /// The status that is being written.
     status_sent: Option<Arc<PodStatus>>,
-    status_pace: Pace,
+    throttle: StatusThrottle,
     refresh_at: Timestamp,
     refreshing: bool,
     deletion_grace: Option<i64>,
     volume_tries: u32,
     starting: Starting,
     syncs: Syncs,
-    start_turns: Arc<Semaphore>,
+    start_permits: Arc<Semaphore>,
 }
 
 impl Worker {
-    pub(crate) fn new(shared: Arc<Shared>, handle: Arc<Handle>, update: Update, seed: Seed) -> Self {
+    pub(crate) fn new(
+        deps: Arc<WorkerDeps>,
+        handle: Arc<Handle>,
+        update: Update,
+        recovered: RecoveredPod,
+    ) -> Self {
         let model = PodModel::new(&handle.uid, update.pod.clone());
-        let ran = !seed.is_empty();
+        let ran = !recovered.is_empty();
         let starting = if ran { Starting::default() } else { Starting::new(&handle.uid, handle.is_static) };
         let mut worker = Self {
-            shared,
+            deps,
             handle,
             model,
             probes: Vec::new(),
@@ -83,24 +113,24 @@ impl Worker {
             frozen: false,
             last_status: None,
             status_sent: None,
-            status_pace: Pace::default(),
+            throttle: StatusThrottle::default(),
             refresh_at: Timestamp::MAX,
             refreshing: false,
             deletion_grace: None,
             volume_tries: 0,
             starting,
             syncs: Syncs::new(!ran),
-            start_turns: Arc::new(Semaphore::new(MAX_PARALLEL_STARTS)),
+            start_permits: Arc::new(Semaphore::new(MAX_PARALLEL_STARTS)),
         };
-        worker.adopt(seed);
+        worker.adopt(recovered);
         if ran {
-            worker.recall_resources();
+            worker.restore_resources();
         }
         worker.take_update(update, Timestamp::now());
         worker
     }
 
-    /// Runs until the pod is gone for good, or until `cancel`.
+    /// Runs until the pod is removed, or until `cancel`.
     pub(crate) async fn run(mut self, cancel: CancellationToken) {
         let _suspended = self.handle.suspended.clone().drop_guard();
         loop {
@@ -110,7 +140,7 @@ impl Worker {
             let now = Timestamp::now();
             self.take_inbox(now);
             let wake = self.step(now);
-            if self.model.farewell == Farewell::Done {
+            if self.model.removal == Removal::Done {
                 return;
             }
             let wait = async {
@@ -134,7 +164,7 @@ impl Worker {
         }
     }
 
-    /// Decides and applies until nothing more follows at once. Returns when to look again.
+    /// Decides and applies actions until there are no more. Returns when to run again.
     fn step(&mut self, now: Timestamp) -> Option<Timestamp> {
         let mut wake;
         let mut rounds = 0;
@@ -168,12 +198,13 @@ impl Worker {
         if let Some(update) = inbox.update {
             self.take_update(update, now);
         }
-        // Also one that is being deleted: it may have gone sooner, and then nobody takes its last status.
+        // This also applies to a pod that is being deleted: its object may disappear early, and then no final status
+        // can be written.
         if inbox.gone && self.model.stop.is_none_or(|s| s.kind != StopKind::Gone) {
             let grace = self.deletion_grace.unwrap_or_else(|| self.model.grace());
             self.stop(StopKind::Gone, after(now, grace));
         }
-        // One that is ending anyway only ends sooner.
+        // For a pod that is already terminating, a failure only shortens the deadline.
         if let Some((stop, grace)) =
             self.model.stop.zip(inbox.failure.as_ref().and_then(|failure| failure.grace))
         {
@@ -183,7 +214,14 @@ impl Worker {
             && self.model.stop.is_none()
         {
             let (pod, uid) = (&self.model.pod, &self.model.uid);
-            self.shared.event(pod, uid, None, Severity::Warning, reason.as_ref(), message.as_ref());
+            self.deps.recorder.pod_event(
+                pod,
+                uid,
+                None,
+                Severity::Warning,
+                reason.as_ref(),
+                message.as_ref(),
+            );
             self.model.rejected = grace.is_none();
             let message =
                 if self.model.rejected { format!("Pod was rejected: {message}").into() } else { message };
@@ -192,12 +230,16 @@ impl Worker {
             self.stop(StopKind::Failed, after(now, self.model.grace().min(grace.unwrap_or(0))));
         }
         for id in inbox.containers {
-            self.ops.push(Box::pin(actions::see_container(self.shared.clone(), self.model.uid.clone(), id)));
+            let (containers, uid) = (self.deps.containers.clone(), self.model.uid.clone());
+            self.ops.push(Box::pin(async move {
+                let result = containers.inspect(&uid, &id).await;
+                Outcome::Seen { id, result }
+            }));
         }
         for id in inbox.sandboxes {
-            let shared = self.shared.clone();
+            let deps = self.deps.clone();
             self.ops.push(Box::pin(async move {
-                let result = shared.runtime.pod_sandbox_status(&id).await;
+                let result = deps.sandboxes.inspect(&id).await;
                 Outcome::SandboxSeen { id, result }
             }));
         }
@@ -238,7 +280,7 @@ impl Worker {
             let old = c.and_then(|c| super::model::spec_at(super::model::spec_of(old), c.role, c.index));
             old.and_then(|c| c.image.clone()) != new
         };
-        let pod = self.sized(update.pod.clone(), now);
+        let pod = self.admit_resize(update.pod.clone(), now);
         let old = std::mem::replace(&mut self.model.pod, pod);
         self.model.take_ephemeral();
         for at in 0..self.model.containers.len() {
@@ -253,7 +295,7 @@ impl Worker {
         let labels_changed =
             old.metadata.labels != meta.labels || old.metadata.annotations != meta.annotations;
         if labels_changed {
-            // What kept a container from starting may have been a label that it is to be told.
+            // A label or annotation in the downward API may have caused the failed start.
             for failure in self.model.containers.iter_mut().filter_map(|c| c.start_failure.as_mut()) {
                 failure.retry_at = failure.retry_at.min(now);
             }
@@ -270,12 +312,12 @@ impl Worker {
         }
     }
 
-    /// The pod is to end; a stop under way is only ever brought forward.
+    /// Terminates the pod. The deadline of a termination in progress can only move earlier.
     fn stop(&mut self, kind: StopKind, deadline: Timestamp) {
         let deadline = self.model.stop.map_or(deadline, |s| s.deadline.min(deadline));
         self.model.stop = Some(Stop { kind, deadline });
         for c in &mut self.model.containers {
-            // A pull is not waited for: its operation ends unheard.
+            // Do not wait for a pull. Its outcome will be ignored.
             if matches!(c.image, Image::Busy(_)) {
                 c.image = Image::Unknown;
             }
@@ -287,7 +329,7 @@ impl Worker {
 
     fn ip(&self) -> Option<std::net::IpAddr> {
         let own = self.model.sandbox.as_ref().and_then(|s| s.ips.first().copied());
-        own.or((self.model.spec().host_network == Some(true)).then_some(self.shared.config.node_ip))
+        own.or((self.model.spec().host_network == Some(true)).then_some(self.deps.facts.ip))
     }
 
     // === probes and volumes ===
@@ -299,13 +341,13 @@ impl Worker {
             let Some(spec) = self.model.container_spec(state.at) else { continue };
             let (Some(probe), spec) = (state.kind.of(spec).cloned(), spec.clone()) else { continue };
             state.in_flight = true;
-            let (shared, id) = (self.shared.clone(), state.container_id.clone());
+            let (deps, id) = (self.deps.clone(), state.container_id.clone());
             let (at, kind, handle) = (state.at, state.kind, self.handle.clone());
             self.ops.push(Box::pin(async move {
                 let began = std::time::Instant::now();
-                let answer = probe::ask(shared.runtime.as_ref(), &probe, &spec, &id, ip).await;
-                handle.probes.lock().observe(&spec.name, kind, &answer, began.elapsed());
-                Outcome::Probed { at, kind, id, answer }
+                let probe_result = deps.prober.probe(&probe, &spec, &id, ip).await;
+                handle.probes.lock().observe(&spec.name, kind, &probe_result, began.elapsed());
+                Outcome::Probed { at, kind, id, probe_result }
             }));
         }
     }
@@ -316,16 +358,16 @@ impl Worker {
             return;
         }
         self.refreshing = true;
-        let (shared, pod, uid) = (self.shared.clone(), self.model.pod.clone(), self.model.uid.clone());
-        let facts = shared.facts(self.model.sandbox.as_ref().map(|s| s.ips.clone()).unwrap_or_default());
-        self.ops.push(Box::pin(
-            async move { Outcome::Refreshed(shared.volumes.mount(&pod, &uid, &facts).await) },
-        ));
+        let (deps, pod, uid) = (self.deps.clone(), self.model.pod.clone(), self.model.uid.clone());
+        let facts =
+            deps.facts.for_pod(self.model.sandbox.as_ref().map(|s| s.ips.clone()).unwrap_or_default());
+        self.ops
+            .push(Box::pin(async move { Outcome::Refreshed(deps.volumes.mount(&pod, &uid, &facts).await) }));
     }
 
     fn plan_refresh(&mut self, now: Timestamp) {
         if follows_api(&self.model.pod) {
-            let period = SignedDuration::try_from(self.shared.config.sync_period).unwrap_or(RETRY);
+            let period = SignedDuration::try_from(self.deps.volume_sync_period).unwrap_or(RETRY_DELAY);
             let jitter = period.as_millis() / 2;
             let extra = i64::try_from(jitter).map(|j| rand::random_range(0..=j.max(0))).unwrap_or(0);
             self.refresh_at = now
@@ -339,14 +381,14 @@ impl Worker {
 
     fn compute(&self, now: Timestamp) -> PodStatus {
         let host = HostFacts {
-            runtime: &self.shared.runtime_name,
-            recursive_read_only: self.shared.features.recursive_read_only_mounts,
-            ip: self.shared.config.node_ip,
+            runtime: &self.deps.facts.runtime_name,
+            recursive_read_only: self.deps.facts.features.recursive_read_only_mounts,
+            ip: self.deps.facts.ip,
         };
         let known = self.api.as_ref().map(|a| &a.status).or(self.last_status.as_deref());
         let old = known.and_then(|s| s.conditions.as_deref()).unwrap_or_default();
         let mut status = pod_status(&self.model, host, old, now);
-        // The API server has set the class for good when the pod was made.
+        // The API server set the QoS class at creation, and it is immutable.
         let class = known.and_then(|s| s.qos_class.clone()).filter(|class| !class.is_empty());
         status.qos_class = class.or(status.qos_class);
         status
@@ -361,43 +403,43 @@ impl Worker {
         status_patch(&api.uid, &current, status)
     }
 
-    /// Whether the API still has to learn something, and may do so.
-    fn has_news(&self, now: Timestamp) -> bool {
+    /// Returns whether there is a status to write that the API server has not permanently rejected.
+    fn has_unsent_status(&self, now: Timestamp) -> bool {
         let patch = self.pending_patch(&self.compute(now));
-        patch.is_some_and(|patch| !self.status_pace.is_hopeless(&patch))
+        patch.is_some_and(|patch| !self.throttle.is_permanently_rejected(&patch))
     }
 
-    /// Tells others, and writes the API's status where it differs. Returns when to try again.
+    /// Updates the snapshot, and writes the status to the API if it differs. Returns when to try again.
     fn publish(&mut self, now: Timestamp) -> Option<Timestamp> {
         let status = Arc::new(self.compute(now));
-        self.starting.see(&status);
-        self.tell(status.clone());
-        let remarkable = remarkable(&status) || self.model.stop.is_some();
+        self.starting.observe_status(&status);
+        self.update_snapshot(status.clone());
+        let is_urgent = is_urgent(&status) || self.model.stop.is_some();
         self.last_status = Some(status.clone());
-        if self.status_sent.is_some() || self.model.farewell != Farewell::Open {
+        if self.status_sent.is_some() || self.model.removal != Removal::Open {
             return None;
         }
         let Some(patch) = self.pending_patch(&status) else {
-            self.status_pace.idle();
+            self.throttle.idle();
             return None;
         };
-        let due = self.status_pace.due(&patch, remarkable, now);
+        let due = self.throttle.due(&patch, is_urgent, now);
         if due > now {
             return Some(due);
         }
-        self.status_pace.idle();
+        self.throttle.idle();
         self.status_sent = Some(status);
-        let shared = self.shared.clone();
+        let deps = self.deps.clone();
         let (namespace, name) = (self.model.namespace().to_owned(), self.model.name().to_owned());
         self.ops.push(Box::pin(async move {
             let body = Bytes::from(patch.to_string());
-            let result = crate::api::patch_status(shared.client.as_ref(), &namespace, &name, body).await;
+            let result = crate::api::patch_status(deps.client.as_ref(), &namespace, &name, body).await;
             Outcome::StatusSent { patch, result }
         }));
         None
     }
 
-    fn tell(&self, status: Arc<PodStatus>) {
+    fn update_snapshot(&self, status: Arc<PodStatus>) {
         let m = &self.model;
         let containers = m
             .containers
@@ -405,7 +447,7 @@ impl Worker {
             .enumerate()
             .filter_map(|(at, c)| {
                 let spec = m.container_spec(at)?;
-                Some(PublishedContainer {
+                Some(ContainerSnapshot {
                     name: spec.name.clone(),
                     tty: spec.tty == Some(true),
                     current: c.current.as_ref().map(|i| (i.id.clone(), i.attempt, i.state == State::Running)),
@@ -413,13 +455,13 @@ impl Worker {
                 })
             })
             .collect();
-        self.handle.published.send_replace(Published {
+        self.handle.published.send_replace(PodSnapshot {
             pod: m.pod.clone(),
             status: Some(status),
             sandbox_id: m.sandbox.as_ref().filter(|s| s.ready).map(|s| s.id.clone()),
             containers,
             mounted: self.mounted.clone(),
-            over: m.stop.is_some() && m.containers.iter().all(|c| !c.is_live() && c.op.is_none()),
+            is_finished: m.stop.is_some() && m.containers.iter().all(|c| !c.is_live() && c.op.is_none()),
         });
     }
 }
@@ -428,13 +470,13 @@ fn after(now: Timestamp, seconds: i64) -> Timestamp {
     now.saturating_add(SignedDuration::from_secs(seconds)).unwrap_or(now)
 }
 
-/// Whether a status says more than "it is starting".
-fn remarkable(status: &PodStatus) -> bool {
-    let waits_quietly =
+/// Returns whether a status reports more than that the pod is starting.
+fn is_urgent(status: &PodStatus) -> bool {
+    let is_routine =
         |reason: Option<&str>| matches!(reason, None | Some("ContainerCreating" | "PodInitializing"));
     status.phase.as_deref() != Some("Pending")
         || status.container_statuses.iter().chain(&status.init_container_statuses).flatten().any(|c| {
             let waiting = c.state.as_ref().and_then(|s| s.waiting.as_ref());
-            waiting.is_some_and(|w| !waits_quietly(w.reason.as_deref()))
+            waiting.is_some_and(|w| !is_routine(w.reason.as_deref()))
         })
 }

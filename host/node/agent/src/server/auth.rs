@@ -1,15 +1,15 @@
-//! Who may ask the node, and for what.
+//! Authentication and authorization of requests to the node.
 //!
-//! A request comes with a client certificate of the cluster's CA or with a bearer token that the
-//! API server knows; the API server then says whether that user may do it to the node
-//! (`nodes/proxy`, `nodes/log`, …). Nobody is let in without a name.
+//! A request has a client certificate from the cluster's CA, or a bearer token that the API server accepts. The API
+//! server then decides whether the user may access the node's subresource (`nodes/proxy`, `nodes/log`, …). Anonymous
+//! requests are rejected.
 //!
-//! While no API server answers, its last answers hold: who was let in before may go on.
+//! While the API server is unreachable, its last decisions stay in effect.
 //!
 //! Source: `pkg/kubelet/server/auth.go` and the defaults of `KubeletConfiguration`.
 
 use super::Server;
-use crate::api::is_for_good;
+use crate::api::{is_permanent, timed_out};
 use crate::config::{CertificateUser, User};
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -17,7 +17,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, header};
-use orlop_apimachinery::Gvr;
+use orlop_apimachinery::{Gvr, json};
 use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
 use orlop_serving::Peer;
 use parking_lot::Mutex;
@@ -37,70 +37,70 @@ const TOKEN_TTL: Duration = Duration::from_secs(120);
 /// `authorization.webhook.cacheAuthorizedTTL`
 const ALLOWED_TTL: Duration = Duration::from_secs(300);
 /// `authorization.webhook.cacheUnauthorizedTTL`
-const REFUSED_TTL: Duration = Duration::from_secs(30);
-/// How long the API server may take where its last answer is known, and for how long that then holds.
+const DENIED_TTL: Duration = Duration::from_secs(30);
+/// The timeout of a review that has a previous result to fall back on, and how long that result is then reused.
 const TIMEOUT: Duration = Duration::from_secs(2);
-const AWAY_TTL: Duration = Duration::from_secs(10);
-/// Answers that are remembered at a time, of each kind.
-const MAX_ANSWERS: usize = 1024;
-/// Longest question whose answer is remembered, in bytes.
-const MAX_QUESTION: usize = 10_000;
+const UNAVAILABLE_TTL: Duration = Duration::from_secs(10);
+/// The capacity of each cache.
+const MAX_CACHE_ENTRIES: usize = 1024;
+/// Decisions are cached only for users whose attributes fit in this many bytes.
+const MAX_CACHED_REQUEST_BYTES: usize = 10_000;
 
-/// A refusal: the code, and what the client reads.
-pub(super) type Refused = (StatusCode, String);
+/// The status code and body for a rejected request.
+pub(super) type Denied = (StatusCode, String);
 
-/// Lets a request go on to its handler, where its user may ask for that.
+/// Middleware that passes only authorized requests to their handler.
 pub(super) async fn authorize(
     State(server): State<Server>,
     Extension(peer): Extension<Arc<Peer>>,
     request: Request,
     next: Next,
-) -> Result<Response, Refused> {
+) -> Result<Response, Denied> {
     let (method, path) = (request.method(), request.uri().path());
     server.access.check(&peer.certificates, method, path, request.headers()).await?;
-    peer.welcome();
+    peer.mark_authenticated();
     Ok(next.run(request).await)
 }
 
-/// Answers that hold for a while.
-struct Answers<K, V>(Mutex<HashMap<K, (V, Instant)>>);
+/// A bounded cache whose entries expire.
+struct TtlCache<K, V>(Mutex<HashMap<K, (V, Instant)>>);
 
-impl<K: Hash + Eq, V: Clone> Answers<K, V> {
+impl<K: Hash + Eq, V: Clone> TtlCache<K, V> {
     fn new() -> Self {
         Self(Mutex::new(HashMap::new()))
     }
 
-    /// The last answer, also where it no longer holds.
+    /// Returns the last value, even if it has expired.
     fn last(&self, key: &K) -> Option<V> {
-        self.0.lock().get(key).map(|(answer, _)| answer.clone())
+        self.0.lock().get(key).map(|(value, _)| value.clone())
     }
 
     fn get(&self, key: &K, now: Instant) -> Option<V> {
-        self.0.lock().get(key).filter(|(_, until)| now < *until).map(|(answer, _)| answer.clone())
+        self.0.lock().get(key).filter(|(_, until)| now < *until).map(|(value, _)| value.clone())
     }
 
-    fn put(&self, key: K, answer: V, until: Instant, now: Instant) {
-        let mut answers = self.0.lock();
-        if answers.len() >= MAX_ANSWERS {
-            answers.retain(|_, (_, until)| now < *until);
+    fn put(&self, key: K, value: V, until: Instant, now: Instant) {
+        let mut entries = self.0.lock();
+        if entries.len() >= MAX_CACHE_ENTRIES {
+            entries.retain(|_, (_, until)| now < *until);
         }
-        // All of them still hold: asking again is cheap, and rare.
-        if answers.len() >= MAX_ANSWERS {
-            answers.clear();
+        // No entry has expired. This is rare, and repeating the reviews is cheap.
+        if entries.len() >= MAX_CACHE_ENTRIES {
+            entries.clear();
         }
-        answers.insert(key, (answer, until));
+        entries.insert(key, (value, until));
     }
 }
 
-/// What is asked of the API server.
+/// The attributes of a SubjectAccessReview.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Question {
+struct AccessRequest {
     user: Arc<User>,
     verb: &'static str,
     subresource: &'static str,
 }
 
-impl Question {
+impl AccessRequest {
     fn len(&self) -> usize {
         let user = &self.user;
         let extra = user.extra.iter().map(|(k, v)| k.len() + v.iter().map(String::len).sum::<usize>());
@@ -111,13 +111,13 @@ impl Question {
     }
 }
 
-/// See the module.
+/// Authenticates and authorizes requests, and caches the results.
 pub(crate) struct Access {
     client: Arc<dyn ApiClient>,
     node: String,
     certificates: CertificateUser,
-    tokens: Answers<[u8; 32], Arc<User>>,
-    decisions: Answers<Question, bool>,
+    tokens: TtlCache<[u8; 32], Arc<User>>,
+    decisions: TtlCache<AccessRequest, bool>,
 }
 
 impl Access {
@@ -126,19 +126,19 @@ impl Access {
             client,
             node: node.to_owned(),
             certificates,
-            tokens: Answers::new(),
-            decisions: Answers::new(),
+            tokens: TtlCache::new(),
+            decisions: TtlCache::new(),
         }
     }
 
-    /// Whether the request may go on.
+    /// Checks that the request is authenticated and authorized.
     pub(super) async fn check(
         &self,
         certificates: &[CertificateDer<'static>],
         method: &Method,
         path: &str,
         headers: &HeaderMap,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Denied> {
         let user = match (self.certificates)(certificates) {
             Some(user) => Some(Arc::new(user)),
             None => self.token_user(headers).await,
@@ -146,8 +146,8 @@ impl Access {
         let user = user.ok_or_else(|| (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned()))?;
         let (verb, subresources) = (verb(method), subresources(path));
         for &subresource in subresources {
-            let question = Question { user: user.clone(), verb, subresource };
-            match self.may(question).await {
+            let access_request = AccessRequest { user: user.clone(), verb, subresource };
+            match self.is_allowed(access_request).await {
                 Ok(true) => return Ok(()),
                 Ok(false) => {}
                 Err(error) => {
@@ -170,7 +170,7 @@ impl Access {
         ))
     }
 
-    /// The user of the bearer token, where there is one that the API server accepts.
+    /// Returns the user of the bearer token, if the API server accepts it.
     async fn token_user(&self, headers: &HeaderMap) -> Option<Arc<User>> {
         let token = bearer(headers)?;
         let digest: [u8; 32] = Sha256::digest(token).into();
@@ -181,12 +181,12 @@ impl Access {
             "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "metadata": {}, "spec": {"token": token},
         });
         let last = self.tokens.last(&digest);
-        let status = match self.ask(&TOKEN_REVIEWS, &body, last.is_some()).await {
+        let status = match self.review(&TOKEN_REVIEWS, &body, last.is_some()).await {
             Ok(status) => status,
             Err(error) => {
-                if let Some(user) = last.filter(|_| !is_for_good(&error)) {
+                if let Some(user) = last.filter(|_| !is_permanent(&error)) {
                     let now = Instant::now();
-                    self.tokens.put(digest, user.clone(), now + AWAY_TTL, now);
+                    self.tokens.put(digest, user.clone(), now + UNAVAILABLE_TTL, now);
                     return Some(user);
                 }
                 tracing::warn!(%error, "a token could not be reviewed");
@@ -203,50 +203,49 @@ impl Access {
         Some(user)
     }
 
-    async fn may(&self, question: Question) -> Result<bool, ApiError> {
-        if let Some(answer) = self.decisions.get(&question, Instant::now()) {
-            return Ok(answer);
+    async fn is_allowed(&self, access_request: AccessRequest) -> Result<bool, ApiError> {
+        if let Some(value) = self.decisions.get(&access_request, Instant::now()) {
+            return Ok(value);
         }
-        let user = &question.user;
+        let user = &access_request.user;
         let body = json!({
             "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "metadata": {},
             "spec": {
                 "user": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra,
                 "resourceAttributes": {
-                    "verb": question.verb, "version": "v1", "resource": "nodes",
-                    "subresource": question.subresource, "name": self.node,
+                    "verb": access_request.verb, "version": "v1", "resource": "nodes",
+                    "subresource": access_request.subresource, "name": self.node,
                 },
             },
         });
-        let last = self.decisions.last(&question);
-        let allowed = match (self.ask(&ACCESS_REVIEWS, &body, last.is_some()).await, last) {
+        let last = self.decisions.last(&access_request);
+        let allowed = match (self.review(&ACCESS_REVIEWS, &body, last.is_some()).await, last) {
             (Ok(status), _) => status["allowed"] == true,
-            (Err(error), Some(last)) if !is_for_good(&error) => {
+            (Err(error), Some(last)) if !is_permanent(&error) => {
                 let now = Instant::now();
-                self.decisions.put(question, last, now + AWAY_TTL, now);
+                self.decisions.put(access_request, last, now + UNAVAILABLE_TTL, now);
                 return Ok(last);
             }
             (Err(error), _) => return Err(error),
         };
-        if question.len() <= MAX_QUESTION {
+        if access_request.len() <= MAX_CACHED_REQUEST_BYTES {
             let now = Instant::now();
-            let life = if allowed { ALLOWED_TTL } else { REFUSED_TTL };
-            self.decisions.put(question, allowed, now + life, now);
+            let life = if allowed { ALLOWED_TTL } else { DENIED_TTL };
+            self.decisions.put(access_request, allowed, now + life, now);
         }
         Ok(allowed)
     }
 
-    /// The status of a review; soon, where the last answer is `known`.
-    async fn ask(&self, gvr: &Gvr, review: &Value, known: bool) -> Result<Value, ApiError> {
+    /// Creates a review and returns its status. A short timeout applies if a previous result is `known`.
+    async fn review(&self, gvr: &Gvr, review: &Value, known: bool) -> Result<Value, ApiError> {
         let (at, options) = (ResourceRef::new(gvr, "", ""), WriteOptions::default());
         let asked = self.client.create(at, Bytes::from(review.to_string()), &options);
-        let answer = if known {
-            let late = || ApiError::Transport { message: "it takes too long".to_owned() };
-            tokio::time::timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err(late()))?
+        let value = if known {
+            tokio::time::timeout(TIMEOUT, asked).await.unwrap_or_else(|_| Err(timed_out()))?
         } else {
             asked.await?
         };
-        Ok(answer.to_value()["status"].take())
+        Ok(value.to_value()["status"].take())
     }
 }
 
@@ -259,8 +258,8 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 }
 
 fn user_of(value: &Value) -> Option<User> {
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let texts = |value: &Value| value.as_array().into_iter().flatten().map(text).collect::<Vec<_>>();
+    let text = |value: &Value| json::text(value).to_owned();
+    let texts = |value: &Value| json::items(value).map(text).collect::<Vec<_>>();
     let extra: BTreeMap<_, _> =
         value["extra"].as_object().into_iter().flatten().map(|(k, v)| (k.clone(), texts(v))).collect();
     let user = User {
@@ -284,8 +283,7 @@ fn verb(method: &Method) -> &'static str {
     }
 }
 
-/// The subresources of the node of which one must be allowed, by the first part of the path, which
-/// also decides who answers.
+/// Returns the node's subresources of which one must be allowed. Like routing, this depends on the first path segment.
 fn subresources(path: &str) -> &'static [&'static str] {
     match path.trim_matches('/').split('/').next().unwrap_or_default() {
         "stats" => &["stats"],
@@ -306,7 +304,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_part_of_a_path_says_what_must_be_allowed() {
+    fn the_first_path_segment_selects_the_subresource() {
         for (path, wanted) in [
             ("/stats/summary", ["stats"].as_slice()),
             ("/metrics", &["metrics"]),
@@ -327,49 +325,52 @@ mod tests {
     }
 
     #[test]
-    fn answers_end_and_their_number_is_bounded() {
-        let answers = Answers::new();
+    fn cache_entries_expire_and_are_bounded() {
+        let entries = TtlCache::new();
         let now = Instant::now();
         let second = Duration::from_secs(1);
-        answers.put(0, true, now + second, now);
-        assert_eq!(answers.get(&0, now), Some(true));
-        assert_eq!(answers.get(&0, now + second), None);
-        for i in 0..10 * MAX_ANSWERS {
-            answers.put(i, true, now + second, now);
-            assert_eq!(answers.get(&i, now), Some(true));
+        entries.put(0, true, now + second, now);
+        assert_eq!(entries.get(&0, now), Some(true));
+        assert_eq!(entries.get(&0, now + second), None);
+        for i in 0..10 * MAX_CACHE_ENTRIES {
+            entries.put(i, true, now + second, now);
+            assert_eq!(entries.get(&i, now), Some(true));
         }
-        assert!(answers.0.lock().len() <= MAX_ANSWERS);
+        assert!(entries.0.lock().len() <= MAX_CACHE_ENTRIES);
     }
 
     #[tokio::test]
-    async fn the_last_answer_holds_while_there_is_no_new_one() {
+    async fn the_last_decision_applies_while_the_api_is_unreachable() {
         let api = orlop_testkit::MemoryApi::new();
         api.intercept(|_| Err(ApiError::Transport { message: "away".into() }));
         let access = Access::new(api.client(), "n", Arc::new(|_| None));
-        let question = |name: &str| {
+        let access_request = |name: &str| {
             let user = Arc::new(User { name: name.to_owned(), ..User::default() });
-            Question { user, verb: "get", subresource: "pods" }
+            AccessRequest { user, verb: "get", subresource: "pods" }
         };
         let past = Instant::now();
-        access.decisions.put(question("known"), true, past, past);
-        access.decisions.put(question("refused"), false, past, past);
-        assert!(access.may(question("known")).await.unwrap());
-        assert!(!access.may(question("refused")).await.unwrap());
-        assert!(access.may(question("new")).await.is_err());
+        access.decisions.put(access_request("known"), true, past, past);
+        access.decisions.put(access_request("refused"), false, past, past);
+        assert!(access.is_allowed(access_request("known")).await.unwrap());
+        assert!(!access.is_allowed(access_request("refused")).await.unwrap());
+        assert!(access.is_allowed(access_request("new")).await.is_err());
         let digest: [u8; 32] = Sha256::digest("secret").into();
-        access.tokens.put(digest, question("known").user, past, past);
+        access.tokens.put(digest, access_request("known").user, past, past);
         let with = |token: &str| {
             HeaderMap::from_iter([(header::AUTHORIZATION, format!("Bearer {token}").parse().unwrap())])
         };
         assert_eq!(access.token_user(&with("secret")).await.unwrap().name, "known");
         assert!(access.token_user(&with("other")).await.is_none());
-        access.decisions.put(question("known"), true, past, past);
+        access.decisions.put(access_request("known"), true, past, past);
         api.intercept(|_| Err(orlop_apimachinery::Status::bad_request("no").into()));
-        assert!(access.may(question("known")).await.is_err(), "a refusal is an answer");
+        assert!(
+            access.is_allowed(access_request("known")).await.is_err(),
+            "a rejection does not fall back to the cache"
+        );
     }
 
     #[test]
-    fn only_a_bearer_token_is_a_token() {
+    fn only_bearer_tokens_are_accepted() {
         let of = |value: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::AUTHORIZATION, value.parse().unwrap());

@@ -1,10 +1,10 @@
-//! What each path of the node's API answers.
+//! The routes of the node's API, and the handlers for pods, logs, exec, attach and port-forward.
 
-use super::streams::{self, Wants};
+use super::streams::{self, StreamOptions};
 use super::{Server, auth, cadvisor, health, manifests, metrics, stats, system_logs};
 use crate::logs::{LogOptions, follow};
 use crate::pod::ephemeral::all_containers;
-use crate::pod::worker::{Handle, PublishedContainer};
+use crate::pod::handle::{ContainerSnapshot, Handle};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, Request, State};
@@ -16,6 +16,8 @@ use http::request::Parts;
 use http::{StatusCode, header};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
+use orlop_apimachinery::ErrorChain;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::json;
 use std::convert::Infallible;
@@ -30,7 +32,7 @@ pub(super) struct Query(Vec<(String, String)>);
 
 impl Query {
     pub(super) fn parse(query: &str) -> Self {
-        let decode = |s: &str| percent_decode(&s.replace('+', " "));
+        let decode = |s: &str| percent_decode_str(&s.replace('+', " ")).decode_utf8_lossy().into_owned();
         Self(
             query
                 .split('&')
@@ -62,32 +64,12 @@ impl<S: Sync> FromRequestParts<S> for Query {
     }
 }
 
-fn percent_decode(text: &str) -> String {
-    let bytes = text.as_bytes();
-    let mut out = Vec::with_capacity(bytes.len());
-    let mut i = 0;
-    while let Some(byte) = bytes.get(i) {
-        let hex = bytes.get(i + 1..i + 3).filter(|_| *byte == b'%').and_then(|h| std::str::from_utf8(h).ok());
-        match hex.and_then(|h| u8::from_str_radix(h, 16).ok()) {
-            Some(decoded) => {
-                out.push(decoded);
-                i += 3;
-            }
-            None => {
-                out.push(*byte);
-                i += 1;
-            }
-        }
-    }
-    String::from_utf8_lossy(&out).into_owned()
-}
+/// The status code and body of an error response.
+pub(super) type ErrorResponse = (StatusCode, String);
+/// The result of a handler.
+pub(super) type HandlerResult = Result<Response, ErrorResponse>;
 
-/// A refusal.
-pub(super) type Refusal = (StatusCode, String);
-/// What a handler answers.
-pub(super) type Answer = Result<Response, Refusal>;
-
-/// A container in a path. Clients may name the pod's uid between pod and container.
+/// The path parameters of a container. Clients may put the pod's UID between the pod and the container.
 #[derive(Deserialize)]
 struct ContainerPath {
     namespace: String,
@@ -95,14 +77,14 @@ struct ContainerPath {
     container: String,
 }
 
-/// A pod in a path.
+/// The path parameters of a pod.
 #[derive(Deserialize)]
 struct PodPath {
     namespace: String,
     pod: String,
 }
 
-/// The whole API; nothing of it answers before [`auth`] has let the request in.
+/// Builds the router. Every request passes [`auth`] before it reaches a handler.
 pub(super) fn router(server: Server) -> Router {
     Router::new()
         .route("/healthz", get(health::healthz))
@@ -134,7 +116,7 @@ pub(super) fn router(server: Server) -> Router {
 }
 
 impl Server {
-    fn find_pod(&self, namespace: &str, name: &str) -> Result<Arc<Handle>, Refusal> {
+    fn find_pod(&self, namespace: &str, name: &str) -> Result<Arc<Handle>, ErrorResponse> {
         self.registry
             .find(namespace, name)
             .ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod \"{name}\" does not exist")))
@@ -145,7 +127,7 @@ impl Server {
         namespace: &str,
         name: &str,
         container: &str,
-    ) -> Result<(Arc<Handle>, PublishedContainer), Refusal> {
+    ) -> Result<(Arc<Handle>, ContainerSnapshot), ErrorResponse> {
         let handle = self.find_pod(namespace, name)?;
         let found = handle.published().containers.into_iter().find(|c| c.name == container);
         let found = found.ok_or_else(|| {
@@ -154,7 +136,7 @@ impl Server {
         Ok((handle, found))
     }
 
-    fn running(&self, at: &ContainerPath) -> Result<(String, bool), Refusal> {
+    fn running(&self, at: &ContainerPath) -> Result<(String, bool), ErrorResponse> {
         let (_, found) = self.find_container(&at.namespace, &at.pod, &at.container)?;
         match found.current {
             Some((id, _, true)) => Ok((id.into(), found.tty)),
@@ -168,19 +150,20 @@ impl Server {
             .all()
             .iter()
             .map(|h| h.published())
-            .filter(|p| !running_only || !p.over)
+            .filter(|p| !running_only || !p.is_finished)
             .map(|p| {
                 let pod = Pod { status: p.status.as_deref().cloned(), ..p.pod.as_ref().clone() };
                 serde_json::to_value(pod).unwrap_or_default()
             })
             .collect();
-        json_answer(&json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}))
+        json_response(&json!({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items}))
     }
 }
 
-async fn logs(State(server): State<Server>, Path(at): Path<ContainerPath>, query: Query) -> Answer {
+async fn logs(State(server): State<Server>, Path(at): Path<ContainerPath>, query: Query) -> HandlerResult {
     let ContainerPath { namespace, pod: name, container } = at;
-    let options = log_options(&query, Timestamp::now()).map_err(|m| (StatusCode::UNPROCESSABLE_ENTITY, m))?;
+    let options = log_options(&query, Timestamp::now())
+        .map_err(|error| (StatusCode::UNPROCESSABLE_ENTITY, error.to_string()))?;
     let (handle, found) = server.find_container(&namespace, &name, &container)?;
     let bad = |message: String| (StatusCode::BAD_REQUEST, message);
     let previous = query.flag(&["previous"]);
@@ -204,7 +187,7 @@ async fn logs(State(server): State<Server>, Path(at): Path<ContainerPath>, query
             )));
         }
     };
-    let dir = server.shared.config.pod_log_dir(&namespace, &name, &handle.uid);
+    let dir = server.config.pod_log_dir(&namespace, &name, &handle.uid);
     let path = dir.join(crate::container::config::log_path(&container, attempt));
     if !crate::logs::files::exists(&path) {
         return Err(bad(format!("failed to open the log of container \"{container}\" in pod \"{name}\"")));
@@ -229,14 +212,14 @@ async fn exec(
     Path(at): Path<ContainerPath>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (id, _) = server.running(&at)?;
     let command = query.all("command");
     if command.is_empty() {
         return Err((StatusCode::BAD_REQUEST, "you must specify at least 1 command".to_owned()));
     }
-    let wants = Wants::of(&query, query.flag(&["tty"]), false)?;
-    streams::exec(&server, request, id, Some(command), wants)
+    let options = StreamOptions::of(&query, query.flag(&["tty"]), false)?;
+    streams::exec(&server, request, id, Some(command), options)
 }
 
 async fn attach(
@@ -244,20 +227,24 @@ async fn attach(
     Path(at): Path<ContainerPath>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let (id, tty) = server.running(&at)?;
     let pod = server.find_pod(&at.namespace, &at.pod)?.published().pod;
-    let wants = Wants::of(&query, tty, !closes_stdin(&pod, &at.container))?;
-    streams::exec(&server, request, id, None, wants)
+    let options = StreamOptions::of(&query, tty, !closes_stdin(&pod, &at.container))?;
+    streams::exec(&server, request, id, None, options)
 }
 
-async fn run_command(State(server): State<Server>, Path(at): Path<ContainerPath>, query: Query) -> Answer {
+async fn run_command(
+    State(server): State<Server>,
+    Path(at): Path<ContainerPath>,
+    query: Query,
+) -> HandlerResult {
     let (id, _) = server.running(&at)?;
     let command: Vec<String> =
         query.get("cmd").unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     let failed = |message: String| (StatusCode::INTERNAL_SERVER_ERROR, message);
-    let result = server.shared.runtime.exec_sync(&id, command, Duration::ZERO).await;
-    let result = result.map_err(|e| failed(e.to_string()))?;
+    let result = server.runtime.exec_sync(&id, command, Duration::ZERO).await;
+    let result = result.map_err(|e| failed(ErrorChain(&e).to_string()))?;
     if result.exit_code != 0 {
         let output = String::from_utf8_lossy(&result.stderr);
         return Err(failed(format!("command terminated with exit code {}: {output}", result.exit_code)));
@@ -272,7 +259,7 @@ async fn port_forward(
     Path(at): Path<PodPath>,
     query: Query,
     request: Request,
-) -> Answer {
+) -> HandlerResult {
     let handle = server.find_pod(&at.namespace, &at.pod)?;
     let Some(sandbox) = handle.published().sandbox_id else {
         return Err((StatusCode::NOT_FOUND, format!("pod \"{}\" has no running sandbox", at.pod)));
@@ -290,17 +277,18 @@ async fn port_forward(
     streams::port_forward(&server, request, sandbox.into(), ports)
 }
 
-/// Whether the end of an attached client's input is the end of the container's: it then goes on to write to that client.
+/// Returns whether the end of an attached client's input closes the container's stdin. The client then still receives
+/// the remaining output.
 fn closes_stdin(pod: &Pod, container: &str) -> bool {
     let mut all = pod.spec.iter().flat_map(all_containers);
     all.any(|c| c.name == container && c.stdin_once == Some(true) && c.tty != Some(true))
 }
 
-pub(super) fn json_answer(value: &serde_json::Value) -> Response {
+pub(super) fn json_response(value: &serde_json::Value) -> Response {
     ([(header::CONTENT_TYPE, "application/json")], value.to_string()).into_response()
 }
 
-/// Says when the container has ended.
+/// Sets `ended` when the container has exited.
 async fn watch_end(
     handle: Arc<Handle>,
     container: String,
@@ -326,15 +314,32 @@ async fn watch_end(
     }
 }
 
+/// An invalid query parameter of a log request.
+#[derive(Debug, thiserror::Error)]
+enum LogOptionsError {
+    #[error("{name}: must be greater than or equal to 0")]
+    Negative { name: &'static str },
+    #[error("unable to decode query: {name}: {value:?} is not a number")]
+    NotANumber { name: &'static str, value: String },
+    #[error("sinceTime: {value:?} is not an RFC 3339 time")]
+    SinceTime { value: String },
+    #[error("at most one of `sinceTime` or `sinceSeconds` may be specified")]
+    BothSince,
+    #[error("limitBytes: must be greater than 0")]
+    ZeroLimit,
+    #[error("stream: unsupported value {value:?}")]
+    Stream { value: String },
+}
+
 /// Reads `PodLogOptions`.
-fn log_options(query: &Query, now: Timestamp) -> Result<LogOptions, String> {
-    let number = |name: &str| -> Result<Option<u64>, String> {
+fn log_options(query: &Query, now: Timestamp) -> Result<LogOptions, LogOptionsError> {
+    let number = |name: &'static str| -> Result<Option<u64>, LogOptionsError> {
         match query.get(name).filter(|v| !v.is_empty()) {
             None => Ok(None),
             Some(v) => match v.parse::<i64>() {
                 Ok(n) if n >= 0 => Ok(u64::try_from(n).ok()),
-                Ok(_) => Err(format!("{name}: must be greater than or equal to 0")),
-                Err(_) => Err(format!("unable to decode query: {name}: {v:?} is not a number")),
+                Ok(_) => Err(LogOptionsError::Negative { name }),
+                Err(_) => Err(LogOptionsError::NotANumber { name, value: v.to_owned() }),
             },
         }
     };
@@ -342,23 +347,23 @@ fn log_options(query: &Query, now: Timestamp) -> Result<LogOptions, String> {
     let since_time = match query.get("sinceTime").filter(|v| !v.is_empty()) {
         None => None,
         Some(v) => {
-            Some(v.parse::<Timestamp>().map_err(|_| format!("sinceTime: {v:?} is not an RFC 3339 time"))?)
+            Some(v.parse::<Timestamp>().map_err(|_| LogOptionsError::SinceTime { value: v.to_owned() })?)
         }
     };
     if since_seconds.is_some() && since_time.is_some() {
-        return Err("at most one of `sinceTime` or `sinceSeconds` may be specified".to_owned());
+        return Err(LogOptionsError::BothSince);
     }
     let since = since_time.or(since_seconds
         .and_then(|s| now.checked_sub(SignedDuration::from_secs(i64::try_from(s).unwrap_or(i64::MAX))).ok()));
     let limit_bytes = number("limitBytes")?;
     if limit_bytes == Some(0) {
-        return Err("limitBytes: must be greater than 0".to_owned());
+        return Err(LogOptionsError::ZeroLimit);
     }
     let stream = match query.get("stream").filter(|v| !v.is_empty()) {
         None | Some("All") => None,
         Some("Stdout") => Some(false),
         Some("Stderr") => Some(true),
-        Some(other) => return Err(format!("stream: unsupported value {other:?}")),
+        Some(other) => return Err(LogOptionsError::Stream { value: other.to_owned() }),
     };
     Ok(LogOptions {
         follow: query.flag(&["follow"]),
@@ -379,7 +384,7 @@ mod tests {
         let q = Query::parse("command=sh&command=-c&command=echo+a%20%26%3D%2B&tty=1&stdin=true&x");
         assert_eq!(q.all("command"), ["sh", "-c", "echo a &=+"]);
         assert!(q.flag(&["tty"]) && q.flag(&["input", "stdin"]) && q.flag(&["x"]) && !q.flag(&["stdout"]));
-        assert_eq!(percent_decode("100%"), "100%");
+        assert_eq!(Query::parse("a=100%").get("a"), Some("100%"));
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Usage of the node and its pods: `/stats/summary` and `/metrics/resource`.
 
 use super::Server;
-use super::routes::{Answer, Query, Refusal, json_answer};
+use super::routes::{ErrorResponse, HandlerResult, Query, json_response};
 use crate::eviction::storage::Storage;
 use crate::host_facts;
-use crate::pod::worker::Published;
+use crate::pod::handle::PodSnapshot;
 use crate::usage::Usage;
 use crate::volumes::space;
 use axum::extract::State;
@@ -12,23 +12,23 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use jiff::Timestamp;
 use nix::sys::statvfs::{Statvfs, statvfs};
+use orlop_apimachinery::ErrorChain;
 use orlop_container::cri::{
     CpuUsage, FilesystemUsage, MemoryUsage, NetworkInterfaceUsage, PodSandboxFilter, PodSandboxState,
     PodSandboxStats,
 };
+use orlop_telemetry::metrics::{Exposition, Labels};
 use serde_json::{Value, json};
-use std::fmt::Write as _;
 
-pub(super) async fn usage(server: &Server) -> Result<Vec<PodSandboxStats>, Refusal> {
+pub(super) async fn usage(server: &Server) -> Result<Vec<PodSandboxStats>, ErrorResponse> {
     server
-        .shared
         .runtime
         .list_pod_sandbox_stats(PodSandboxFilter {
             state: Some(PodSandboxState::Ready),
             ..PodSandboxFilter::default()
         })
         .await
-        .map_err(|e| (StatusCode::INTERNAL_SERVER_ERROR, e.to_string()))
+        .map_err(|e| (StatusCode::INTERNAL_SERVER_ERROR, ErrorChain(&e).to_string()))
 }
 
 fn when(nanos: i64) -> String {
@@ -55,7 +55,7 @@ fn memory(m: &MemoryUsage) -> Value {
     out
 }
 
-/// All interfaces, and the counters of the default one beside them.
+/// Returns all interfaces, with the counters of the default one repeated at the top level.
 fn network(interfaces: &[NetworkInterfaceUsage], default: &str) -> Value {
     let counters = |n: &NetworkInterfaceUsage| {
         json!({
@@ -69,12 +69,12 @@ fn network(interfaces: &[NetworkInterfaceUsage], default: &str) -> Value {
     out
 }
 
-fn published(server: &Server, p: &PodSandboxStats) -> Published {
+fn published(server: &Server, p: &PodSandboxStats) -> PodSnapshot {
     server.registry.get(&p.metadata.uid).map(|pod| pod.published()).unwrap_or_default()
 }
 
 fn pod(server: &Server, p: &PodSandboxStats, everything: bool) -> Value {
-    let (rates, published) = (&server.shared.usage, published(server, p));
+    let (rates, published) = (&server.usage, published(server, p));
     let containers = p.containers.iter().map(|c| {
         json!({
             "name": c.metadata.name, "startTime": published.started_at(&c.id),
@@ -95,7 +95,7 @@ fn pod(server: &Server, p: &PodSandboxStats, everything: bool) -> Value {
 }
 
 pub(super) fn filesystem(s: &Statvfs) -> Value {
-    let [(left, all), (inodes_left, inodes)] = host_facts::room(s);
+    let [(left, all), (inodes_left, inodes)] = host_facts::free_and_total(s);
     let used = s.blocks().saturating_sub(s.blocks_free()).saturating_mul(s.fragment_size());
     json!({
         "time": Timestamp::now(), "availableBytes": left, "capacityBytes": all, "usedBytes": used,
@@ -105,7 +105,7 @@ pub(super) fn filesystem(s: &Statvfs) -> Value {
 
 async fn add_storage(server: &Server, stats: &PodSandboxStats, out: &mut Value) {
     let Some(pod) = server.registry.get(&stats.metadata.uid).map(|pod| pod.published()) else { return };
-    let storage = Storage::measure(&server.shared, &pod.pod, stats).await;
+    let storage = Storage::measure(&server.config, &pod.pod, stats).await;
     let used = |(bytes, inodes): (u64, u64)| json!({"time": Timestamp::now(), "usedBytes": bytes, "inodesUsed": inodes});
     let directory = |usage: &FilesystemUsage| used((usage.used_bytes, usage.inodes_used));
     out["ephemeral-storage"] = used(storage.total());
@@ -129,13 +129,13 @@ async fn add_storage(server: &Server, stats: &PodSandboxStats, out: &mut Value) 
         .collect();
 }
 
-pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answer {
+pub(super) async fn summary(State(server): State<Server>, query: Query) -> HandlerResult {
     let everything = !query.flag(&["only_cpu_and_memory"]);
-    let rates = &server.shared.usage;
+    let rates = &server.usage;
     let stats = usage(&server).await?;
     let mut pods: Vec<Value> = stats.iter().map(|p| pod(&server, p, everything)).collect();
     let mut node = json!({
-        "nodeName": server.shared.config.node_name, "startTime": host_facts::boot_time(),
+        "nodeName": server.config.node_name, "startTime": host_facts::boot_time(),
         "cpu": cpu(rates, "", host_facts::cpu_usage()), "memory": memory(&host_facts::memory_usage()),
     });
     if everything {
@@ -143,9 +143,9 @@ pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answe
             pods.iter_mut().zip(&stats).map(|(out, stats)| add_storage(&server, stats, out)),
         )
         .await;
-        let (root, (left, all)) = (&server.shared.config.root_dir, host_facts::pids());
-        let images = server.shared.runtime.image_directory().await;
-        node["fs"] = statvfs(server.shared.config.nodefs()).map(|s| filesystem(&s)).unwrap_or_default();
+        let (root, (left, all)) = (&server.config.root_dir, host_facts::pids());
+        let images = server.runtime.image_directory().await;
+        node["fs"] = statvfs(server.config.nodefs()).map(|s| filesystem(&s)).unwrap_or_default();
         node["runtime"]["imageFs"] =
             statvfs(images.as_ref().unwrap_or(root)).map(|s| filesystem(&s)).unwrap_or_default();
         node["runtime"]["containerFs"] = node["runtime"]["imageFs"].clone();
@@ -153,59 +153,33 @@ pub(super) async fn summary(State(server): State<Server>, query: Query) -> Answe
         node["network"] = network(&orlop_container::usage::network_of("self"), &default);
         node["rlimit"] = json!({"maxpid": all, "curproc": all - left});
     }
-    Ok(json_answer(&json!({"node": node, "pods": pods})))
+    Ok(json_response(&json!({"node": node, "pods": pods})))
 }
 
-/// What one line of the metrics is about.
-struct Sample {
-    labels: String,
-    cpu: CpuUsage,
-    memory: u64,
+/// Adds the CPU and memory usage of one `scope`: `node`, `pod` or `container`.
+fn add_usage(out: &mut Exposition, scope: &str, labels: Labels<'_>, cpu: CpuUsage, memory: &MemoryUsage) {
+    let (seconds, measured_at) = (cpu.usage_core_nano_seconds as f64 / 1e9, cpu.timestamp / 1_000_000);
+    out.counter(&format!("{scope}_cpu_usage_seconds_total"), "", labels, seconds).timestamp_ms(measured_at);
+    out.gauge(&format!("{scope}_memory_working_set_bytes"), "", labels, memory.working_set_bytes)
+        .timestamp_ms(measured_at);
 }
 
-pub(super) async fn resource_metrics(State(server): State<Server>) -> Answer {
+pub(super) async fn resource_metrics(State(server): State<Server>) -> HandlerResult {
     let pods = usage(&server).await?;
-    let of_pod = |p: &PodSandboxStats| {
-        let m = &p.metadata;
-        format!("namespace=\"{}\",pod=\"{}\"", m.namespace, m.name)
-    };
-    let memory = host_facts::memory_usage().working_set_bytes;
-    let node = vec![Sample { labels: String::new(), cpu: host_facts::cpu_usage(), memory }];
-    let containers = pods.iter().flat_map(|p| {
-        p.containers.iter().map(move |c| Sample {
-            labels: format!("{{container=\"{}\",{}}}", c.metadata.name, of_pod(p)),
-            cpu: c.cpu,
-            memory: c.memory.working_set_bytes,
-        })
-    });
-    let whole = pods.iter().map(|p| Sample {
-        labels: format!("{{{}}}", of_pod(p)),
-        cpu: p.cpu,
-        memory: p.memory.working_set_bytes,
-    });
-    let scopes = [("container", containers.collect()), ("node", node), ("pod", whole.collect())];
-    let mut out = String::new();
-    for (scope, samples) in &scopes {
-        let _ = writeln!(out, "# TYPE {scope}_cpu_usage_seconds_total counter");
-        for Sample { labels, cpu, .. } in samples {
-            let (used, at) = (cpu.usage_core_nano_seconds, cpu.timestamp / 1_000_000);
-            let (seconds, nanos) = (used / 1_000_000_000, used % 1_000_000_000);
-            let _ = writeln!(out, "{scope}_cpu_usage_seconds_total{labels} {seconds}.{nanos:09} {at}");
-        }
-        let _ = writeln!(out, "# TYPE {scope}_memory_working_set_bytes gauge");
-        for Sample { labels, cpu, memory } in samples {
-            let at = cpu.timestamp / 1_000_000;
-            let _ = writeln!(out, "{scope}_memory_working_set_bytes{labels} {memory} {at}");
-        }
-    }
-    out.push_str("# TYPE container_start_time_seconds gauge\n");
+    let mut out = Exposition::default();
+    add_usage(&mut out, "node", &[], host_facts::cpu_usage(), &host_facts::memory_usage());
     for p in &pods {
+        let (namespace, pod) =
+            (("namespace", p.metadata.namespace.as_str()), ("pod", p.metadata.name.as_str()));
+        add_usage(&mut out, "pod", &[namespace, pod], p.cpu, &p.memory);
         let published = published(&server, p);
-        for (c, since) in p.containers.iter().filter_map(|c| Some((c, published.started_at(&c.id)?))) {
-            let (name, since) = (&c.metadata.name, since.as_second());
-            let _ =
-                writeln!(out, "container_start_time_seconds{{container=\"{name}\",{}}} {since}", of_pod(p));
+        for c in &p.containers {
+            let labels = [("container", c.metadata.name.as_str()), namespace, pod];
+            add_usage(&mut out, "container", &labels, c.cpu, &c.memory);
+            if let Some(since) = published.started_at(&c.id) {
+                out.gauge("container_start_time_seconds", "", &labels, since.as_second());
+            }
         }
     }
-    Ok(out.into_response())
+    Ok(out.text().into_response())
 }

@@ -1,15 +1,13 @@
-//! exec, attach and port-forward: what a client asks for, how it is joined with the runtime, and
-//! which upgrade carries it.
+//! Exec, attach and port-forward: negotiates the upgrade and connects the client's streams to the runtime.
 //!
-//! Two carriers share this code: WebSocket (`streams/websocket.rs`) and SPDY/3.1
-//! (`streams/spdy.rs`), the latter also inside the messages of a WebSocket.
+//! Two transports share this code: WebSocket (`streams/websocket.rs`) and SPDY/3.1 (`streams/spdy.rs`). SPDY can also
+//! be tunnelled through a WebSocket.
 
 mod spdy;
 mod websocket;
 
 use super::Server;
-use super::routes::{Answer, Query, Refusal};
-use crate::pod::actions::{Shared, chain};
+use super::routes::{ErrorResponse, HandlerResult, Query};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
@@ -18,7 +16,9 @@ use futures::{Stream, StreamExt};
 use http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use hyper_util::rt::TokioIo;
+use orlop_apimachinery::ErrorChain;
 use orlop_container::cri::{AttachRequest, ExecRequest, ExecSession, TerminalSize};
+use orlop_container::{Runtime, RuntimeError};
 use orlop_spdy::SpdyError;
 use serde_json::json;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const COMMAND: [&str; 1] = ["v4.channel.k8s.io"];
 const FORWARD: [&str; 1] = ["portforward.k8s.io"];
 /// Names the subprotocols that a SPDY client offers, and the one that the server takes.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
-/// What is read at once from a process or a connection, in bytes.
+/// The buffer size for reading from a process or a connection, in bytes.
 const BLOCK: usize = 16 * 1024;
 
 /// Why a stream ended early.
@@ -47,42 +47,42 @@ enum StreamError {
 
 /// Which streams a client asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Wants {
+pub(super) struct StreamOptions {
     stdin: bool,
     stdout: bool,
     stderr: bool,
     tty: bool,
-    /// Whether the client will send terminal sizes: it believes that there is a terminal.
+    /// Whether the client expects a terminal and will send its size.
     sizes: bool,
-    /// Whether the process keeps its stdin when the client's ends. The client has then said all that it wants to say, and
-    /// goes: the process may run for years.
-    stays: bool,
+    /// Whether the end of the client's input detaches the client instead of closing the process's stdin. The process
+    /// may keep running indefinitely.
+    detaches: bool,
 }
 
-impl Wants {
-    pub(super) fn of(query: &Query, tty: bool, stays: bool) -> Result<Self, Refusal> {
-        let wants = Self {
+impl StreamOptions {
+    pub(super) fn of(query: &Query, tty: bool, detaches: bool) -> Result<Self, ErrorResponse> {
+        let options = Self {
             stdin: query.flag(&["input", "stdin"]),
             stdout: query.flag(&["output", "stdout"]),
             // A terminal has one output.
             stderr: query.flag(&["error", "stderr"]) && !tty,
             tty,
             sizes: query.flag(&["tty"]),
-            stays,
+            detaches,
         };
-        if !wants.stdin && !wants.stdout && !wants.stderr {
+        if !options.stdin && !options.stdout && !options.stderr {
             let message = "you must specify at least 1 of stdin, stdout, stderr";
             return Err((StatusCode::BAD_REQUEST, message.to_owned()));
         }
-        Ok(wants)
+        Ok(options)
     }
 }
 
 // === the upgrade ===
 
-/// What carries the streams.
+/// The transport of the streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Carrier {
+enum Transport {
     /// WebSocket, with this subprotocol.
     WebSocket(&'static str),
     /// SPDY in the messages of a WebSocket.
@@ -90,14 +90,14 @@ enum Carrier {
     Spdy,
 }
 
-/// What a header with lists names, over all its lines.
+/// Returns the comma-separated values of a header, from all its lines.
 fn listed(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
     let lines = headers.get_all(name).iter().filter_map(|v| v.to_str().ok());
     lines.flat_map(|v| v.split(',').map(|p| p.trim().to_owned())).filter(|p| !p.is_empty()).collect()
 }
 
-/// Checks the upgrade and picks a carrier and a protocol. `spdy` are the subprotocols over SPDY.
-fn negotiate(headers: &HeaderMap, spdy: &[&'static str]) -> Result<(Response, Carrier), Refusal> {
+/// Checks the upgrade request and picks a transport and a protocol. `spdy` lists the subprotocols over SPDY.
+fn negotiate(headers: &HeaderMap, spdy: &[&'static str]) -> Result<(Response, Transport), ErrorResponse> {
     let upgrade = headers.get(UPGRADE).and_then(|v| v.to_str().ok()).unwrap_or_default().to_ascii_lowercase();
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -107,14 +107,14 @@ fn negotiate(headers: &HeaderMap, spdy: &[&'static str]) -> Result<(Response, Ca
             let protocol = pick_spdy(&listed(headers, &STREAM_PROTOCOL), spdy)?;
             response.headers_mut().insert(UPGRADE, HeaderValue::from_static("SPDY/3.1"));
             response.headers_mut().insert(STREAM_PROTOCOL, HeaderValue::from_static(protocol));
-            Ok((response, Carrier::Spdy))
+            Ok((response, Transport::Spdy))
         }
         "websocket" => {
             let key = headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes).unwrap_or_default();
             if key.is_empty() {
                 return Err((StatusCode::BAD_REQUEST, "the Sec-WebSocket-Key header is missing".to_owned()));
             }
-            let (protocol, carrier) = pick_websocket(&listed(headers, &SEC_WEBSOCKET_PROTOCOL), spdy)?;
+            let (protocol, transport) = pick_websocket(&listed(headers, &SEC_WEBSOCKET_PROTOCOL), spdy)?;
             let accept = HeaderValue::from_str(&derive_accept_key(key))
                 .map_err(|e| (StatusCode::BAD_REQUEST, e.to_string()))?;
             response.headers_mut().insert(UPGRADE, HeaderValue::from_static("websocket"));
@@ -122,7 +122,7 @@ fn negotiate(headers: &HeaderMap, spdy: &[&'static str]) -> Result<(Response, Ca
             if !protocol.is_empty() {
                 response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(protocol));
             }
-            Ok((response, carrier))
+            Ok((response, transport))
         }
         _ => {
             let message = "unable to upgrade: a WebSocket or SPDY/3.1 upgrade request is needed";
@@ -131,7 +131,7 @@ fn negotiate(headers: &HeaderMap, spdy: &[&'static str]) -> Result<(Response, Ca
     }
 }
 
-fn pick_spdy(offered: &[String], accepted: &[&'static str]) -> Result<&'static str, Refusal> {
+fn pick_spdy(offered: &[String], accepted: &[&'static str]) -> Result<&'static str, ErrorResponse> {
     accepted.iter().find(|p| offered.iter().any(|o| o == *p)).copied().ok_or_else(|| {
         let message = format!(
             "unable to upgrade: unable to negotiate protocol: client supports {offered:?}, server accepts {accepted:?}"
@@ -140,19 +140,22 @@ fn pick_spdy(offered: &[String], accepted: &[&'static str]) -> Result<&'static s
     })
 }
 
-fn pick_websocket(offered: &[String], spdy: &[&'static str]) -> Result<(&'static str, Carrier), Refusal> {
+fn pick_websocket(
+    offered: &[String],
+    spdy: &[&'static str],
+) -> Result<(&'static str, Transport), ErrorResponse> {
     if spdy.contains(&FORWARD[0]) && offered.iter().any(|o| o == websocket::TUNNEL) {
-        return Ok((websocket::TUNNEL, Carrier::Tunnel));
+        return Ok((websocket::TUNNEL, Transport::Tunnel));
     }
     if offered.is_empty() {
-        // As `channel.k8s.io`.
-        return Ok(("", Carrier::WebSocket("")));
+        // No subprotocol means `channel.k8s.io`.
+        return Ok(("", Transport::WebSocket("")));
     }
-    // The client names the best first.
+    // The client lists its preferred protocol first.
     let known = offered.iter().find_map(|o| websocket::PROTOCOLS.into_iter().find(|p| p == o));
-    known.map(|p| (p, Carrier::WebSocket(p))).ok_or_else(|| {
+    known.map(|p| (p, Transport::WebSocket(p))).ok_or_else(|| {
         let message = format!(
-            "unable to upgrade: unsupported protocols {offered:?}; this node speaks {}",
+            "unable to upgrade: unsupported protocols {offered:?}; this node supports {}",
             websocket::PROTOCOLS.join(", ")
         );
         (StatusCode::FORBIDDEN, message)
@@ -161,42 +164,41 @@ fn pick_websocket(offered: &[String], spdy: &[&'static str]) -> Result<(&'static
 
 // === commands ===
 
-/// Answers an exec (with a command) or attach (without) and serves it once upgraded.
+/// Responds to an exec (with a command) or attach (without one), and serves it after the upgrade.
 pub(super) fn exec(
     server: &Server,
     mut request: Request,
     id: String,
     command: Option<Vec<String>>,
-    wants: Wants,
-) -> Answer {
-    let (response, carrier) = negotiate(request.headers(), &COMMAND)?;
+    options: StreamOptions,
+) -> HandlerResult {
+    let (response, transport) = negotiate(request.headers(), &COMMAND)?;
     let upgraded = hyper::upgrade::on(&mut request);
-    let (shared, cancel) = (server.shared.clone(), server.cancel.clone());
+    let (runtime, cancel) = (server.runtime.clone(), server.cancel.clone());
     server.tasks.spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         let io = TokioIo::new(upgraded);
         let open = async {
-            let Wants { stdin, stdout, stderr, tty, .. } = wants;
+            let StreamOptions { stdin, stdout, stderr, tty, .. } = options;
             let container_id = id;
-            let opened = match command {
+            match command {
                 Some(cmd) => {
                     let request = ExecRequest { container_id, cmd, tty, stdin, stdout, stderr };
-                    shared.runtime.exec(request).await
+                    runtime.exec(request).await
                 }
                 None => {
                     let request = AttachRequest { container_id, tty, stdin, stdout, stderr };
-                    shared.runtime.attach(request).await
+                    runtime.attach(request).await
                 }
-            };
-            opened.map_err(|e| chain(&e))
+            }
         };
         let serve = async {
-            match carrier {
-                Carrier::WebSocket(protocol) => {
-                    websocket::command(io, protocol, wants, open).await.map_err(StreamError::from)
+            match transport {
+                Transport::WebSocket(protocol) => {
+                    websocket::command(io, protocol, options, open).await.map_err(StreamError::from)
                 }
-                Carrier::Spdy | Carrier::Tunnel => {
-                    spdy::command(io, wants, open).await.map_err(StreamError::from)
+                Transport::Spdy | Transport::Tunnel => {
+                    spdy::command(io, options, open).await.map_err(StreamError::from)
                 }
             }
         };
@@ -210,12 +212,12 @@ pub(super) fn exec(
 
 fn report(result: Result<(), StreamError>) {
     if let Err(error) = result {
-        tracing::debug!(error = chain(&error), "a stream ended early");
+        tracing::debug!(error = %ErrorChain(&error), "a stream ended early");
     }
 }
 
 /// The final `Status` of a command.
-fn exit_status(result: &Result<i32, String>) -> Vec<u8> {
+fn exit_status(result: &Result<i32, RuntimeError>) -> Vec<u8> {
     let status = match result {
         Ok(0) => json!({"metadata": {}, "status": "Success"}),
         Ok(code) => json!({
@@ -224,10 +226,10 @@ fn exit_status(result: &Result<i32, String>) -> Vec<u8> {
             "reason": "NonZeroExitCode",
             "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]}
         }),
-        Err(why) => json!({
+        Err(error) => json!({
             "metadata": {}, "status": "Failure", "reason": "InternalError", "code": 500,
-            "message": format!("Internal error occurred: {why}"),
-            "details": {"causes": [{"message": why}]}
+            "message": format!("Internal error occurred: {}", ErrorChain(error)),
+            "details": {"causes": [{"message": ErrorChain(error).to_string()}]}
         }),
     };
     status.to_string().into_bytes()
@@ -247,7 +249,7 @@ enum Input {
     Resize(TerminalSize),
 }
 
-/// What goes to the client of a command.
+/// The streams from a command to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Output {
     Stdout,
@@ -269,11 +271,11 @@ where
     }
 }
 
-/// Joins a session with a client until the command has ended and its output and `Status` are in
-/// `out`, or until `input` ends: the client has gone. See [`Wants::stays`] for the other end.
+/// Connects a session to a client. Returns when the command has exited and its output and `Status` are in `out`, or
+/// when `input` ends because the client has disconnected. See also [`StreamOptions::detaches`].
 async fn join<T>(
     session: ExecSession,
-    wants: Wants,
+    options: StreamOptions,
     mut input: impl Stream<Item = Input> + Unpin,
     out: mpsc::Sender<T>,
     encode: impl Fn(Output, &[u8]) -> T,
@@ -285,7 +287,7 @@ async fn join<T>(
             pump(stderr, &out, |data| encode(Output::Stderr, data)),
         );
         let (exit, _) = futures::future::join(exit, both).await;
-        let status = exit_status(&exit.map_err(|e| chain(&e)));
+        let status = exit_status(&exit);
         let _ = out.send(encode(Output::Status, &status)).await;
     };
     let receive = async {
@@ -295,11 +297,11 @@ async fn join<T>(
                     if let Some(writer) = &mut stdin
                         && (writer.write_all(&data).await.is_err() || writer.flush().await.is_err())
                     {
-                        // The command does not read any more; it may still write.
+                        // The command no longer reads, but it may still write.
                         stdin = None;
                     }
                 }
-                Input::EndOfStdin if wants.stays => return true,
+                Input::EndOfStdin if options.detaches => return true,
                 Input::EndOfStdin => {
                     if let Some(mut writer) = stdin.take() {
                         let _ = writer.shutdown().await;
@@ -314,43 +316,43 @@ async fn join<T>(
         }
         false
     };
-    let takes_leave = tokio::select! {
+    let is_detaching = tokio::select! {
         () = output => false,
-        takes_leave = receive => takes_leave,
+        is_detaching = receive => is_detaching,
     };
-    if takes_leave {
+    if is_detaching {
         let _ = out.send(encode(Output::Status, &exit_status(&Ok(0)))).await;
     }
 }
 
 // === port-forward ===
 
-/// Answers a port-forward and serves it once upgraded. Over SPDY the streams name the ports, else
-/// the request does.
+/// Responds to a port-forward and serves it after the upgrade. The ports are in the stream headers with SPDY, and in
+/// the request otherwise.
 pub(super) fn port_forward(
     server: &Server,
     mut request: Request,
     sandbox: String,
     ports: Vec<u16>,
-) -> Answer {
-    let (response, carrier) = negotiate(request.headers(), &FORWARD)?;
-    if matches!(carrier, Carrier::WebSocket(_)) && (ports.is_empty() || ports.len() > 100) {
+) -> HandlerResult {
+    let (response, transport) = negotiate(request.headers(), &FORWARD)?;
+    if matches!(transport, Transport::WebSocket(_)) && (ports.is_empty() || ports.len() > 100) {
         let message = "query parameter \"port\" is required, at most 100 times";
         return Err((StatusCode::BAD_REQUEST, message.to_owned()));
     }
     let upgraded = hyper::upgrade::on(&mut request);
-    let pod = Forward { shared: server.shared.clone(), sandbox: sandbox.into() };
+    let pod = Forward { runtime: server.runtime.clone(), sandbox: sandbox.into() };
     let cancel = server.cancel.clone();
     server.tasks.spawn(async move {
         let Ok(upgraded) = upgraded.await else { return };
         let io = TokioIo::new(upgraded);
         let serve = async {
-            match carrier {
-                Carrier::WebSocket(protocol) => {
+            match transport {
+                Transport::WebSocket(protocol) => {
                     websocket::forward(io, protocol, &pod, ports).await.map_err(StreamError::from)
                 }
-                Carrier::Tunnel => spdy::forward_tunnelled(io, &pod).await.map_err(StreamError::from),
-                Carrier::Spdy => spdy::forward(io, &pod).await.map_err(StreamError::from),
+                Transport::Tunnel => spdy::forward_tunnelled(io, &pod).await.map_err(StreamError::from),
+                Transport::Spdy => spdy::forward(io, &pod).await.map_err(StreamError::from),
             }
         };
         tokio::select! {
@@ -364,15 +366,15 @@ pub(super) fn port_forward(
 /// The pod to which connections are forwarded.
 #[derive(Clone)]
 struct Forward {
-    shared: Arc<Shared>,
+    runtime: Arc<dyn Runtime>,
     sandbox: Arc<str>,
 }
 
-/// What goes to the client of a forwarded connection.
+/// The streams from a forwarded connection to its client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Forwarded {
     Data,
-    /// Why it failed.
+    /// An error message.
     Error,
 }
 
@@ -386,10 +388,10 @@ impl Forward {
         out: &mpsc::Sender<T>,
         encode: impl Fn(Forwarded, &[u8]) -> T,
     ) {
-        let connection = match self.shared.runtime.port_forward(&self.sandbox, port).await {
+        let connection = match self.runtime.port_forward(&self.sandbox, port).await {
             Ok(connection) => connection,
             Err(e) => {
-                let (sandbox, why) = (&self.sandbox, chain(&e));
+                let (sandbox, why) = (&self.sandbox, ErrorChain(&e).to_string());
                 let message = format!("error forwarding port {port} to pod {sandbox}, uid : {why}");
                 let _ = out.send(encode(Forwarded::Error, message.as_bytes())).await;
                 return;
@@ -402,7 +404,7 @@ impl Forward {
                     break;
                 }
             }
-            // What still comes is not wanted: do not let the client wait for it.
+            // Discard further input, so that the client is not blocked.
             input.close();
             while input.try_recv().is_ok() {}
             let _ = writer.shutdown().await;
@@ -437,8 +439,8 @@ mod tests {
             (version, "v4.channel.k8s.io"),
             (version, "v3.channel.k8s.io, channel.k8s.io"),
         ]);
-        let (response, carrier) = negotiate(&offer, &COMMAND).unwrap();
-        assert_eq!((response.status(), carrier), (StatusCode::SWITCHING_PROTOCOLS, Carrier::Spdy));
+        let (response, transport) = negotiate(&offer, &COMMAND).unwrap();
+        assert_eq!((response.status(), transport), (StatusCode::SWITCHING_PROTOCOLS, Transport::Spdy));
         assert_eq!(response.headers()[version], "v4.channel.k8s.io");
         assert_eq!(response.headers()["upgrade"], "SPDY/3.1");
         let (code, message) = negotiate(&offer, &FORWARD).unwrap_err();
@@ -450,8 +452,8 @@ mod tests {
             ("sec-websocket-key", "a"),
             ("sec-websocket-protocol", "SPDY/3.1+portforward.k8s.io"),
         ]);
-        let (response, carrier) = negotiate(&tunnel, &FORWARD).unwrap();
-        assert_eq!(carrier, Carrier::Tunnel);
+        let (response, transport) = negotiate(&tunnel, &FORWARD).unwrap();
+        assert_eq!(transport, Transport::Tunnel);
         assert_eq!(response.headers()["sec-websocket-protocol"], "SPDY/3.1+portforward.k8s.io");
         assert!(negotiate(&tunnel, &COMMAND).is_err());
         assert!(negotiate(&headers(&[]), &COMMAND).is_err());

@@ -1,13 +1,15 @@
-//! `/logs/`: the files below `/var/log`, as the kubelet shows them.
+//! `/logs/`: serves the files below `/var/log`, as the kubelet does.
 //!
-//! Links are followed, but never out of that folder: a pod that writes there shows nobody the rest of the machine.
+//! Symlinks are followed, but never out of that directory, so a pod that writes there cannot expose the rest of the
+//! host.
 
-use super::routes::{Answer, Refusal};
+use super::routes::{ErrorResponse, HandlerResult};
 use crate::volumes::subpath::open_beneath;
 use axum::body::Body;
 use axum::extract::Path as UrlPath;
 use axum::response::{Html, IntoResponse};
 use http::StatusCode;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -16,11 +18,11 @@ use tokio_util::io::ReaderStream;
 
 const ROOT: &str = "/var/log";
 
-pub(super) async fn root() -> Answer {
+pub(super) async fn root() -> HandlerResult {
     show(Path::new(ROOT), String::new()).await
 }
 
-pub(super) async fn below(UrlPath(path): UrlPath<String>) -> Answer {
+pub(super) async fn below(UrlPath(path): UrlPath<String>) -> HandlerResult {
     show(Path::new(ROOT), path).await
 }
 
@@ -29,7 +31,7 @@ enum Found {
     File(File),
 }
 
-async fn show(root: &'static Path, path: String) -> Answer {
+async fn show(root: &'static Path, path: String) -> HandlerResult {
     let opened = tokio::task::spawn_blocking(move || open(root, &path)).await;
     match opened.map_err(io::Error::other).and_then(|found| found) {
         Ok(Found::Directory(list)) => Ok(Html(list).into_response()),
@@ -41,10 +43,10 @@ async fn show(root: &'static Path, path: String) -> Answer {
     }
 }
 
-fn refusal(error: &io::Error) -> Refusal {
+fn refusal(error: &io::Error) -> ErrorResponse {
     match error.kind() {
         io::ErrorKind::PermissionDenied => (StatusCode::FORBIDDEN, "403 Forbidden".to_owned()),
-        // Also what leads out of the folder.
+        // This includes paths that lead out of the directory.
         _ => (StatusCode::NOT_FOUND, "404 page not found".to_owned()),
     }
 }
@@ -66,17 +68,18 @@ fn open(root: &Path, path: &str) -> io::Result<Found> {
         names.push(format!("{}{slash}", entry.file_name().to_string_lossy()));
     }
     names.sort_unstable();
-    let lines = names.iter().map(|name| format!("<a href=\"{}\">{}</a>\n", link(name), text(name)));
+    let lines = names.iter().map(|name| format!("<a href=\"{}\">{}</a>\n", link(name), escape_html(name)));
     Ok(Found::Directory(format!("<pre>\n{}</pre>\n", lines.collect::<String>())))
 }
 
-/// A name as a relative address.
+/// Encodes a name as a relative URL.
 fn link(name: &str) -> String {
-    let keeps = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~/".contains(&byte);
-    name.bytes().map(|b| if keeps(b) { char::from(b).to_string() } else { format!("%{b:02X}") }).collect()
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
+    utf8_percent_encode(name, ESCAPED).to_string()
 }
 
-fn text(name: &str) -> String {
+fn escape_html(name: &str) -> String {
     name.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&#34;")
 }
 

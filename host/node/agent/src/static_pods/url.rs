@@ -1,96 +1,110 @@
-//! Static pods at a URL. While it fails, or has something that cannot be used, the pods that it last had go on.
+//! Static pods from a URL. While the URL fails or serves invalid content, its last pods keep running.
 
-use super::{MAX_BYTES, parse, received};
-use crate::events::{Severity, Subject};
-use crate::pod::actions::{Shared, chain};
-use crate::{NodeConfig, notes};
-use http::HeaderMap;
+use super::{MAX_BYTES, ManifestError, parse, received};
+use crate::config::NodeConfig;
+use crate::config::manifest_url::ManifestUrl;
+use crate::events::{Recorder, Severity, Subject};
+use crate::state_file;
+use orlop_apimachinery::ErrorChain;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 const PREFIX: &str = "url_";
 
-/// Has Pods or lists of them, in YAML or JSON.
-#[derive(Clone)]
-pub struct ManifestUrl {
-    url: url::Url,
-    headers: HeaderMap,
+/// Why the pods at the URL could not be applied. The fetch is retried at the next rescan.
+#[derive(Debug, thiserror::Error)]
+enum UrlError {
+    /// The host's CA certificates cannot be loaded.
+    #[error("cannot configure TLS")]
+    Tls(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The URL is stripped from the error, because it may contain a secret.
+    #[error(transparent)]
+    Request(reqwest::Error),
+    #[error("the server responded with {0}")]
+    Status(http::StatusCode),
+    #[error("the response is larger than {MAX_BYTES} bytes")]
+    TooLarge,
+    #[error(transparent)]
+    Yaml(#[from] orlop_yaml::Error),
+    /// `position` counts from 1.
+    #[error("pod {position}")]
+    Pod {
+        position: usize,
+        #[source]
+        source: ManifestError,
+    },
+    #[error("two pods are named {namespace}/{name}")]
+    Duplicate { namespace: Box<str>, name: Box<str> },
+    #[error("the response has more than the {limit} pods that this node allows")]
+    TooManyPods { limit: u32 },
+    #[error("cannot write to {path}")]
+    Write {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
 }
 
-impl ManifestUrl {
-    /// Each header is `NAME:VALUE`.
-    ///
-    /// # Errors
-    /// What to write instead; it quotes neither, since both may hold secrets.
-    pub fn new(url: &str, headers: &[String]) -> Result<Self, &'static str> {
-        let url = url::Url::parse(url)
-            .ok()
-            .filter(|url| matches!(url.scheme(), "http" | "https"))
-            .ok_or("write it as https://HOST/PATH")?;
-        let header = |text: &String| {
-            text.split_once(':')
-                .and_then(|(name, value)| Some((name.parse().ok()?, value.trim().parse().ok()?)))
-        };
-        Ok(Self {
-            url,
-            headers: headers
-                .iter()
-                .map(header)
-                .collect::<Option<_>>()
-                .ok_or("write a header as NAME:VALUE")?,
-        })
-    }
+/// Polls `--manifest-url` and stores its pods as manifests.
+pub(crate) struct UrlPoller {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) recorder: Recorder,
+}
 
-    async fn fetch(&self) -> Result<Vec<u8>, String> {
-        let failed = |e: reqwest::Error| chain(&e.without_url());
-        let tls = orlop_pki::ServerTrust::system().config().map_err(|e| e.to_string())?;
-        let client = reqwest::Client::builder().tls_backend_preconfigured(tls);
-        let client = client.timeout(Duration::from_secs(10)).build().map_err(failed)?;
-        let mut answer =
-            client.get(self.url.clone()).headers(self.headers.clone()).send().await.map_err(failed)?;
-        if answer.status() != http::StatusCode::OK {
-            return Err(format!("it answers {}", answer.status()));
-        }
-        let mut text = Vec::new();
-        while let Some(chunk) = answer.chunk().await.map_err(failed)? {
-            text.extend_from_slice(&chunk);
-            if text.len() as u64 > MAX_BYTES {
-                return Err(format!("it is larger than {MAX_BYTES} bytes"));
+impl UrlPoller {
+    /// Runs until it is dropped.
+    pub(crate) async fn run(self) {
+        let (config, mut reported) = (&self.config, None);
+        let Some(source) = &config.manifest_url else { return drop(store(config, b"")) };
+        loop {
+            let result = fetch(source).await.and_then(|text| store(config, &text));
+            let failure = result.err().map(|error| ErrorChain(&error).to_string());
+            if let Some(cause) = failure.as_ref().filter(|_| failure != reported) {
+                let message = format!(
+                    "cannot use --manifest-url; its pods keep running unchanged until this is fixed: {cause}"
+                );
+                tracing::warn!("{message}");
+                self.recorder.record(
+                    Subject::node(&config.node_name),
+                    Severity::Warning,
+                    "FailedValidation",
+                    message,
+                );
             }
+            reported = failure;
+            tokio::time::sleep(config.static_pod_rescan).await;
         }
-        Ok(text)
     }
 }
 
-/// Runs until it is dropped.
-pub(crate) async fn follow(node: &Shared) {
-    let (config, mut told) = (&node.config, None);
-    let Some(source) = &config.manifest_url else { return drop(keep(config, b"")) };
-    loop {
-        let fault = source.fetch().await.and_then(|text| keep(config, &text)).err();
-        if let Some(why) = fault.as_ref().filter(|_| fault != told) {
-            let message = format!(
-                "--manifest-url cannot be used, and its pods go on as they are until it is mended: {why}"
-            );
-            tracing::warn!("{message}");
-            node.recorder.record(
-                Subject::node(&config.node_name),
-                Severity::Warning,
-                "FailedValidation",
-                message,
-            );
-        }
-        told = fault;
-        tokio::time::sleep(config.static_pod_rescan).await;
+async fn fetch(source: &ManifestUrl) -> Result<Vec<u8>, UrlError> {
+    let failed = |e: reqwest::Error| UrlError::Request(e.without_url());
+    let tls = orlop_pki::ServerTrust::system().config().map_err(|e| UrlError::Tls(e.into()))?;
+    let client = reqwest::Client::builder().tls_backend_preconfigured(tls);
+    let client = client.timeout(Duration::from_secs(10)).build().map_err(failed)?;
+    let mut response =
+        client.get(source.url.clone()).headers(source.headers.clone()).send().await.map_err(failed)?;
+    if response.status() != http::StatusCode::OK {
+        return Err(UrlError::Status(response.status()));
     }
+    let mut text = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(failed)? {
+        text.extend_from_slice(&chunk);
+        if text.len() as u64 > MAX_BYTES {
+            return Err(UrlError::TooLarge);
+        }
+    }
+    Ok(text)
 }
 
-/// One file for each pod, so that a change of one leaves the others running.
-fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
+/// Stores one file per pod, so that a change to one pod leaves the others running.
+fn store(config: &NodeConfig, text: &[u8]) -> Result<(), UrlError> {
     let (directory, mut files) = (received(config), BTreeMap::new());
     for document in orlop_yaml::documents(text) {
-        let (value, _) = document.map_err(|e| e.to_string())?.to_value().map_err(|e| e.to_string())?;
+        let (value, _) = document?.to_value()?;
         let is_list = matches!(value["kind"].as_str(), Some("PodList" | "List"));
         for mut pod in
             if is_list { value["items"].as_array().cloned().unwrap_or_default() } else { vec![value] }
@@ -100,13 +114,13 @@ fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
                 fields.entry("kind").or_insert(json!("Pod"));
             }
             let (namespace, name) = parse(pod.to_string().as_bytes(), &directory, config)
-                .map_err(|why| format!("pod {}: {why}", files.len() + 1))?
+                .map_err(|source| UrlError::Pod { position: files.len() + 1, source })?
                 .key;
             if files.insert(format!("{PREFIX}{namespace}_{name}.json"), pod).is_some() {
-                return Err(format!("two pods are called {namespace}/{name}"));
+                return Err(UrlError::Duplicate { namespace, name });
             }
             if files.len() > config.max_pods as usize {
-                return Err(format!("it has more than the {} pods that this node allows", config.max_pods));
+                return Err(UrlError::TooManyPods { limit: config.max_pods });
             }
         }
     }
@@ -118,7 +132,7 @@ fn keep(config: &NodeConfig, text: &[u8]) -> Result<(), String> {
     let mut past = names.filter(|name| name.starts_with(PREFIX) && !files.contains_key(name));
     past.try_for_each(|name| std::fs::remove_file(directory.join(name)))
         .and_then(|()| {
-            files.iter().try_for_each(|(name, pod)| notes::write_manifest(&directory.join(name), pod))
+            files.iter().try_for_each(|(name, pod)| state_file::write_manifest(&directory.join(name), pod))
         })
-        .map_err(|e| format!("cannot write to {}: {e}", directory.display()))
+        .map_err(|source| UrlError::Write { path: directory.clone(), source })
 }

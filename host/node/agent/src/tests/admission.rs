@@ -1,9 +1,9 @@
-//! Pods that the node refuses, and those that end so that a critical one fits.
+//! Tests of pod admission and of preemption for critical pods.
 
 use super::*;
 
 #[tokio::test]
-async fn what_does_not_fit_is_refused() {
+async fn pods_that_do_not_fit_are_rejected() {
     let mut c = Cluster::new();
     c.start();
     let port = json!({"containers": [
@@ -12,17 +12,17 @@ async fn what_does_not_fit_is_refused() {
     c.create("first", port.clone());
     c.until_ready("first").await;
     c.create("second", port.clone());
-    let refused = c.until("second", "it is refused", |p| p["status"]["phase"] == "Failed").await;
+    let refused = c.until("second", "it is rejected", |p| p["status"]["phase"] == "Failed").await;
     let why = "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
     assert_eq!(refused["status"]["reason"], "NodePorts");
     assert_eq!(refused["status"]["message"], format!("Pod was rejected: {why}"));
     assert!(refused["status"]["containerStatuses"].is_null(), "{refused:#}");
     assert!(c.events().contains(&("NodePorts".to_owned(), why.to_owned())), "{:#?}", c.events());
 
-    // A label counts from the moment that it is there, however old what the agent knows of its Node.
+    // A new label takes effect immediately, even if the agent's cached Node is stale.
     let ssd = json!({"containers": [{"name": "c", "image": "busybox:1"}], "nodeSelector": {"disk": "ssd"}});
     c.create("early", ssd.clone());
-    let refused = c.until("early", "it is refused", |p| p["status"]["phase"] == "Failed").await;
+    let refused = c.until("early", "it is rejected", |p| p["status"]["phase"] == "Failed").await;
     assert_eq!(refused["status"]["reason"], "NodeAffinity");
     let label = json!({"metadata": {"labels": {"disk": "ssd"}}}).to_string();
     let (at, how) = (ResourceRef::new(&crate::api::NODES, "", "node-a"), orlop_client::PatchType::Merge);
@@ -30,7 +30,7 @@ async fn what_does_not_fit_is_refused() {
     c.create("late", ssd);
     c.until_ready("late").await;
 
-    // One that is gone from the API only ends: who wants its port waits.
+    // A pod that was deleted from the API is still terminating, so a pod that needs its port waits.
     c.runtime.hold_stops(true);
     let force = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::default() };
     c.client().delete(ResourceRef::new(&PODS, "default", "first"), &force).await.unwrap();
@@ -43,7 +43,7 @@ async fn what_does_not_fit_is_refused() {
 }
 
 #[tokio::test]
-async fn a_critical_pod_takes_the_room_of_others() {
+async fn a_critical_pod_preempts_others() {
     let mut c = Cluster::new();
     c.config.max_pods = 2;
     c.start();
@@ -65,7 +65,7 @@ async fn a_critical_pod_takes_the_room_of_others() {
         "{disrupted}"
     );
     c.create("one-too-many", critical("m"));
-    let refused = c.until("one-too-many", "it is refused", |p| p["status"]["phase"] == "Failed").await;
+    let refused = c.until("one-too-many", "it is rejected", |p| p["status"]["phase"] == "Failed").await;
     assert_eq!(refused["status"]["reason"], "UnexpectedAdmissionError");
     assert!(ready(&c.pod("vital").unwrap()));
     c.stop().await;

@@ -1,9 +1,9 @@
-//! Containers that a pod gets while it runs.
+//! Tests of ephemeral containers.
 
 use super::*;
 
 #[tokio::test]
-async fn a_container_for_debugging_joins_a_pod() {
+async fn an_ephemeral_container_joins_a_pod() {
     let mut c = Cluster::new();
     c.start();
     c.create("web", one());
@@ -25,12 +25,12 @@ async fn a_container_for_debugging_joins_a_pod() {
         })
         .await;
     assert_eq!(pod["status"]["ephemeralContainerStatuses"][0]["name"], "d");
-    assert!(ready(&pod), "nobody waits for it: {pod:#}");
+    assert!(ready(&pod), "readiness does not depend on it: {pod:#}");
     let id = c.runtime.running("d").remove(0);
     let namespaces = c.runtime.config_of(&id).security_context.namespace_options;
     assert_eq!((namespaces.pid, namespaces.target_id), (orlop_container::cri::NamespaceMode::Target, main));
 
-    // It ends, and is not started again; the next one starts beside it.
+    // It exits and is not restarted. The next ephemeral container starts normally.
     c.runtime.exit(&id, 3);
     add(json!([debugger, {"name": "e", "image": "busybox:1"}])).await;
     let pod = c

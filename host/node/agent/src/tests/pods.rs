@@ -1,9 +1,9 @@
-//! Pods from creation to removal, through faults and restarts of the agent.
+//! Tests of the pod lifecycle, including failures and restarts of the agent.
 
 use super::*;
 
 #[tokio::test]
-async fn a_pod_lives_and_goes() {
+async fn a_pod_runs_and_is_deleted() {
     let mut c = Cluster::new();
     c.start();
     let uid = c.create("web", one());
@@ -33,7 +33,7 @@ async fn a_pod_lives_and_goes() {
 }
 
 #[tokio::test]
-async fn a_killed_container_comes_back() {
+async fn a_killed_container_restarts() {
     let mut c = Cluster::new();
     c.start();
     c.create("web", one());
@@ -64,7 +64,7 @@ async fn a_killed_container_comes_back() {
 }
 
 #[tokio::test]
-async fn a_lost_sandbox_is_made_anew() {
+async fn a_lost_sandbox_is_recreated() {
     let mut c = Cluster::new();
     c.start();
     c.create("web", one());
@@ -79,7 +79,7 @@ async fn a_lost_sandbox_is_made_anew() {
 }
 
 #[tokio::test]
-async fn a_new_agent_adopts_what_runs() {
+async fn a_new_agent_adopts_running_containers() {
     let mut c = Cluster::new();
     c.start();
     let probe = json!({"exec": {"command": ["check"]}});
@@ -90,7 +90,7 @@ async fn a_new_agent_adopts_what_runs() {
     c.stop().await;
     let before = c.pod("web").unwrap();
     let calls = c.runtime.calls().len();
-    // While the agent is away, one pod vanishes from the API.
+    // While the agent is down, one pod is deleted from the API.
     c.api
         .delete(
             ResourceRef::new(&PODS, "default", "going"),
@@ -98,7 +98,7 @@ async fn a_new_agent_adopts_what_runs() {
         )
         .await
         .unwrap();
-    // A probe that would fail at once must not take Ready away before it has failed for real.
+    // The pod must stay Ready until its probe has actually failed.
     c.start();
     eventually("the orphan is ended", || c.runtime.running("c").len() == 1).await.unwrap();
     c.until_ready("web").await;
@@ -143,7 +143,7 @@ async fn init_containers_jobs_and_start_errors() {
 }
 
 #[tokio::test]
-async fn what_is_missing_is_named_and_waited_for() {
+async fn missing_objects_are_reported_and_awaited() {
     let mut c = Cluster::new();
     c.start();
     let maps = Gvr::new("", "v1", "configmaps");
@@ -200,7 +200,7 @@ async fn what_is_missing_is_named_and_waited_for() {
 }
 
 #[tokio::test]
-async fn probes_rule() {
+async fn probes_control_readiness_and_restarts() {
     let mut c = Cluster::new();
     c.start();
     c.runtime.exec_exits("ready", 1);
@@ -235,7 +235,7 @@ async fn static_pods_and_their_mirrors() {
         std::fs::write(&manifest, text).unwrap();
     };
     write("busybox:1");
-    // The API is away at first: static pods do not need it.
+    // The API server is unreachable at first. Static pods do not need it.
     c.api.intercept(|_| Err(orlop_client::ApiError::Transport { message: "away".into() }));
     c.start();
     eventually("it runs without the API", || c.runtime.running("st").len() == 1).await.unwrap();
@@ -266,7 +266,7 @@ async fn static_pods_and_their_mirrors() {
 }
 
 #[tokio::test]
-async fn many_at_once_and_too_many() {
+async fn many_pods_start_and_excess_pods_are_rejected() {
     let mut c = Cluster::new();
     c.config.max_pods = 50;
     c.start();
@@ -277,7 +277,7 @@ async fn many_at_once_and_too_many() {
         c.until_ready(&format!("p{i}")).await;
     }
     c.create("late", one());
-    let late = c.until("late", "it is refused", |p| p["status"]["phase"] == "Failed").await;
+    let late = c.until("late", "it is rejected", |p| p["status"]["phase"] == "Failed").await;
     assert_eq!(late["status"]["reason"], "OutOfpods");
     for i in 0..50 {
         c.delete(&format!("p{i}")).await;
@@ -338,14 +338,14 @@ async fn hooks_deadlines_and_tokens() {
         "short",
         json!({"activeDeadlineSeconds": 1, "containers": [{"name": "c", "image": "busybox:1"}]}),
     );
-    let pod = c.until("short", "its time is over", |p| p["status"]["phase"] == "Failed").await;
+    let pod = c.until("short", "its deadline has passed", |p| p["status"]["phase"] == "Failed").await;
     assert_eq!(pod["status"]["reason"], "DeadlineExceeded");
     c.stop().await;
 }
 
-/// Starts that fail are paced, and so is a status that the API does not take.
+/// Failed starts are retried with back-off, and so is a status that the API server rejects.
 #[tokio::test]
-async fn nothing_is_repeated_without_a_pause() {
+async fn failures_are_retried_with_backoff() {
     let mut c = Cluster::new();
     c.start();
     let fails = |name: &str| json!({"name": name, "image": "busybox:1", "command": ["fails"]});
@@ -380,9 +380,9 @@ async fn nothing_is_repeated_without_a_pause() {
     c.stop().await;
 }
 
-/// The class is the API server's, which may know of more than the spec that the node sees.
+/// The API server sets the QoS class, and may know more than the spec that the node sees.
 #[tokio::test]
-async fn the_class_of_a_pod_stays() {
+async fn the_qos_class_is_never_changed() {
     let mut c = Cluster::new();
     c.start();
     let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "default"},
@@ -394,7 +394,7 @@ async fn the_class_of_a_pod_stays() {
     c.stop().await;
 }
 
-/// Deleted, and then deleted by force while its containers still end: nothing of it stays.
+/// The pod is deleted, then force-deleted while its containers are still stopping. Nothing of it remains.
 #[tokio::test]
 async fn a_forced_deletion_overtakes_another() {
     let mut c = Cluster::new();

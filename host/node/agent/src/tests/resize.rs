@@ -1,4 +1,4 @@
-//! Pods that get other resources while they run.
+//! Tests of in-place pod resize.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn containers(cpu: &str, memory: &str) -> Value {
     json!({"containers": [{"name": "c", "image": "busybox:1", "resources": resources, "resizePolicy": policy}]})
 }
 
-/// Asks for other resources, as `pods/resize` writes them.
+/// Requests new resources, as `pods/resize` writes them.
 async fn ask(c: &Cluster, cpu: &str, memory: &str) {
     let patch = json!({"spec": containers(cpu, memory)}).to_string();
     let at = ResourceRef::new(&PODS, "default", "web");
@@ -16,9 +16,9 @@ async fn ask(c: &Cluster, cpu: &str, memory: &str) {
     c.client().patch(at, orlop_client::PatchType::Merge, patch.into(), &options).await.unwrap();
 }
 
-/// Waits until the API says that the container has these resources, and no condition speaks of a change.
+/// Waits until the status has these resources and no resize condition.
 async fn has(c: &Cluster, cpu: &str, memory: &str) -> Value {
-    let pod = c.until("web", "it has what it wants", |pod| {
+    let pod = c.until("web", "the container has the requested resources", |pod| {
         let status = &pod["status"]["containerStatuses"][0];
         let conditions = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
         status["resources"]["requests"]["cpu"] == cpu
@@ -30,7 +30,7 @@ async fn has(c: &Cluster, cpu: &str, memory: &str) -> Value {
 }
 
 #[tokio::test]
-async fn containers_get_other_resources() {
+async fn containers_are_resized() {
     let mut c = Cluster::new();
     c.start();
     c.create("web", containers("100m", "64Mi"));
@@ -43,7 +43,7 @@ async fn containers_get_other_resources() {
     assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 0);
     assert_eq!(c.runtime.config_of(&id).resources.cpu_shares, 204);
 
-    // More than there is.
+    // More than the node's capacity.
     ask(&c, "100000", "64Mi").await;
     let pending = |pod: &Value| {
         let all = pod["status"]["conditions"].as_array().cloned().unwrap_or_default();
@@ -53,15 +53,15 @@ async fn containers_get_other_resources() {
     assert_eq!(pending(&pod).unwrap()["reason"], "Infeasible");
     assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"], "200m");
 
-    // What changes while no agent runs, the next one sees.
+    // The next agent applies a resize that was requested while no agent was running.
     c.stop().await;
     ask(&c, "300m", "64Mi").await;
     c.start();
     has(&c, "300m", "64Mi").await;
     assert_eq!(c.runtime.config_of(&id).resources.cpu_shares, 307);
-    assert_eq!(c.runtime.running("c"), [id.as_str()], "it runs on");
+    assert_eq!(c.runtime.running("c"), [id.as_str()], "it keeps running");
 
-    // Its policy wants a new start for other memory.
+    // Its resize policy requires a restart when memory changes.
     ask(&c, "300m", "65Mi").await;
     c.until("web", "it starts again", |pod| pod["status"]["containerStatuses"][0]["restartCount"] == 1).await;
     let id = c.runtime.running("c").remove(0);

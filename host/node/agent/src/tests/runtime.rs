@@ -1,4 +1,4 @@
-//! A runtime that keeps containers in a map, and lets a test end them.
+//! A fake runtime that keeps containers in a map and lets tests make them exit.
 
 use async_trait::async_trait;
 use futures::StreamExt;
@@ -42,7 +42,7 @@ struct State {
 
 #[derive(Clone)]
 pub(crate) struct FakeRuntime {
-    /// Containers do not end when they are stopped.
+    /// While this is true, stopping a container blocks.
     held: tokio::sync::watch::Sender<bool>,
     state: Arc<Mutex<State>>,
     events: broadcast::Sender<ContainerEvent>,
@@ -94,7 +94,7 @@ impl FakeRuntime {
         self.state.lock().no_network = !ready;
     }
 
-    /// What `exec_sync` of this command answers from now on.
+    /// Sets the exit code that `exec_sync` returns for this command.
     pub(crate) fn exec_exits(&self, command: &str, code: i32) {
         self.state.lock().exec.insert(command.to_owned(), code);
     }
@@ -113,7 +113,7 @@ impl FakeRuntime {
         self.state.lock().containers[id].config.clone()
     }
 
-    /// Most instances of one container that ever ran at a time.
+    /// The maximum number of instances of one container that ran at the same time.
     pub(crate) fn most_live(&self) -> usize {
         self.state.lock().most_live.values().copied().max().unwrap_or(0)
     }
@@ -138,7 +138,7 @@ impl FakeRuntime {
         self.tell(&sandbox, id, ContainerEventType::Stopped);
     }
 
-    /// The sandbox's supervisor dies, and with it its containers.
+    /// Simulates the death of each sandbox's shim, and with it of its containers.
     pub(crate) fn kill_sandboxes(&self) {
         let ids: Vec<String> = self.state.lock().sandboxes.keys().cloned().collect();
         for id in ids {
@@ -373,7 +373,7 @@ impl Runtime for FakeRuntime {
 
     async fn stop_container(&self, id: &str, timeout: Duration) -> Result<()> {
         self.state.lock().calls.push(format!("stop_container {id} {}", timeout.as_secs()));
-        // The sender is ours: it cannot be gone.
+        // This cannot fail, because the runtime owns the sender.
         let _ = self.held.subscribe().wait_for(|held| !held).await;
         if self.state.lock().containers.contains_key(id) {
             self.exit(id, 143);

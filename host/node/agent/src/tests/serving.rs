@@ -1,9 +1,8 @@
-//! The node's API over a plain connection (TLS is rustls' business).
+//! Tests of the node's API over a plain connection, without TLS.
 
 use super::*;
 use crate::User;
-use crate::pod::actions::Shared;
-use crate::pods::Registry;
+use crate::registry::Registry;
 use crate::server::{Access, Server};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -13,12 +12,12 @@ use rustls::pki_types::CertificateDer;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
-/// A connection of the API server.
+/// The certificates of the API server's connection.
 fn root() -> Vec<CertificateDer<'static>> {
     vec![CertificateDer::from(b"root".to_vec())]
 }
 
-/// A certificate here is its user's name.
+/// In these tests, a certificate is just its user's name.
 fn access(c: &Cluster) -> Access {
     let user = |shown: &[CertificateDer<'static>]| {
         let name = String::from_utf8(shown.first()?.to_vec()).unwrap();
@@ -67,11 +66,10 @@ async fn logs_pods_and_exec() {
     c.start();
     let uid = c.create("web", one());
     c.until_ready("web").await;
-    // A second view of the same pods, without a socket: the parts of the agent behind its server.
+    // A second server for the same pods, without a socket.
     let registry: Arc<Registry> = Arc::default();
-    let shared = shared_for_tests(&c, &cancel);
-    let tasks = tokio_util::task::TaskTracker::new();
-    let server = Server::new(shared, registry.clone(), access(&c), tasks, cancel.clone());
+
+    let server = test_server(&c, registry.clone(), &cancel);
     let pod: k8s_openapi::api::core::v1::Pod = serde_json::from_value(c.pod("web").unwrap()).unwrap();
     let id = c.runtime.running("c").remove(0);
     registry.put_for_tests(&uid, Arc::new(pod), "c", &id);
@@ -141,12 +139,11 @@ async fn logs_pods_and_exec() {
 }
 
 #[tokio::test]
-async fn nobody_asks_without_a_name_and_a_right() {
+async fn requests_need_authentication_and_authorization() {
     let c = Cluster::new();
     let cancel = CancellationToken::new();
-    let tasks = tokio_util::task::TaskTracker::new();
-    let shared = shared_for_tests(&c, &cancel);
-    let server = Server::new(shared, Arc::default(), access(&c), tasks, cancel.clone());
+
+    let server = test_server(&c, Arc::default(), &cancel);
     let named = |name: &str| vec![CertificateDer::from(name.as_bytes().to_vec())];
     let everything = [
         "/healthz",
@@ -168,7 +165,7 @@ async fn nobody_asks_without_a_name_and_a_right() {
     let said = ask(&server, vec![], "GET", "/pods", "token-of-jane").await;
     let words = "Forbidden (user=jane, verb=get, resource=nodes, subresource(s)=[pods proxy])\n";
     assert_eq!(said, (403, words.to_owned()));
-    // A token stands in for a certificate that nobody knows.
+    // A token is used if the certificate is not trusted.
     for (shown, token) in
         [(vec![], "token-of-pods"), (named("unknown"), "token-of-pods"), (named("pods"), "")]
     {
@@ -180,42 +177,17 @@ async fn nobody_asks_without_a_name_and_a_right() {
     assert_eq!(ask(&server, named("proxy"), "GET", "/metrics/resource", "").await.0, 403);
 }
 
-fn shared_for_tests(c: &Cluster, cancel: &CancellationToken) -> Arc<Shared> {
-    use crate::objects::Objects;
-    let tasks = tokio_util::task::TaskTracker::new();
-    let config = Arc::new(c.config.clone());
-    let objects = Arc::new(Objects::new(c.client(), Arc::new(|_| {}), tasks, cancel.clone()));
-    let (recorder, _) = crate::events::Recorder::new(c.client(), "n", cancel.clone());
-    let informer = orlop_client::Informer::new(
-        c.client(),
-        Gvr::new("", "v1", "services"),
-        orlop_client::ListOptions::default(),
-    );
-    Arc::new(Shared {
-        pods_changed: Default::default(),
-        volumes: crate::volumes::VolumeSet::new(
-            config.clone(),
-            objects.clone(),
-            c.client(),
-            recorder.clone(),
-        ),
-        config,
+fn test_server(c: &Cluster, registry: Arc<Registry>, cancel: &CancellationToken) -> Server {
+    Server {
+        config: Arc::new(c.config.clone()),
         runtime: Arc::new(c.runtime.clone()),
-        client: c.client(),
-        objects,
-        recorder,
-        checkpoint: crate::checkpoint::Checkpoint::new(&c.config),
-        services: informer.start(cancel.clone()).0,
-        allocatable: std::collections::BTreeMap::new(),
+        registry,
+        access: Arc::new(access(c)),
+        health: Arc::default(),
+        usage: Arc::default(),
+        evictions: Arc::default(),
         memory_capacity: 1,
-        devices: crate::devices::Devices::load(&c.config.root_dir),
-        pressures: Default::default(),
-        evictions: Default::default(),
-        allocations: crate::allocations::Allocations::load(&c.config),
-        features: Default::default(),
-        runtime_name: String::new(),
-        starts: tokio::sync::Semaphore::new(1),
-        usage: crate::usage::Usage::default(),
-        registry: Arc::default(),
-    })
+        tasks: tokio_util::task::TaskTracker::new(),
+        cancel: cancel.clone(),
+    }
 }

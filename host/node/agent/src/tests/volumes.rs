@@ -54,7 +54,7 @@ async fn volumes_of_the_first_release_keep_working() {
 }
 
 #[tokio::test]
-async fn volumes_and_logs_are_where_the_kubelet_has_them_and_go_with_the_pod() {
+async fn volumes_and_logs_have_the_kubelets_paths_and_are_removed_with_the_pod() {
     let mut c = Cluster::new();
     let data = bind(&c, "pv", &json!({CREATE_ON: "node-a"}));
     let foreign = [c.config.kubelet_dir.join("pods/other"), c.config.log_root.join("pods/a_b_other")];

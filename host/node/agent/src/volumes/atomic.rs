@@ -1,8 +1,7 @@
-//! Writes a set of files so that a reader sees the old set or the new one, never a mixture.
+//! Writes a set of files so that a reader sees either the old set or the new one, never a mixture.
 //!
-//! As upstream's `AtomicWriter`: the files live in a fresh folder `..<time>`, `..data` is a
-//! symbolic link to it that is replaced by a rename, and the visible names are links through
-//! `..data`.
+//! As in upstream's `AtomicWriter`, the files are in a new directory `..<time>`. `..data` is a symlink to it that is
+//! replaced by a rename, and the visible names are symlinks through `..data`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -17,11 +16,11 @@ pub(crate) struct File {
     pub(crate) data: Vec<u8>,
     /// Permission bits.
     pub(crate) mode: u32,
-    /// Owner other than root.
+    /// The owner, if it is not root.
     pub(crate) uid: Option<u32>,
 }
 
-/// Relative path to file.
+/// Files by relative path.
 pub(crate) type Payload = BTreeMap<String, File>;
 
 const DATA: &str = "..data";
@@ -36,13 +35,13 @@ pub(crate) fn valid_path(path: &str) -> bool {
         && Path::new(path).components().all(|c| matches!(c, Component::Normal(_)))
 }
 
-/// Whether [`write`] has been here.
+/// Returns whether [`write`] has populated `dir`.
 pub(crate) fn is_written(dir: &Path) -> bool {
     fs::symlink_metadata(dir.join(DATA)).is_ok()
 }
 
-/// Brings `dir` to `payload`. Returns whether anything changed. `gid` is the pod's `fsGroup`: all is its, and
-/// it may read all.
+/// Updates `dir` to `payload`. Returns whether anything changed. `gid` is the pod's `fsGroup`, which owns and may read
+/// all files.
 pub(crate) fn write(dir: &Path, payload: &Payload, gid: Option<u32>) -> io::Result<bool> {
     for path in payload.keys() {
         if !valid_path(path) {
@@ -119,14 +118,14 @@ fn fill(fresh: &Path, payload: &Payload, gid: Option<u32>) -> io::Result<()> {
         if let Some(parent) = at.parent() {
             fs::create_dir_all(parent)?;
         }
-        // Nobody else reads it before it has its mode.
+        // Keep the file private until it has its final mode.
         let mut new = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(&at)?;
         new.write_all(&file.data)?;
         if file.uid.is_some() || gid.is_some() {
             chown(&at, file.uid, gid)?;
         }
         fs::set_permissions(&at, fs::Permissions::from_mode(effective_mode(file, gid)))?;
-        // After a power cut the files are used as they are until the API answers.
+        // After a power failure, the files are used as they are until the API server responds.
         new.sync_all()?;
     }
     if let Some(gid) = gid {
@@ -137,7 +136,7 @@ fn fill(fresh: &Path, payload: &Payload, gid: Option<u32>) -> io::Result<()> {
     directories.into_iter().try_for_each(|directory| fs::File::open(fresh.join(directory))?.sync_all())
 }
 
-/// Gives a folder and those below it to a group, which may read them, and to which new files in them belong.
+/// Makes a directory tree owned and readable by a group, and sets setgid so that new files inherit the group.
 fn share_all(directory: &Path, gid: u32) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -148,7 +147,7 @@ fn share_all(directory: &Path, gid: u32) -> io::Result<()> {
     share(directory, gid)
 }
 
-/// The same for one folder and the links in it.
+/// Like [`share_all`], for one directory and its symlinks.
 fn share(directory: &Path, gid: u32) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -161,7 +160,7 @@ fn share(directory: &Path, gid: u32) -> io::Result<()> {
     fs::set_permissions(directory, fs::Permissions::from_mode(mode | 0o2550))
 }
 
-/// Whether the folder holds exactly the payload.
+/// Returns whether the directory holds exactly the payload.
 fn same(dir: &Path, payload: &Payload, gid: Option<u32>) -> io::Result<bool> {
     let mut on_disk = BTreeSet::new();
     if !dir.is_dir() {
@@ -245,8 +244,8 @@ mod tests {
         let second = payload(&[("a", "3"), ("c", "4")]);
         assert!(write(dir.path(), &second, None).unwrap());
         assert_eq!(fs::read_to_string(dir.path().join("a")).unwrap(), "3");
-        assert!(fs::symlink_metadata(dir.path().join("sub")).is_err(), "a name that went is unlinked");
-        assert!(!dir.path().join(&target).exists(), "the old folder is removed");
+        assert!(fs::symlink_metadata(dir.path().join("sub")).is_err(), "a removed name is unlinked");
+        assert!(!dir.path().join(&target).exists(), "the old directory is removed");
         assert_eq!(fs::read_link(dir.path().join("c")).unwrap(), Path::new("..data/c"));
 
         let mut modes = second.clone();
@@ -256,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_reads_all() {
+    fn the_fs_group_can_read_all_files() {
         let dir = tempfile::tempdir().unwrap();
         let volume = dir.path().join("v");
         let mut files = payload(&[("a", "1"), ("sub/b", "2")]);
@@ -277,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn survives_what_a_crash_left() {
+    fn recovers_from_an_interrupted_write() {
         let dir = tempfile::tempdir().unwrap();
         symlink("nowhere", dir.path().join(DATA_TMP)).unwrap();
         fs::create_dir(dir.path().join("..2020_01_01_00_00_00.1")).unwrap();

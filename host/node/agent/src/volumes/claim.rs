@@ -1,13 +1,15 @@
-//! `persistentVolumeClaim` and `ephemeral`: the PersistentVolume that a claim is bound to.
+//! `persistentVolumeClaim` and `ephemeral`: the PersistentVolume that a PVC is bound to.
 //!
-//! Where it is, is noted in the folder of the pod once it is set up, so that the pod keeps it while no master answers, and after
-//! its claim was deleted.
+//! After setup, the volume's location is recorded in the pod's directory. The pod thus keeps its volume while the API
+//! server is unreachable, and after its PVC is deleted.
 
-use super::kind::{self, Access, Context, Identity, Kind, Place, Prepared};
+use super::error::{ClaimError, SetupError};
+use super::kind::{self, Context, Identity, Kind, Prepared};
+use super::mounted::{Access, Place};
 use crate::api::{CLAIMS, NODES, VOLUMES};
-use crate::notes;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
+use crate::state_file;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
     EphemeralVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
@@ -17,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Extension of the note that has the name of a `local` PersistentVolume.
+/// The extension of the record that holds the name of a `local` PersistentVolume.
 const LOCAL: &str = "local";
 
 /// The PersistentVolume of a claim.
@@ -59,36 +61,36 @@ fn is_mounted(cx: &Context<'_>) -> bool {
 }
 
 async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) -> Prepared {
-    // A link is there whole or not at all, and nothing is removed through it.
-    let note = cx.path("claim");
-    if let Ok(path) = tokio::fs::read_link(&note).await {
+    // The record is a symlink, because creating one is atomic and removal never follows it.
+    let record_path = cx.path("claim");
+    if let Ok(path) = tokio::fs::read_link(&record_path).await {
         if let Err(error) = tokio::fs::metadata(&path).await {
-            return Err(format!("path {path:?} of the volume cannot be used any more: {error}"));
+            return Err(SetupError::PathLost { path, source: error });
         }
         return Ok((Place { path, access }, Box::new(|| Ok(()))));
     }
-    // What the node mounts is mounted again after the machine's restart, from the same description.
-    let (namespace, description) = (cx.namespace(), note.with_extension("json"));
-    let bound = match notes::read(&description) {
+    // After a reboot, the volume is mounted again from the saved description.
+    let (namespace, description) = (cx.namespace(), record_path.with_extension("json"));
+    let bound = match state_file::read(&description) {
         Some(bound) => bound,
-        None => bound(cx, namespace, claim, is_own)
-            .await
-            .map_err(|why| format!("error processing PVC {namespace}/{claim}: {why}"))?,
+        None => bound(cx, namespace, claim, is_own).await.map_err(|error| SetupError::Claim {
+            namespace: namespace.to_owned(),
+            claim: claim.to_owned(),
+            source: Box::new(error),
+        })?,
     };
     let volume = &bound.spec;
     let is_remote = volume.csi.is_some() || volume.nfs.is_some();
     let kind = kind::of_persistent(volume)?;
     match volume.volume_mode.as_deref() == Some("Block") {
         true if is_mounted(cx) => {
-            return Err("it has volumeMode Block, but is specified in volumeMounts".to_owned());
+            return Err(SetupError::BlockInMounts);
         }
         false if is_device(cx) => {
-            return Err("it has volumeMode Filesystem, but is specified in volumeDevices".to_owned());
+            return Err(SetupError::FilesystemInDevices);
         }
         _ if !is_remote && volume.mount_options.iter().flatten().next().is_some() => {
-            return Err(
-                "mountOptions are not supported for this type: give them to the disk on the node".to_owned()
-            );
+            return Err(SetupError::MountOptions);
         }
         _ => {}
     }
@@ -98,57 +100,60 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     let step = move || {
         step()?;
         if bound.spec.local.is_some() {
-            notes::write(&note.with_extension(LOCAL), &bound.name)?;
+            state_file::write(&record_path.with_extension(LOCAL), &bound.name)?;
         }
         if is_remote {
-            return notes::write(&description, &bound);
+            return state_file::write(&description, &bound);
         }
-        note.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-        std::os::unix::fs::symlink(path, note)
+        record_path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        std::os::unix::fs::symlink(path, record_path)
     };
     Ok((place, Box::new(step)))
 }
 
-/// What the claim with this note was set up as, at `path`. Blocks.
-pub(super) fn identity(note: &Path, path: &Path, local_path_dir: &Path) -> Identity {
-    if let Some(bound) = notes::read::<Bound>(&note.with_extension("json")) {
+/// Returns the identity of the PVC with this record, which was set up at `path`. Blocks.
+pub(super) fn identity(record_path: &Path, path: &Path, local_path_dir: &Path) -> Identity {
+    if let Some(bound) = state_file::read::<Bound>(&record_path.with_extension("json")) {
         return Identity { plugin: if bound.spec.nfs.is_some() { "nfs" } else { "csi" }, name: bound.name };
     }
-    // Release 0.1 did not note the name, but the directory of a `local-path` volume has it.
+    // Release 0.1 did not record the name, but the directory of a `local-path` volume has it.
     let directory = path.file_name().filter(|_| path.parent() == Some(local_path_dir));
-    match notes::read(&note.with_extension(LOCAL)).or_else(|| Some(directory?.to_str()?.to_owned())) {
+    match state_file::read(&record_path.with_extension(LOCAL))
+        .or_else(|| Some(directory?.to_str()?.to_owned()))
+    {
         Some(name) => Identity { plugin: "local-volume", name },
         None => Identity { plugin: "host-path", name: String::new() },
     }
 }
 
-/// The volume of a claim, where the two name each other and it is for this node.
-async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> Result<Bound, String> {
+/// Returns the PersistentVolume of a PVC, after checking that the two refer to each other and that it is usable on this
+/// node.
+async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> Result<Bound, ClaimError> {
     let claim_name = name.to_owned();
     let claim = cx.get(&CLAIMS, namespace, name).await?;
     if claim.is_being_deleted() {
-        return Err("PVC is being deleted".to_owned());
+        return Err(ClaimError::Terminating);
     }
     if is_own && claim.controller_ref().is_none_or(|owner| *owner.uid != *cx.uid) {
-        return Err("it was not created for this pod (pod is not owner)".to_owned());
+        return Err(ClaimError::NotOwner);
     }
     let claim = claim.to_value();
     let name = claim["spec"]["volumeName"].as_str().filter(|_| claim["status"]["phase"] == "Bound");
-    let name = name.ok_or("PVC is not bound; `kubectl describe pvc` says what it waits for")?;
+    let name = name.ok_or(ClaimError::NotBound)?;
     let volume = cx.get(&VOLUMES, "", name).await?;
     let spec = volume.to_value()["spec"].take();
     if spec["claimRef"]["uid"] != claim["metadata"]["uid"] {
-        return Err(format!("volume {name} belongs to another claim"));
+        return Err(ClaimError::BoundElsewhere { volume: name.to_owned() });
     }
     if let Some(required) = spec["nodeAffinity"].get("required") {
         let node = cx.get(&NODES, "", &cx.set.config.node_name).await?;
         if !NodeSelector::from_value(required)
             .is_ok_and(|wanted| wanted.matches(node.name(), |key| node.label(key)))
         {
-            return Err(format!("the node affinity of volume {name} does not match this node"));
+            return Err(ClaimError::NodeAffinity { volume: name.to_owned() });
         }
     }
-    let spec = PersistentVolumeSpec::deserialize(spec).map_err(|error| error.to_string())?;
+    let spec = PersistentVolumeSpec::deserialize(spec)?;
     Ok(Bound { claim: claim_name, name: name.to_owned(), spec, object: Some(volume) })
 }
 
@@ -157,6 +162,6 @@ mod tests {
     #[test]
     fn format_1_is_read() {
         let text = r#"{"claim":"data","name":"pv","spec":{"nfs":{"path":"/srv","server":"192.0.2.1"}}}"#;
-        assert!(crate::notes::tests::parse::<super::Bound>(text).unwrap().spec.nfs.is_some());
+        assert!(crate::state_file::tests::parse::<super::Bound>(text).unwrap().spec.nfs.is_some());
     }
 }

@@ -1,50 +1,29 @@
-//! What one container gets of the volumes of its pod.
+//! Builds a container's mounts from the volumes of its pod.
 
-use super::kind::{Access, Place};
-use super::{ImageVolumes, Mounted, VolumeSet, layout, nested, subpath, teardown};
+use super::error::MountError;
+use super::mounted::{Access, Mounted, Place};
+use super::{ImageVolumes, VolumeSet, layout, nested, subpath, teardown};
 use crate::container::config::message_path;
-use k8s_openapi::api::core::v1::{Container, VolumeDevice, VolumeMount};
-use orlop_container::cri::{Device, Mount, MountPropagation};
+use crate::container::env::EnvError;
+use k8s_openapi::api::core::v1::{Container, VolumeMount};
+use orlop_container::cri::{Mount, MountPropagation};
 use std::io;
 use std::path::{Path, PathBuf};
 
-impl Mounted {
-    fn place(&self, volume: &str, container: &Container) -> Result<&Place, String> {
-        let missing =
-            || format!("cannot find volume {volume:?} to mount into container {:?}", container.name);
-        self.places.get(volume).ok_or_else(missing)
-    }
-
-    /// Where a volume is.
-    pub(crate) fn path(&self, volume: &str) -> Option<&Path> {
-        self.places.get(volume).map(|place| place.path.as_path())
-    }
-
-    /// The block devices of a container.
-    pub(crate) fn devices(&self, container: &Container) -> Result<Vec<Device>, String> {
-        let device = |wanted: &VolumeDevice| {
-            let Place { path, access } = self.place(&wanted.name, container)?;
-            let permissions = if *access == Access::Writable { "mrw" } else { "r" }.to_owned();
-            Ok(Device { container_path: wanted.device_path.clone(), host_path: path.clone(), permissions })
-        };
-        container.volume_devices.iter().flatten().map(device).collect()
-    }
-}
-
 impl VolumeSet {
-    /// The mounts of one container, with `subPath`s pinned. `expand` resolves `$(VAR)` in
+    /// Returns the mounts of one container, with each `subPath` pinned by a bind mount. `expand` resolves `$(VAR)` in
     /// `subPathExpr`.
     ///
     /// # Errors
-    /// The message of `CreateContainerConfigError`.
+    /// Fails if a volume is missing or unresponsive, or a `subPath` or mount point cannot be prepared.
     pub(crate) async fn container_mounts(
         &self,
         uid: &str,
         container: &Container,
         mounted: &Mounted,
         images: &ImageVolumes,
-        expand: impl Fn(&str) -> Result<String, String>,
-    ) -> Result<Vec<Mount>, String> {
+        expand: impl Fn(&str) -> Result<String, EnvError>,
+    ) -> Result<Vec<Mount>, MountError> {
         let mut mounts = Vec::new();
         let mut pins = Vec::new();
         let mut shared = Vec::new();
@@ -71,18 +50,14 @@ impl VolumeSet {
                 continue;
             }
             let Place { path: host, access } = mounted.place(&vm.name, container)?;
-            // A start that hangs in it could not be ended.
+            // Check that the volume responds, because a start that hangs on it cannot be cancelled.
             if *access != Access::Managed {
-                let space = super::space::space(host).await.ok_or_else(|| {
-                    format!("volume {:?} does not answer: check its server or disk", vm.name)
-                })?;
+                let space = super::space::space(host)
+                    .await
+                    .ok_or_else(|| MountError::Unresponsive { volume: vm.name.clone() })?;
                 // containerd would create an empty directory in its place.
                 if space.err() == Some(nix::Error::ENOENT) {
-                    return Err(format!(
-                        "volume {:?} is missing: {} does not exist",
-                        vm.name,
-                        host.display()
-                    ));
+                    return Err(MountError::Missing { volume: vm.name.clone(), path: host.clone() });
                 }
             }
             let is_own = host.starts_with(self.config.pod_dir(uid));
@@ -126,34 +101,26 @@ impl VolumeSet {
         let name = container.name.clone();
         tokio::task::spawn_blocking(move || {
             for dir in shared {
-                layout::share(&dir)
-                    .map_err(|e| format!("cannot enable mount propagation for {}: {e}", dir.display()))?;
+                layout::share(&dir).map_err(|source| MountError::Propagation { path: dir, source })?;
             }
             for (volume, sub, target, volume_name) in pins {
-                // A pin of an earlier start may show a folder that was replaced since.
+                // The bind mount of an earlier start may refer to a directory that has since been replaced.
                 repin(&volume, &sub, &target).map_err(|e| {
                     tracing::debug!(error = %e, volume = volume_name, "subPath could not be prepared");
-                    format!(
-                        "failed to prepare subPath for volumeMount \"{volume_name}\" of container \"{name}\""
-                    )
+                    MountError::SubPath { volume: volume_name, container: name.clone() }
                 })?;
             }
-            // The runtime can make no mountpoints in what containers may not write.
+            // The runtime cannot create mount points in read-only volumes.
             for (outer, _) in mounts.iter().zip(&ours).filter(|(_, ours)| **ours) {
                 for (point, is_dir) in nested::mountpoints(&outer.container_path, &mounts, &managed) {
-                    subpath::make_mountpoint(&outer.host_path, &point, is_dir).map_err(|e| {
-                        format!(
-                            "failed to make the mountpoint {} in {}: {e}",
-                            point.display(),
-                            outer.container_path
-                        )
+                    subpath::make_mountpoint(&outer.host_path, &point, is_dir).map_err(|source| {
+                        MountError::MountPoint { path: point, parent: outer.container_path.clone(), source }
                     })?;
                 }
             }
             Ok(mounts)
         })
-        .await
-        .map_err(|e| e.to_string())?
+        .await?
     }
 }
 

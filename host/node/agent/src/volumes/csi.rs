@@ -1,15 +1,18 @@
-//! `csi`: what a storage driver stages and publishes, of a PersistentVolume or for one pod alone.
+//! `csi`: stages and publishes a PersistentVolume or an inline volume through its driver.
 
-use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::error::SetupError;
+use super::kind::{Context, Kind, Prepared};
+use super::mounted::{Access, Place};
 use super::ownership::Group;
 use crate::api::{self, CLAIMS, VOLUMES};
-use crate::csi::{Driver, Use, digest, disks, wire};
+use crate::csi::error::CsiError;
+use crate::csi::{Driver, Publication, digest, disks, wire};
 use crate::pod::model::spec_of;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
     CSIPersistentVolumeSource as Source, CSIVolumeSource, Secret, SecretReference,
 };
-use orlop_apimachinery::Gvr;
+use orlop_apimachinery::{ErrorChain, Gvr, json};
 use orlop_client::{ResourceRef, WriteOptions};
 use orlop_grpc::Map;
 use serde_json::{Value, json};
@@ -54,19 +57,20 @@ impl Kind for Source {
             format!("{top}/pods/{}/volumes/kubernetes.io~csi/{name}/mount", cx.uid)
         };
         let readonly = self.read_only == Some(true) || cx.is_read_only();
-        let _turn = csi.turn(&self.volume_handle).await;
+        let _guard = csi.lock(&self.volume_handle).await;
         let (used, again) = match csi.published(&target) {
             Some(used) if used.republishes => (used, publish(cx, self, &target, readonly).await.err()),
             Some(used) => (used, None),
             None if disks::is_ours(&self.driver) => (publish_disk(cx, self, &target, readonly).await?, None),
             None => (publish(cx, self, &target, readonly).await?, None),
         };
-        // The pod has its volume, and goes on without these.
+        // These failures are only reported, because the pod already has its volume.
         for (reason, why) in
             [("FailedMount", again), ("VolumeResizeFailed", expand(cx, self, &used).await.err())]
         {
-            why.into_iter()
-                .for_each(|why| cx.set.warn(cx.pod, cx.uid, reason, format!("volume {name:?}: {why}")));
+            why.into_iter().for_each(|why| {
+                cx.set.warn(cx.pod, cx.uid, reason, format!("volume {name:?}: {}", ErrorChain(&why)))
+            });
         }
         let access = if readonly { Access::ReadOnly } else { Access::Writable };
         Ok((Place { path: target.into(), access }, Box::new(|| Ok(()))))
@@ -104,19 +108,24 @@ fn capability(cx: &Context<'_>, source: &Source, driver: &Driver) -> wire::Volum
     }
 }
 
-async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool) -> Result<Use, String> {
+async fn publish(
+    cx: &Context<'_>,
+    source: &Source,
+    target: &str,
+    readonly: bool,
+) -> Result<Publication, SetupError> {
     let (csi, name, volume_id) = (&cx.set.csi, &source.driver, &source.volume_handle);
     let (driver, is_new) = (csi.driver(name)?, csi.published(target).is_none());
-    let wishes = match api::get(cx.set.client.as_ref(), &DRIVERS, "", name).await {
+    let driver_spec = match api::get(cx.set.client.as_ref(), &DRIVERS, "", name).await {
         Err(e) if e.is_not_found() => Value::Null,
-        found => found.map_err(|e| e.to_string())?.to_value()["spec"].take(),
+        found => found?.to_value()["spec"].take(),
     };
     let mode = if cx.bound.is_some() { "Persistent" } else { "Ephemeral" };
-    if !wishes["volumeLifecycleModes"].as_array().map_or(cx.bound.is_some(), |all| all.contains(&json!(mode)))
+    if !driver_spec["volumeLifecycleModes"]
+        .as_array()
+        .map_or(cx.bound.is_some(), |all| all.contains(&json!(mode)))
     {
-        return Err(format!(
-            "volume mode {mode:?} not supported by driver {name}: see volumeLifecycleModes of its CSIDriver"
-        ));
+        return Err(SetupError::LifecycleMode { mode, driver: name.clone() });
     }
     let stages = cx.bound.is_some() && driver.can(wire::STAGE_UNSTAGE_VOLUME);
     let staging = format!(
@@ -124,23 +133,24 @@ async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool
         cx.set.config.kubelet_dir.display(),
         digest(volume_id)
     );
-    let mut used = Use {
+    let mut used = Publication {
         pod: cx.uid.to_owned(),
         driver: name.clone(),
         handle: volume_id.clone(),
         target: target.to_owned(),
         staging: if stages { staging } else { String::new() },
-        is_attached: cx.bound.is_some() && wishes["attachRequired"] != false,
-        republishes: wishes["requiresRepublish"] == true,
+        is_attached: cx.bound.is_some() && driver_spec["attachRequired"] != false,
+        republishes: driver_spec["requiresRepublish"] == true,
         published_in: String::new(),
     };
     let create = |directory: &Path| {
-        std::fs::create_dir_all(directory).map_err(|e| format!("cannot create {}: {e}", directory.display()))
+        std::fs::create_dir_all(directory)
+            .map_err(|source| SetupError::CreateDir { path: directory.to_owned(), source })
     };
     if is_new {
-        // A use lasts as long as this folder.
+        // A publication lasts as long as the pod's directory exists.
         create(&cx.set.config.pod_dir(cx.uid))?;
-        csi.note(&used)?;
+        csi.record(&used)?;
     }
     let publish_context = if used.is_attached { attachment(cx, source).await? } else { Map::new() };
     let (volume_capability, mut volume_context) =
@@ -160,12 +170,12 @@ async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool
         driver.call::<()>("NodeStageVolume", &request).await?;
     }
     let mut secrets = secrets(cx, &source.node_publish_secret_ref).await?;
-    // Drivers trust these names, and the author of a pod writes the attributes of its own volumes.
+    // Drivers trust these keys, but the attributes of an inline volume come from the pod's author.
     volume_context.retain(|key, _| cx.bound.is_some() || !key.starts_with("csi.storage.k8s.io/"));
-    volume_context.extend(pod_info(cx).filter(|_| wishes["podInfoOnMount"] == true));
+    volume_context.extend(pod_info(cx).filter(|_| driver_spec["podInfoOnMount"] == true));
     let carrier =
-        if wishes["serviceAccountTokenInSecrets"] == true { &mut secrets } else { &mut volume_context };
-    carrier.extend(tokens(cx, &wishes["tokenRequests"]).await?);
+        if driver_spec["serviceAccountTokenInSecrets"] == true { &mut secrets } else { &mut volume_context };
+    carrier.extend(tokens(cx, &driver_spec["tokenRequests"]).await?);
     Path::new(target).parent().map_or(Ok(()), create)?;
     let request = wire::Publish {
         volume_id: volume_id.clone(),
@@ -178,7 +188,7 @@ async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool
         volume_context,
     };
     driver.call::<()>("NodePublishVolume", &request).await?;
-    let gets_group = match wishes["fsGroupPolicy"].as_str() {
+    let gets_group = match driver_spec["fsGroupPolicy"].as_str() {
         Some("None") => false,
         Some("File") => true,
         _ => {
@@ -192,25 +202,26 @@ async fn publish(cx: &Context<'_>, source: &Source, target: &str, readonly: bool
         && !driver.can(wire::VOLUME_MOUNT_GROUP)
         && let Some(group) = Group::of(cx)
     {
-        let given = tokio::task::spawn_blocking(move || group.give(request.target_path.as_ref())).await;
-        given.map_err(|e| e.to_string())?.map_err(|e| format!("fsGroup: {e}"))?;
+        let applied = tokio::task::spawn_blocking(move || group.apply(request.target_path.as_ref())).await;
+        applied.map_err(std::io::Error::other).flatten().map_err(SetupError::FsGroup)?;
     }
     used.published_in.clone_from(&csi.boot);
-    csi.note(&used).map(|()| used)
+    csi.record(&used)?;
+    Ok(used)
 }
 
-/// The same for the disk of a cloud plugin.
+/// Like [`publish`], for the disk of a cloud plugin.
 async fn publish_disk(
     cx: &Context<'_>,
     source: &Source,
     target: &str,
     readonly: bool,
-) -> Result<Use, String> {
+) -> Result<Publication, SetupError> {
     if cx.bound.is_none() {
-        return Err(format!("{} has no volumes of one pod: use a claim", source.driver));
+        return Err(SetupError::InlineDisk { driver: source.driver.clone() });
     }
-    let (csi, failed) = (&cx.set.csi, |e: std::io::Error| format!("{target}: {e}"));
-    let mut used = Use {
+    let (csi, failed) = (&cx.set.csi, |source| SetupError::Target { target: target.to_owned(), source });
+    let mut used = Publication {
         pod: cx.uid.to_owned(),
         driver: source.driver.clone(),
         handle: source.volume_handle.clone(),
@@ -221,10 +232,11 @@ async fn publish_disk(
         published_in: String::new(),
     };
     std::fs::create_dir_all(cx.set.config.pod_dir(cx.uid)).map_err(failed)?;
-    csi.note(&used)?;
+    csi.record(&used)?;
     let device = attachment(cx, source).await?.remove("devicePath").unwrap_or_default();
     let is_mounted = super::teardown::is_mount(target.as_ref()).map_err(failed)?;
-    disks::check(&device, is_mounted || csi.is_published(&used.driver, &used.handle))?;
+    disks::check(&device, is_mounted || csi.is_published(&used.driver, &used.handle))
+        .map_err(CsiError::from)?;
     if is_block(cx) {
         Path::new(target).parent().map_or(Ok(()), std::fs::create_dir_all).map_err(failed)?;
         let _ = std::fs::remove_file(target);
@@ -232,20 +244,22 @@ async fn publish_disk(
     } else {
         if !is_mounted {
             let fs_type = source.fs_type.as_deref().filter(|it| !it.is_empty()).unwrap_or("ext4");
-            disks::mount(&device, target, fs_type, &cx.mount_options()).await?;
+            disks::mount(&device, target, fs_type, &cx.mount_options()).await.map_err(CsiError::from)?;
         }
         if let Some(group) = Group::of(cx).filter(|_| !readonly) {
             let target = target.to_owned();
-            let given = tokio::task::spawn_blocking(move || group.give(target.as_ref())).await;
-            given.map_err(|e| e.to_string())?.map_err(|e| format!("fsGroup: {e}"))?;
+            let applied = tokio::task::spawn_blocking(move || group.apply(target.as_ref())).await;
+            applied.map_err(std::io::Error::other).flatten().map_err(SetupError::FsGroup)?;
         }
     }
     used.published_in.clone_from(&csi.boot);
-    csi.note(&used).map(|()| used)
+    csi.record(&used)?;
+    Ok(used)
 }
 
-/// What the controller of the driver said when it attached the volume. It is reported as in use first, so that it stays attached.
-async fn attachment(cx: &Context<'_>, source: &Source) -> Result<Map, String> {
+/// Waits until the volume is attached and returns the publish context. The volume is reported as in use first, so that
+/// it stays attached.
+async fn attachment(cx: &Context<'_>, source: &Source) -> Result<Map, SetupError> {
     cx.set.csi.report().await?;
     let name = format!(
         "csi-{}",
@@ -260,11 +274,12 @@ async fn attachment(cx: &Context<'_>, source: &Source) -> Result<Map, String> {
             return Ok(serde_json::from_value(status["attachmentMetadata"].take()).unwrap_or_default());
         }
     }
-    let why = status["attachError"]["message"].as_str().unwrap_or("see whether the driver's attacher runs");
-    Err(format!("VolumeAttachment {name} is not attached yet: {why}"))
+    let why =
+        status["attachError"]["message"].as_str().unwrap_or("check that the driver's attacher is running");
+    Err(SetupError::NotAttached { name, detail: why.to_owned() })
 }
 
-async fn secrets(cx: &Context<'_>, reference: &Option<SecretReference>) -> Result<Map, String> {
+async fn secrets(cx: &Context<'_>, reference: &Option<SecretReference>) -> Result<Map, SetupError> {
     let Some(SecretReference { name: Some(name), namespace: Some(namespace) }) = reference else {
         return Ok(Map::new());
     };
@@ -272,7 +287,7 @@ async fn secrets(cx: &Context<'_>, reference: &Option<SecretReference>) -> Resul
         .get(&SECRETS, namespace, name)
         .await?
         .parse()
-        .map_err(|_| format!("secret {name} cannot be read"))?;
+        .map_err(|_| SetupError::InvalidSecret { name: name.clone() })?;
     Ok(secret
         .data
         .into_iter()
@@ -296,36 +311,30 @@ fn pod_info(cx: &Context<'_>) -> impl Iterator<Item = (String, String)> {
     all.map(|(key, value)| (format!("csi.storage.k8s.io/{key}"), value.to_owned())).into_iter()
 }
 
-async fn tokens(cx: &Context<'_>, requests: &Value) -> Result<Option<(String, String)>, String> {
+async fn tokens(cx: &Context<'_>, requests: &Value) -> Result<Option<(String, String)>, SetupError> {
     let mut all = Value::Null;
-    for request in requests.as_array().into_iter().flatten() {
-        let audience = request["audience"].as_str().unwrap_or_default();
+    for request in json::items(requests) {
+        let audience = json::key::text(request, "audience");
         let pod = json!({"kind": "Pod", "apiVersion": "v1", "name": cx.pod.metadata.name, "uid": cx.uid});
         let audiences = (!audience.is_empty()).then_some([audience]);
         let spec = json!({"audiences": audiences, "expirationSeconds": request["expirationSeconds"], "boundObjectRef": pod});
         let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
         let at = ResourceRef::new(&crate::tokens::SERVICE_ACCOUNTS, cx.namespace(), account(cx))
             .subresource("token");
-        let answer = cx.set.client.create(at, body.to_string().into(), &WriteOptions::default()).await;
-        all[audience] =
-            answer.map_err(|e| format!("failed to fetch token: {e}"))?.to_value()["status"].take();
+        let response = cx.set.client.create(at, body.to_string().into(), &WriteOptions::default()).await;
+        all[audience] = response.map_err(|e| SetupError::Token(e.into()))?.to_value()["status"].take();
     }
     Ok(all.is_object().then(|| ("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), all.to_string())))
 }
 
-/// Grows the file system where the volume has grown, and its claim waits for that.
-async fn expand(cx: &Context<'_>, source: &Source, used: &Use) -> Result<(), String> {
+/// Expands the file system if the volume has grown and its PVC has `FileSystemResizePending`.
+async fn expand(cx: &Context<'_>, source: &Source, used: &Publication) -> Result<(), SetupError> {
     let driver = cx.set.csi.driver(&source.driver).ok().filter(|driver| driver.can(wire::EXPAND_VOLUME));
     let Some((bound, driver)) = cx.bound.zip(driver).filter(|_| !cx.is_read_only()) else { return Ok(()) };
     let Ok(claim) = cx.get(&CLAIMS, cx.namespace(), &bound.claim).await.map(|claim| claim.to_value()) else {
         return Ok(());
     };
-    if !claim["status"]["conditions"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .any(|c| c["type"] == "FileSystemResizePending")
-    {
+    if !json::items(&claim["status"]["conditions"]).any(|c| c["type"] == "FileSystemResizePending") {
         return Ok(());
     }
     let size = cx.get(&VOLUMES, "", &bound.name).await?.to_value()["spec"]["capacity"]["storage"].take();
@@ -348,6 +357,6 @@ async fn expand(cx: &Context<'_>, source: &Source, used: &Use) -> Result<(), Str
         ResourceRef::new(&CLAIMS, cx.namespace(), &bound.claim).subresource("status"),
         &patch,
     )
-    .await
-    .map(drop)
+    .await?;
+    Ok(())
 }

@@ -1,7 +1,8 @@
-//! `emptyDir`: a folder on disk or in memory that goes with its pod.
+//! `emptyDir`: a directory on disk or in memory that is removed with its pod.
 
-use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::kind::{Context, Kind, Prepared};
 use super::memory;
+use super::mounted::{Access, Place};
 use crate::quantity::whole;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::EmptyDirVolumeSource;

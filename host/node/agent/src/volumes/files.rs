@@ -1,6 +1,7 @@
 //! Volumes whose files the node writes: ConfigMaps, Secrets, the downward API, and projections of them.
 
-use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::kind::{Context, Kind, Prepared};
+use super::mounted::{Access, Place};
 use super::{atomic, memory, payload};
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
@@ -40,7 +41,7 @@ impl Kind for ProjectedVolumeSource {
     }
 }
 
-/// On disk where there is no `size`.
+/// Prepares a managed volume: on a tmpfs of `size` bytes, or on disk if `size` is `None`.
 fn managed(cx: &Context<'_>, plugin: &str, files: atomic::Payload, size: Option<i64>) -> Prepared {
     let (path, gid) = (cx.path(plugin), cx.fs_group());
     let place = Place { path: path.clone(), access: Access::Managed };
@@ -48,7 +49,7 @@ fn managed(cx: &Context<'_>, plugin: &str, files: atomic::Payload, size: Option<
 }
 
 fn write(path: &Path, files: &atomic::Payload, size: Option<i64>, gid: Option<u32>) -> io::Result<()> {
-    // Files that are on disk already stay there: running containers see that folder.
+    // Files that are already on disk stay there, because running containers have that directory mounted.
     if let Some(size) = size.filter(|_| !atomic::is_written(path)) {
         memory::mount_at(path, size)?;
     }
@@ -62,7 +63,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn what_is_secret_is_in_memory() {
+    fn secrets_are_kept_in_memory() {
         let dir = tempfile::tempdir().unwrap();
         let pod = dir.path().join("pod");
         let files = |data: &str| {
@@ -78,7 +79,7 @@ mod tests {
         let old = pod.join("old");
         atomic::write(&old, &files("1"), None).unwrap();
         step(&old, "2");
-        assert!(!memory::is_mounted(&old).unwrap(), "containers see the folder on disk");
+        assert!(!memory::is_mounted(&old).unwrap(), "containers see the directory on disk");
         assert_eq!(fs::read_to_string(old.join("key")).unwrap(), "2");
         teardown::remove_tree(&pod).unwrap();
         assert!(!pod.exists());

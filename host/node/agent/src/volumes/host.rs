@@ -1,12 +1,24 @@
-//! `hostPath`: checks and makes what its type asks for.
+//! `hostPath`: checks the path against its type and creates it if the type says so.
 
-use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::kind::{Context, Kind, Prepared};
+use super::mounted::{Access, Place};
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// A `hostPath` does not match its type. The messages are the kubelet's.
+#[derive(Debug, thiserror::Error)]
+enum HostPathError {
+    #[error("hostPath type check failed: {cause}: {path}")]
+    Io { path: PathBuf, cause: io::Error },
+    #[error("hostPath type check failed: {path} is not {expected}")]
+    WrongType { path: PathBuf, expected: &'static str },
+    #[error("{kind} is an invalid volume type")]
+    UnknownType { kind: String },
+}
 
 #[async_trait]
 impl Kind for HostPathVolumeSource {
@@ -18,20 +30,20 @@ impl Kind for HostPathVolumeSource {
 }
 
 /// Checks `path` against `kind` (`hostPath.type`), creating it for the `…OrCreate` types.
-fn prepare(path: &Path, kind: &str) -> Result<(), String> {
+fn prepare(path: &Path, kind: &str) -> Result<(), HostPathError> {
     let meta = match fs::metadata(path) {
         Ok(meta) => Some(meta),
         Err(e) if e.kind() == io::ErrorKind::NotFound => None,
-        Err(e) => return Err(format!("hostPath type check failed: {e}: {}", path.display())),
+        Err(e) => return Err(HostPathError::Io { path: path.to_owned(), cause: e }),
     };
-    let shown = path.display();
+
     let is = |test: fn(&fs::FileType) -> bool| meta.as_ref().is_some_and(|m| test(&m.file_type()));
-    let need = |ok: bool, what: &str| {
-        if ok { Ok(()) } else { Err(format!("hostPath type check failed: {shown} is not {what}")) }
+    let need = |ok: bool, expected: &'static str| {
+        if ok { Ok(()) } else { Err(HostPathError::WrongType { path: path.to_owned(), expected }) }
     };
     match kind {
         "" => {
-            // Nothing is checked; what is missing becomes a folder, as runtimes have always done.
+            // The type is not checked. A missing path becomes a directory, as runtimes have always done.
             if meta.is_none() { create_dir(path) } else { Ok(()) }
         }
         "DirectoryOrCreate" if meta.is_none() => create_dir(path),
@@ -42,19 +54,19 @@ fn prepare(path: &Path, kind: &str) -> Result<(), String> {
             .mode(0o644)
             .open(path)
             .map(drop)
-            .map_err(|e| format!("hostPath type check failed: {e}: {shown}")),
+            .map_err(|e| HostPathError::Io { path: path.to_owned(), cause: e }),
         "FileOrCreate" | "File" => need(is(fs::FileType::is_file), "a file"),
         "Socket" => need(is(fs::FileType::is_socket), "a socket file"),
         "CharDevice" => need(is(fs::FileType::is_char_device), "a character device"),
         "BlockDevice" => need(is(fs::FileType::is_block_device), "a block device"),
-        other => Err(format!("{other} is an invalid volume type")),
+        other => Err(HostPathError::UnknownType { kind: other.to_owned() }),
     }
 }
 
-fn create_dir(path: &Path) -> Result<(), String> {
+fn create_dir(path: &Path) -> Result<(), HostPathError> {
     fs::create_dir_all(path)
         .and_then(|()| fs::set_permissions(path, fs::Permissions::from_mode(0o755)))
-        .map_err(|e| format!("hostPath type check failed: {e}: {}", path.display()))
+        .map_err(|e| HostPathError::Io { path: path.to_owned(), cause: e })
 }
 
 #[cfg(test)]
@@ -85,7 +97,7 @@ mod tests {
             assert_eq!(prepare(&at(name), kind).is_ok(), ok, "{name} {kind}");
         }
         prepare(Path::new("/dev/null"), "CharDevice").unwrap();
-        let error = prepare(&at("file"), "Directory").unwrap_err();
+        let error = prepare(&at("file"), "Directory").unwrap_err().to_string();
         assert_eq!(error, format!("hostPath type check failed: {} is not a directory", at("file").display()));
     }
 }

@@ -1,6 +1,8 @@
-//! What all kinds of volumes do, and which ones there are.
+//! The trait that all volume types implement, and the list of supported types.
 
 use super::claim::Bound;
+use super::error::SetupError;
+use super::mounted::Place;
 use super::{VolumeSet, memory};
 use crate::budget::Budget;
 use crate::container::env::Sources;
@@ -11,46 +13,29 @@ use crate::quantity::bytes_of;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
 use orlop_apimachinery::{Gvr, Object};
+use orlop_client::ApiError;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-
-/// Who writes to a volume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Access {
-    /// Containers.
-    Writable,
-    /// Nobody of this pod.
-    ReadOnly,
-    /// The node: ConfigMaps, Secrets and the like.
-    Managed,
-}
-
-/// Where a volume is on the node.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
-    pub(super) path: PathBuf,
-    pub(super) access: Access,
-}
 
 /// The plugin and the name under which the kubelet would set a volume up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) plugin: &'static str,
-    /// For a claim, that of its PersistentVolume.
+    /// For a PVC, the name of its PersistentVolume.
     pub(super) name: String,
 }
 
-/// What touches the disk. It may block, and to do it again changes nothing.
+/// The part of the setup that touches the disk. It may block and must be idempotent.
 pub(super) type Step = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
-/// Where a volume will be after its step, or what the user is told instead.
-pub(super) type Prepared = Result<(Place, Step), String>;
+/// The location that a volume will have after its step, and the step.
+pub(super) type Prepared = Result<(Place, Step), SetupError>;
 
 /// The source of a volume.
 #[async_trait]
 pub(super) trait Kind: Sync {
-    /// Does what takes the API, a driver or a server. It is called again while the pod runs.
+    /// Performs the part of the setup that needs the API, a driver or a server. It is called again while the pod runs.
     async fn prepare(&self, cx: &Context<'_>) -> Prepared;
 }
 
@@ -63,14 +48,14 @@ pub(super) struct Context<'a> {
     pub(super) sources: &'a Sources,
     /// Shared by the pod's volumes.
     pub(super) budget: &'a Budget,
-    /// Of the volume.
+    /// The name of the volume in the pod.
     pub(super) name: &'a str,
-    /// Where it comes from a claim.
+    /// The PersistentVolume, if the volume comes from a PVC.
     pub(super) bound: Option<&'a Bound>,
 }
 
 impl Context<'_> {
-    /// Its place in the folder of the pod, which goes with the pod.
+    /// Returns the volume's path in the pod's directory, which is removed with the pod.
     pub(super) fn path(&self, plugin: &str) -> PathBuf {
         self.set.path(self.uid, plugin, self.name)
     }
@@ -79,11 +64,11 @@ impl Context<'_> {
         self.pod.metadata.namespace.as_deref().unwrap_or_default()
     }
 
-    pub(super) async fn get(&self, gvr: &Gvr, namespace: &str, name: &str) -> Result<Arc<Object>, String> {
-        crate::api::get(self.set.client.as_ref(), gvr, namespace, name).await.map_err(|e| e.to_string())
+    pub(super) async fn get(&self, gvr: &Gvr, namespace: &str, name: &str) -> Result<Arc<Object>, ApiError> {
+        crate::api::get(self.set.client.as_ref(), gvr, namespace, name).await
     }
 
-    /// Whether the pod only reads its claim, under whichever name.
+    /// Returns whether all of the pod's volumes that use this PVC are read-only.
     pub(super) fn is_read_only(&self) -> bool {
         let claims =
             spec_of(self.pod).volumes.iter().flatten().filter_map(|v| v.persistent_volume_claim.as_ref());
@@ -95,12 +80,12 @@ impl Context<'_> {
         self.bound.and_then(|bound| bound.spec.mount_options.clone()).unwrap_or_default()
     }
 
-    /// The group that is to own its files.
+    /// Returns the pod's `fsGroup`.
     pub(super) fn fs_group(&self) -> Option<u32> {
         u32::try_from(spec_of(self.pod).security_context.as_ref()?.fs_group?).ok()
     }
 
-    /// Most bytes that it may have in memory.
+    /// Returns the size limit of a memory-backed volume, in bytes.
     pub(super) fn memory(&self, own: Option<i64>) -> i64 {
         let of_pod = qos::limits_of(spec_of(self.pod)).memory;
         memory::size([own, Some(of_pod), bytes_of(Some(&self.facts.allocatable), "memory")])
@@ -112,7 +97,7 @@ fn some(source: &Option<impl Kind>) -> Option<&dyn Kind> {
 }
 
 /// The source of a volume of a pod.
-pub(super) fn of(v: &Volume) -> Result<&dyn Kind, String> {
+pub(super) fn of(v: &Volume) -> Result<&dyn Kind, SetupError> {
     let kinds = [
         some(&v.config_map),
         some(&v.csi),
@@ -129,7 +114,7 @@ pub(super) fn of(v: &Volume) -> Result<&dyn Kind, String> {
 }
 
 /// The source of a PersistentVolume.
-pub(super) fn of_persistent(v: &PersistentVolumeSpec) -> Result<&dyn Kind, String> {
+pub(super) fn of_persistent(v: &PersistentVolumeSpec) -> Result<&dyn Kind, SetupError> {
     some(&v.host_path)
         .or(some(&v.local))
         .or(some(&v.nfs))
@@ -152,12 +137,12 @@ pub(super) fn plugin(v: &Volume) -> Option<&'static str> {
     plugins.into_iter().find_map(|(is, name)| is.then_some(name))
 }
 
-fn unsupported(volume: &serde_json::Value) -> String {
+fn unsupported(volume: &serde_json::Value) -> SetupError {
     let fields = volume.as_object().into_iter().flatten().filter(|(_, value)| value.is_object());
     let kind = fields
         .map(|(key, _)| key.as_str())
         .find(|key| !["capacity", "claimRef", "nodeAffinity"].contains(key));
-    format!("volumes of type {} are not supported by this node", kind.unwrap_or("unknown"))
+    SetupError::UnsupportedKind { kind: kind.unwrap_or("unknown").to_owned() }
 }
 
 #[cfg(test)]
@@ -166,10 +151,10 @@ mod tests {
     use serde_json::{from_value, json};
 
     #[test]
-    fn what_is_not_supported_says_so() {
+    fn unsupported_types_are_reported() {
         let volume = json!({"name": "v", "capacity": {}, "fc": {}});
-        let said = "volumes of type fc are not supported by this node";
-        assert_eq!(of(&from_value(volume.clone()).unwrap()).err().unwrap(), said);
-        assert_eq!(of_persistent(&from_value(volume).unwrap()).err().unwrap(), said);
+        let output = "volumes of type fc are not supported by this node";
+        assert_eq!(of(&from_value(volume.clone()).unwrap()).err().unwrap().to_string(), output);
+        assert_eq!(of_persistent(&from_value(volume).unwrap()).err().unwrap().to_string(), output);
     }
 }

@@ -23,14 +23,19 @@ pub(super) fn kind_dir(kind: &str) -> PathBuf {
     Path::new("volumes").join(format!("kubernetes.io~{kind}"))
 }
 
-/// Creates the symlink that makes `target` this node's, before `target` exists. Idempotent.
+/// Returns the path of the volume `name` in a pod's directory.
+pub(crate) fn volume_path(pod_dir: &Path, kind: &str, name: &str) -> PathBuf {
+    pod_dir.join(kind_dir(kind)).join(name)
+}
+
+/// Creates the symlink that records `target` as this node's, before `target` exists. Idempotent.
 pub(crate) fn record(link: &Path, target: &Path) -> io::Result<()> {
     if link.is_symlink() {
         return Ok(());
     }
     let device = |path: &Path| path.ancestors().find_map(|above| Some(fs::metadata(above).ok()?.dev()));
     let parent = link.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    // Within one file system, the journal keeps the order over a power cut.
+    // Within one file system, the journal preserves the order across a power failure.
     if device(link) == device(&parent.join(target)) {
         return fs::create_dir_all(parent).and_then(|()| symlink(target, link));
     }
@@ -48,7 +53,7 @@ fn published(pod_dir: &Path) -> Option<PathBuf> {
 /// Creates the pod's directory below the kubelet directory, for new volumes of these kinds. Idempotent.
 pub(super) fn publish(kubelet_dir: &Path, pod_dir: &Path, kinds: &[&str]) -> io::Result<()> {
     let uid = pod_dir.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    // Relative within the data directory, so that this can be moved.
+    // Use a relative link within the data directory, so that the data directory can be moved.
     let inside = pod_dir.ancestors().nth(2).and_then(|root| kubelet_dir.strip_prefix(root).ok());
     let top = inside.map_or_else(|| kubelet_dir.to_owned(), |inside| Path::new("../..").join(inside));
     record(&pod_dir.join(RECORD), &top.join("pods").join(uid))?;
@@ -108,7 +113,8 @@ pub(super) fn share(dir: &Path) -> io::Result<()> {
             points.iter().filter(|point| *point != dir).filter_map(|point| point.strip_prefix(dir).ok())
         {
             let hidden = covered.join(hidden);
-            // Private first, or the copies of shared mounts would go, too. It fails for one that is gone already.
+            // Make it private first, or the copies of shared mounts would be unmounted too. This fails for a mount
+            // that is already gone.
             if set_propagation(&hidden, MsFlags::MS_PRIVATE | MsFlags::MS_REC).is_ok() {
                 umount2(&hidden, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)?;
             }

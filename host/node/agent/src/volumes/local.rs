@@ -1,7 +1,8 @@
-//! `local`: a folder or a block device of the node, which stays when its pod goes.
+//! `local`: a directory or block device on the node that outlives its pod.
 
 use super::claim::is_device;
-use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::kind::{Context, Kind, Prepared};
+use super::mounted::{Access, Place};
 use super::ownership::Group;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::LocalVolumeSource;
@@ -19,15 +20,17 @@ impl Kind for LocalVolumeSource {
         let group = Group::of(cx);
         let place = Place { path: path.clone(), access: Access::Writable };
         let step = move || {
-            let fault = |why: &str| io::Error::other(format!("path {path:?} {why}"));
-            let meta = fs::metadata(&path).map_err(|e| fault(&format!("cannot be used: {e}")))?;
+            let error = |why: &str| io::Error::other(format!("path {path:?} {why}"));
+            let meta = fs::metadata(&path).map_err(|e| error(&format!("cannot be used: {e}")))?;
             if as_device && !meta.file_type().is_block_device() {
-                return Err(fault("is no block device"));
+                return Err(error("is not a block device"));
             }
             if !as_device && !meta.is_dir() {
-                return Err(fault("is no folder: mount the disk on the node, and name its folder"));
+                return Err(error(
+                    "is not a directory: mount the disk on the node and specify its mount point",
+                ));
             }
-            group.map_or(Ok(()), |group| group.give(&path))
+            group.map_or(Ok(()), |group| group.apply(&path))
         };
         Ok((place, Box::new(step)))
     }

@@ -1,4 +1,4 @@
-//! File systems in memory: what is secret never reaches a disk, and an `emptyDir` may ask for one.
+//! tmpfs mounts, which keep secrets off the disk and back an `emptyDir` with `medium: Memory`.
 
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
@@ -7,12 +7,12 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// Most bytes of a volume in memory: the least of `bounds` that says something; 0 for the kernel's default.
+/// Returns the size of a tmpfs in bytes: the smallest positive bound, or 0 for the kernel's default.
 pub(super) fn size(bounds: impl IntoIterator<Item = Option<i64>>) -> i64 {
     bounds.into_iter().flatten().filter(|bytes| *bytes > 0).min().unwrap_or(0)
 }
 
-/// Whether a file system of its own is mounted at a folder.
+/// Returns whether a separate file system is mounted at a directory.
 pub(super) fn is_mounted(directory: &Path) -> io::Result<bool> {
     let Some(parent) = directory.parent() else { return Ok(true) };
     match fs::metadata(directory) {
@@ -22,8 +22,8 @@ pub(super) fn is_mounted(directory: &Path) -> io::Result<bool> {
     }
 }
 
-/// Mounts a tmpfs of at most `size` bytes (0: half the machine's memory) that is never swapped out where the
-/// kernel can see to that. Idempotent.
+/// Mounts a tmpfs of at most `size` bytes (0 means half of the host's memory). It is never swapped out if the kernel
+/// supports `noswap`. Idempotent.
 pub(crate) fn mount_at(directory: &Path, size: i64) -> io::Result<()> {
     fs::create_dir_all(directory)?;
     if is_mounted(directory)? {
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_bound_counts() {
+    fn the_smallest_bound_applies() {
         assert_eq!(size([Some(100), None, Some(50)]), 50);
         assert_eq!(size([Some(100), Some(0), Some(-1)]), 100);
         assert_eq!(size([None, Some(0)]), 0);

@@ -1,17 +1,17 @@
-//! Mounts within mounts: what has to be there in the outer volume for the inner one to be mounted on.
+//! Finds the mount points that nested mounts need in their outer volume.
 
 use orlop_container::cri::Mount;
 use std::path::{Component, Path, PathBuf};
 
-/// The way from `outer` to `inner`, where that is below it and neither goes up.
+/// Returns `inner` relative to `outer`, if it lies below it and neither path contains `..`.
 fn below<'a>(outer: &Path, inner: &'a Path) -> Option<&'a Path> {
     let plain = |path: &Path| path.components().all(|c| !matches!(c, Component::ParentDir));
     let way = inner.strip_prefix(outer).ok()?;
     (plain(outer) && plain(inner) && !way.as_os_str().is_empty()).then_some(way)
 }
 
-/// Mountpoints that the volume at `outer` needs, relative to it, and whether each is a folder. What is mounted
-/// deeper has its mountpoint in the volume between. `files` are mounted besides.
+/// Returns the mount points that the volume at `outer` needs, relative to it, and whether each is a directory. A deeper
+/// mount has its mount point in the intermediate volume. `files` are additional file mounts.
 pub(super) fn mountpoints(outer: &str, mounts: &[Mount], files: &[String]) -> Vec<(PathBuf, bool)> {
     let outer = Path::new(outer);
     let own = mounts.iter().map(|m| (Path::new(&m.container_path), Some(&m.host_path)));

@@ -1,6 +1,8 @@
-//! `nfs`: a folder of a server, mounted for each pod by the machine's `mount.nfs`.
+//! `nfs`: an NFS export, mounted for each pod by the host's `mount.nfs`.
 
-use super::kind::{Access, Context, Kind, Place, Prepared};
+use super::error::SetupError;
+use super::kind::{Context, Kind, Prepared};
+use super::mounted::{Access, Place};
 use super::teardown::is_mount;
 use crate::pod::model::spec_of;
 use async_trait::async_trait;
@@ -10,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Command;
 
-/// The deletion of a pod waits for a mount that is under way.
+/// Kept short because the deletion of a pod waits for a mount in progress.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[async_trait]
@@ -23,7 +25,7 @@ impl Kind for NFSVolumeSource {
             self.server.clone()
         };
         let source = format!("{server}:{}", self.path);
-        // The node tries again by itself.
+        // Disable the retries of `mount.nfs`, because the node retries itself.
         let options: Vec<String> = cx
             .mount_options()
             .into_iter()
@@ -32,7 +34,7 @@ impl Kind for NFSVolumeSource {
             .collect();
         mount(&source, &path, &options.join(","))
             .await
-            .map_err(|why| format!("cannot mount {source}: {why}"))?;
+            .map_err(|error| SetupError::Nfs { export: source, source: error })?;
         Ok((
             Place { path, access: if read_only { Access::ReadOnly } else { Access::Writable } },
             Box::new(|| Ok(())),
@@ -56,7 +58,7 @@ async fn mount(source: &str, target: &Path, options: &str) -> io::Result<()> {
         return Ok(());
     }
     if source.starts_with('-') {
-        return Err(io::Error::other("that is no name of a server"));
+        return Err(io::Error::other("invalid server name"));
     }
     std::fs::create_dir_all(target)?;
     let run = Command::new("/sbin/mount.nfs")
@@ -65,7 +67,7 @@ async fn mount(source: &str, target: &Path, options: &str) -> io::Result<()> {
         .args(["-n", "-o", options])
         .kill_on_drop(true)
         .output();
-    let said = match tokio::time::timeout(TIMEOUT, run).await {
+    let output = match tokio::time::timeout(TIMEOUT, run).await {
         Ok(Ok(out)) if out.status.success() => return Ok(()),
         Ok(Ok(out)) => String::from_utf8_lossy(&out.stderr).trim().to_owned(),
         Ok(Err(e)) => {
@@ -73,12 +75,12 @@ async fn mount(source: &str, target: &Path, options: &str) -> io::Result<()> {
                 "mount.nfs: {e}; install it on the node (Debian: apt-get install nfs-common)"
             )));
         }
-        Err(_) => format!("no answer within {TIMEOUT:?}"),
+        Err(_) => format!("no response within {TIMEOUT:?}"),
     };
-    let advice = if said.contains("No such device") {
+    let advice = if output.contains("No such device") {
         "the node needs a kernel with NFS"
     } else {
         "check the server and what it exports to this node"
     };
-    Err(io::Error::other(format!("{said}; {advice}")))
+    Err(io::Error::other(format!("{output}; {advice}")))
 }

@@ -1,4 +1,4 @@
-//! `fsGroup` on a volume that has files already.
+//! Applies `fsGroup` to a volume that already has files.
 
 use super::claim::is_device;
 use super::kind::Context;
@@ -10,8 +10,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::Path;
 
-/// Folders in folders whose files get the group of a pod; each takes two descriptors.
-const DEEPEST: usize = 256;
+/// The maximum directory depth. Each level takes two file descriptors.
+const MAX_DEPTH: usize = 256;
 
 pub(super) struct Group {
     gid: u32,
@@ -19,25 +19,25 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// `None` where the volume is to stay as it is.
+    /// Returns `None` if the volume's ownership must not change.
     pub(super) fn of(cx: &Context<'_>) -> Option<Self> {
         let gid = cx.fs_group().filter(|_| !cx.is_read_only() && !is_device(cx))?;
         let policy = spec_of(cx.pod).security_context.as_ref()?.fs_group_change_policy.as_deref();
         Some(Self { gid, trusts_root: policy == Some("OnRootMismatch") })
     }
 
-    /// Blocks.
-    pub(super) fn give(&self, path: &Path) -> io::Result<()> {
+    /// Changes the ownership of the volume at `path`. Blocks.
+    pub(super) fn apply(&self, path: &Path) -> io::Result<()> {
         let meta = fs::metadata(path)?;
         if self.trusts_root && meta.gid() == self.gid && meta.mode() & 0o2770 == 0o2770 {
             return Ok(());
         }
-        share(&path.canonicalize()?, self.gid, DEEPEST)
+        share(&path.canonicalize()?, self.gid, MAX_DEPTH)
     }
 }
 
-/// Gives all below `path` to a group, the top last. Other pods may be at work there, so each file is held by a descriptor while it
-/// is changed, and no link leads out.
+/// Changes the group of everything below `path`, and of `path` itself last. Other pods may be modifying the volume, so
+/// each file is changed through a descriptor and symlinks are never followed.
 fn share(path: &Path, gid: u32, depth: usize) -> io::Result<()> {
     let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW;
     let file = match File::options().read(true).custom_flags(flags.bits()).open(path) {
@@ -51,7 +51,7 @@ fn share(path: &Path, gid: u32, depth: usize) -> io::Result<()> {
     if meta.is_dir() {
         let too_deep = || {
             io::Error::other(format!(
-                "fsGroup cannot be applied to more than {DEEPEST} folders in each other"
+                "fsGroup cannot be applied to more than {MAX_DEPTH} levels of directories"
             ))
         };
         let depth = depth.checked_sub(1).ok_or_else(too_deep)?;
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_gets_all_of_a_volume_and_nothing_else() {
+    fn the_group_is_applied_to_the_whole_volume_and_nothing_else() {
         let dir = tempfile::tempdir().unwrap();
         let at = |path: &str| dir.path().join(path);
         fs::create_dir_all(at("volume/a")).unwrap();
@@ -80,7 +80,7 @@ mod tests {
         let has = |path| fs::metadata(at(path)).map(|meta| (meta.gid(), meta.mode() & 0o2770)).unwrap();
         assert!(
             share(&at("volume"), 7, 1).is_err() && has("volume").0 == 0,
-            "half of it does not look like all"
+            "a partial result is not mistaken for a complete one"
         );
         share(&at("volume"), 7, 2).unwrap();
         assert_eq!(["volume", "volume/a/f", "outside"].map(has), [(7, 0o2770), (7, 0o660), (0, 0o400)]);

@@ -1,6 +1,7 @@
 //! The files of ConfigMap, Secret, downward API and projected volumes.
 
 use super::atomic::{File, Payload, valid_path};
+use super::error::PayloadError;
 use super::kind::Context;
 use crate::budget::Budget;
 use crate::container::env::Sources;
@@ -14,21 +15,21 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 const DEFAULT_MODE: i32 = 0o644;
-/// Charged for each file beside its path and contents, so that empty files are not free.
+/// Charged for each file in addition to its path and contents, so that empty files are not free.
 const FILE_OVERHEAD: usize = 512;
 
 fn file(data: Vec<u8>, mode: i32) -> File {
     File { data, mode: u32::try_from(mode).unwrap_or(0o644) & 0o7777, uid: None }
 }
 
-fn charge(budget: &Budget, path: &str, data: &[u8]) -> Result<(), String> {
-    budget.charge(path.len() + data.len() + FILE_OVERHEAD)
+fn charge(budget: &Budget, path: &str, data: &[u8]) -> Result<(), PayloadError> {
+    Ok(budget.charge(path.len() + data.len() + FILE_OVERHEAD)?)
 }
 
 /// Which keys of a ConfigMap or Secret become files.
 struct Selection<'a> {
     name: &'a str,
-    /// Empty for all.
+    /// Empty selects all keys.
     items: &'a [KeyToPath],
     mode: i32,
     optional: bool,
@@ -44,7 +45,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    fn of_config_map(&self, sources: &Sources, budget: &Budget) -> Result<Payload, String> {
+    fn of_config_map(&self, sources: &Sources, budget: &Budget) -> Result<Payload, PayloadError> {
         let Some(map) = sources.config_maps.get(self.name).and_then(Option::as_ref) else {
             return self.missing("configmap");
         };
@@ -53,7 +54,7 @@ impl<'a> Selection<'a> {
         self.files(&text.chain(binary).collect(), "config", budget)
     }
 
-    fn of_secret(&self, sources: &Sources, budget: &Budget) -> Result<Payload, String> {
+    fn of_secret(&self, sources: &Sources, budget: &Budget) -> Result<Payload, PayloadError> {
         let Some(secret) = sources.secrets.get(self.name).and_then(Option::as_ref) else {
             return self.missing("secret");
         };
@@ -61,12 +62,21 @@ impl<'a> Selection<'a> {
         self.files(&all.collect(), "secret", budget)
     }
 
-    fn missing(&self, kind: &str) -> Result<Payload, String> {
-        if self.optional { Ok(Payload::new()) } else { Err(format!("{kind} \"{}\" not found", self.name)) }
+    fn missing(&self, kind: &'static str) -> Result<Payload, PayloadError> {
+        if self.optional {
+            Ok(Payload::new())
+        } else {
+            Err(PayloadError::NotFound { kind, name: self.name.to_owned() })
+        }
     }
 
-    fn files(&self, all: &BTreeMap<&str, &[u8]>, kind: &str, budget: &Budget) -> Result<Payload, String> {
-        // Going through the keys is work too, however few are selected.
+    fn files(
+        &self,
+        all: &BTreeMap<&str, &[u8]>,
+        kind: &'static str,
+        budget: &Budget,
+    ) -> Result<Payload, PayloadError> {
+        // Iterating over the keys has a cost too, however few are selected.
         budget.charge(all.len() * size_of::<(&str, &[u8])>())?;
         let copy = |path: &str, data: &[u8], mode| {
             charge(budget, path, data)?;
@@ -78,21 +88,25 @@ impl<'a> Selection<'a> {
         let selected = self.items.iter().filter_map(|item| match all.get(item.key.as_str()) {
             Some(data) => Some(copy(&item.path, data, item.mode.unwrap_or(self.mode))),
             None if self.optional => None,
-            None => Some(Err(format!("references non-existent {kind} key: {}", item.key))),
+            None => Some(Err(PayloadError::KeyNotFound { kind, key: item.key.clone() })),
         });
         selected.collect()
     }
 }
 
-fn checked(path: &str) -> Result<String, String> {
-    if valid_path(path) { Ok(path.to_owned()) } else { Err(format!("invalid path: {path}")) }
+fn checked(path: &str) -> Result<String, PayloadError> {
+    if valid_path(path) {
+        Ok(path.to_owned())
+    } else {
+        Err(PayloadError::InvalidPath { path: path.to_owned() })
+    }
 }
 
 pub(super) fn config_map(
     source: &ConfigMapVolumeSource,
     sources: &Sources,
     budget: &Budget,
-) -> Result<Payload, String> {
+) -> Result<Payload, PayloadError> {
     Selection::new(&source.name, source.items.as_deref(), source.default_mode, source.optional)
         .of_config_map(sources, budget)
 }
@@ -101,7 +115,7 @@ pub(super) fn secret(
     source: &SecretVolumeSource,
     sources: &Sources,
     budget: &Budget,
-) -> Result<Payload, String> {
+) -> Result<Payload, PayloadError> {
     let name = source.secret_name.as_deref().unwrap_or_default();
     Selection::new(name, source.items.as_deref(), source.default_mode, source.optional)
         .of_secret(sources, budget)
@@ -111,13 +125,13 @@ pub(super) fn downward_api(
     items: Option<&[DownwardAPIVolumeFile]>,
     mode: Option<i32>,
     cx: &Context<'_>,
-) -> Result<Payload, String> {
+) -> Result<Payload, PayloadError> {
     let mut out = Payload::new();
     for item in items.unwrap_or_default() {
         let text = match (&item.field_ref, &item.resource_field_ref) {
             (Some(r), _) => field(cx.pod, cx.facts, &r.field_path)?,
             (_, Some(r)) => resource(cx.pod, cx.facts, "", r)?,
-            _ => return Err(format!("no source for {}", item.path)),
+            _ => return Err(PayloadError::NoSource { path: item.path.clone() }),
         };
         charge(cx.budget, &item.path, text.as_bytes())?;
         let mode = item.mode.or(mode).unwrap_or(DEFAULT_MODE);
@@ -126,12 +140,12 @@ pub(super) fn downward_api(
     Ok(out)
 }
 
-/// `at` is where the volume is, or will be.
+/// Assembles a projected volume. `at` is the volume's current or future path.
 pub(super) async fn projected(
     at: &Path,
     source: &ProjectedVolumeSource,
     cx: &Context<'_>,
-) -> Result<Payload, String> {
+) -> Result<Payload, PayloadError> {
     let (pod, mode) = (cx.pod, source.default_mode);
     let mut out = Payload::new();
     for part in source.sources.iter().flatten() {
@@ -163,21 +177,19 @@ pub(super) async fn projected(
                 expiration_seconds: s.expiration_seconds.unwrap_or(3600),
             };
             let path = checked(&s.path)?;
-            let token = cx.set.tokens.get(&key, &at.join(&path)).await?;
+            let token = cx.set.tokens.get(&key, &at.join(&path)).await.map_err(PayloadError::Token)?;
             charge(cx.budget, &path, token.as_bytes())?;
             out.insert(path, token_file(&token, pod, mode.unwrap_or(DEFAULT_MODE)));
         }
         if part.cluster_trust_bundle.is_some() || part.pod_certificate.is_some() {
-            return Err(
-                "projected sources clusterTrustBundle and podCertificate are not supported".to_owned()
-            );
+            return Err(PayloadError::UnsupportedSource);
         }
     }
     Ok(out)
 }
 
-/// A token is for its pod's user and group only, where these are known; the group gets its right to read when the
-/// file is written.
+/// Restricts a token to its pod's user and group, if they are known. The group gets read permission when the file is
+/// written.
 fn token_file(token: &str, pod: &Pod, mode: i32) -> File {
     let spec = spec_of(pod);
     let context = spec.security_context.as_ref();
@@ -203,7 +215,7 @@ mod tests {
     use serde_json::json;
     use std::sync::Arc;
 
-    fn config_map(source: &ConfigMapVolumeSource, sources: &Sources) -> Result<Payload, String> {
+    fn config_map(source: &ConfigMapVolumeSource, sources: &Sources) -> Result<Payload, PayloadError> {
         super::config_map(source, sources, &Budget::of_volumes())
     }
 
@@ -229,7 +241,7 @@ mod tests {
             &sources(),
         );
         assert_eq!(some.unwrap()["x/y"].mode, 0o600);
-        let missing = |v| config_map(&source(v), &sources()).unwrap_err();
+        let missing = |v| config_map(&source(v), &sources()).unwrap_err().to_string();
         assert_eq!(missing(json!({"name": "none"})), "configmap \"none\" not found");
         assert_eq!(
             missing(json!({"name": "m", "items": [{"key": "z", "path": "z"}]})),
@@ -241,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_read_a_token() {
+    fn token_permissions() {
         let mode = |spec| {
             let pod: Pod = serde_json::from_value(json!({"spec": spec})).unwrap();
             let f = token_file("t", &pod, 0o644);
@@ -268,7 +280,8 @@ mod tests {
         let sources =
             Sources { config_maps: [("m".to_owned(), Some(Arc::new(map)))].into(), ..Sources::default() };
         let items: Vec<_> = (0..100).map(|n| json!({"key": "a", "path": n.to_string()})).collect();
-        let error = config_map(&source(json!({"name": "m", "items": items})), &sources).err().unwrap();
+        let error =
+            config_map(&source(json!({"name": "m", "items": items})), &sources).err().unwrap().to_string();
         assert!(error.ends_with("exceed the limit of 67108864 bytes"), "{error}");
     }
 }

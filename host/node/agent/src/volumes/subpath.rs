@@ -1,8 +1,8 @@
-//! `subPath`: a folder or file within a volume, pinned so that nobody can point it elsewhere.
+//! `subPath`: a directory or file within a volume, pinned so that it cannot be redirected.
 //!
-//! The path is walked with `openat2(RESOLVE_BENEATH)`: symbolic links are followed, but never out
-//! of the volume. What was opened is bind-mounted by its file descriptor, and the runtime is given
-//! that mount; a link that is swapped afterwards changes nothing.
+//! The path is resolved with `openat2(RESOLVE_BENEATH)`, which follows symlinks but never out of the volume. The result
+//! is bind-mounted by its file descriptor, and the runtime receives that mount, so swapping a symlink afterwards has no
+//! effect.
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2};
@@ -24,13 +24,13 @@ fn open_volume(volume: &Path) -> nix::Result<OwnedFd> {
     open(volume, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())
 }
 
-/// Opens what there is at `path` within `root` for reading; a pipe is not waited for.
+/// Opens `path` within `root` for reading, without blocking on a FIFO.
 pub(crate) fn open_beneath(root: &Path, path: &Path) -> io::Result<fs::File> {
     Ok(beneath(open_volume(root)?, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK)?.into())
 }
 
-/// Opens `sub` within `volume`. Missing folders are made with the mode of the volume, and with its group where it
-/// hands that down (setgid).
+/// Opens `sub` within `volume`. Missing directories are created with the volume's mode, and with its group if it has
+/// the setgid bit.
 fn open_within(volume: &Path, sub: &Path) -> io::Result<OwnedFd> {
     let root = open_volume(volume)?;
     match beneath(&root, sub, OFlag::O_PATH) {
@@ -41,7 +41,7 @@ fn open_within(volume: &Path, sub: &Path) -> io::Result<OwnedFd> {
     make_within(root, sub, mode)
 }
 
-/// Opens the folder `sub`, making what is missing of it.
+/// Opens the directory `sub`, creating its missing components.
 fn make_within(root: OwnedFd, sub: &Path, mode: Mode) -> io::Result<OwnedFd> {
     let mut at = root;
     for component in sub.components() {
@@ -56,10 +56,10 @@ fn make_within(root: OwnedFd, sub: &Path, mode: Mode) -> io::Result<OwnedFd> {
                     Err(Errno::EEXIST) => false,
                     Err(e) => return Err(e.into()),
                 };
-                // A link in its place is an attack.
+                // A symlink in its place would be an attack, so it is not followed.
                 let directory = beneath(&at, name, OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY)?;
                 if made {
-                    // What our umask took away.
+                    // Restore the bits that the umask removed.
                     fchmod(&directory, mode)?;
                 }
                 directory
@@ -90,7 +90,7 @@ pub(crate) fn bind(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes the folder or empty file `point` within `volume`, for something to be mounted on it. What is there stays.
+/// Creates the directory or empty file `point` within `volume` as a mount point. An existing one is kept.
 pub(crate) fn make_mountpoint(volume: &Path, point: &Path, is_dir: bool) -> io::Result<()> {
     let root = open_volume(volume)?;
     match beneath(&root, point, OFlag::O_PATH) {
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn new_directories_are_as_their_volume() {
+    fn new_directories_inherit_from_their_volume() {
         let dir = tempfile::tempdir().unwrap();
         let volume = dir.path();
         chown(volume, None, Some(1234)).unwrap();
@@ -160,11 +160,11 @@ mod tests {
         fs::write(dir.path().join("file"), "x").unwrap();
         make("file", true);
         assert!(dir.path().join("a/b").is_dir() && dir.path().join("a/c/file").is_file());
-        assert_eq!(fs::read_to_string(dir.path().join("file")).unwrap(), "x", "what is there stays");
+        assert_eq!(fs::read_to_string(dir.path().join("file")).unwrap(), "x", "existing files are kept");
     }
 
     #[test]
-    fn binds_and_is_taken_down() {
+    fn binds_and_unmounts() {
         let dir = tempfile::tempdir().unwrap();
         let volume = dir.path().join("v");
         fs::create_dir_all(volume.join("in")).unwrap();

@@ -1,6 +1,6 @@
-//! Takes a pod's folder away: first the mounts below it, then the files.
+//! Removes a pod's directory: first the mounts below it, then the files.
 //!
-//! Nothing is deleted while a mount lies below the folder, because that would delete through it.
+//! Nothing is deleted while a mount remains below the directory, because that would delete the mounted data.
 
 use nix::mount::{MntFlags, umount2};
 use orlop_container::mount_table;
@@ -8,10 +8,11 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-/// Written while the mounts below a directory are replaced by copies, and read during each mount or unmount there.
+/// Locked for writing while the mounts below a directory are replaced by copies, and for reading during each mount or
+/// unmount there.
 pub(super) static MOUNTS: parking_lot::RwLock<()> = parking_lot::RwLock::new(());
 
-/// Whether something is mounted at `path`, without asking what is there: its server may be gone.
+/// Returns whether something is mounted at `path`, without accessing the mount, because its server may be gone.
 pub(crate) fn is_mount(path: &Path) -> io::Result<bool> {
     let Some((parent, name)) = path.parent().zip(path.file_name()) else { return Ok(true) };
     let path = match parent.canonicalize() {
@@ -32,12 +33,12 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
     };
     let stable = MOUNTS.read();
     for point in mount_table::below(&dir)?.iter().rev() {
-        // The mount goes at once, but the call may then wait for a server that is gone.
-        let (point, (tell, told)) = (point.clone(), std::sync::mpsc::channel());
+        // The mount is detached at once, but the call may then block on an unreachable server.
+        let (point, (sender, receiver)) = (point.clone(), std::sync::mpsc::channel());
         std::thread::Builder::new()
-            .spawn(move || tell.send(umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)))?;
-        match told.recv_timeout(std::time::Duration::from_secs(5)).unwrap_or(Ok(())) {
-            // It went with a peer that was unmounted before.
+            .spawn(move || sender.send(umount2(&point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW)))?;
+        match receiver.recv_timeout(std::time::Duration::from_secs(5)).unwrap_or(Ok(())) {
+            // It was unmounted together with a peer.
             Err(nix::Error::EINVAL | nix::Error::ENOENT) => {}
             result => result?,
         }
@@ -45,7 +46,7 @@ pub(crate) fn remove_tree(dir: &Path) -> io::Result<()> {
     if !mount_table::below(&dir)?.is_empty() {
         return Err(io::Error::new(
             io::ErrorKind::ResourceBusy,
-            "something is still mounted in the pod's folder",
+            "something is still mounted in the pod's directory",
         ));
     }
     drop(stable);
@@ -57,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gone_is_fine() {
+    fn a_missing_directory_is_not_an_error() {
         remove_tree(Path::new("/nonexistent/orlop")).unwrap();
         assert!(!is_mount(Path::new("/nonexistent/orlop")).unwrap());
     }

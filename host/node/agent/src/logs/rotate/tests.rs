@@ -1,4 +1,4 @@
-//! Files as they are rotated, and readers that go through them.
+//! Tests of log rotation, and of readers that cross rotated files.
 
 use super::super::follow::stream;
 use super::super::{LogOptions, files};
@@ -7,7 +7,7 @@ use std::io::Write;
 use std::path::PathBuf;
 use tokio::sync::{mpsc, watch};
 
-/// A log whose writer is told to open it anew.
+/// A log whose writer reopens it on request.
 struct Log {
     dir: tempfile::TempDir,
     file: File,
@@ -33,9 +33,9 @@ impl Log {
     }
 
     fn rotate(&mut self, max_files: usize) {
-        let stamp = make_room(&self.path(), max_files).unwrap();
+        let stamp = prune_and_compress(&self.path(), max_files).unwrap();
         fs::rename(self.path(), with_suffix(&self.path(), &format!(".{stamp}"))).unwrap();
-        // What is written before the supervisor has opened the new file.
+        // This line is written before the shim has opened the new file.
         self.write(1);
         self.file = File::create(self.path()).unwrap();
     }
@@ -58,7 +58,7 @@ fn numbers(text: &[u8]) -> Vec<usize> {
 }
 
 #[tokio::test]
-async fn old_files_are_compressed_and_then_go() {
+async fn old_files_are_compressed_and_then_removed() {
     let mut log = Log::new();
     for _ in 0..7 {
         log.write(100);
@@ -67,7 +67,7 @@ async fn old_files_are_compressed_and_then_go() {
     log.write(3);
     let kept = files::rotated(&log.path()).unwrap();
     let compressed: Vec<bool> = kept.iter().map(|r| r.compressed).collect();
-    assert_eq!(compressed, [true, true, true, false], "five files with the one that is written");
+    assert_eq!(compressed, [true, true, true, false], "five files including the active one");
     let last = log.written;
     assert_eq!(log.read(LogOptions::default()).await, (3 * 101..last).collect::<Vec<_>>());
     for lines in [0, 1, 3, 4, 50, 104, 105, 250, 9999] {
@@ -80,7 +80,7 @@ async fn old_files_are_compressed_and_then_go() {
 }
 
 #[tokio::test]
-async fn a_reader_that_is_slow_misses_nothing() {
+async fn a_slow_reader_misses_nothing() {
     let mut log = Log::new();
     log.write(5000);
     let (end, ended) = watch::channel(false);
@@ -88,7 +88,7 @@ async fn a_reader_that_is_slow_misses_nothing() {
     let options = LogOptions { follow: true, ..LogOptions::default() };
     let task = tokio::spawn(stream(log.path(), options, ended, tx, CancellationToken::new()));
     let mut text = rx.recv().await.unwrap().to_vec();
-    // It waits in the first file while three more come and the first ones are compressed.
+    // The reader waits in the first file while three more are created and the first ones are compressed.
     for _ in 0..3 {
         log.rotate(9);
         log.write(5000);

@@ -1,4 +1,4 @@
-//! Decision tables, and a simulation that throws faults at the decisions.
+//! Decision tables, and a simulation with fault injection.
 
 use super::super::model::{Health, Instance, Sandbox, StopKind};
 use super::*;
@@ -20,7 +20,7 @@ fn model(spec: Value) -> PodModel {
     PodModel::new("u", Arc::new(pod))
 }
 
-/// A pod whose sandbox, volumes and images are there.
+/// Returns a pod whose sandbox, volumes and images are ready.
 fn prepared(spec: Value) -> PodModel {
     let mut m = model(spec);
     m.volumes = Volumes::Ready;
@@ -63,7 +63,7 @@ fn two(extra: Value) -> Value {
 }
 
 #[test]
-fn everything_at_once_for_a_new_pod() {
+fn a_new_pod_prepares_everything_in_parallel() {
     let m = model(two(json!({})));
     let plan = decide(&m, at(0));
     assert_eq!(
@@ -75,7 +75,7 @@ fn everything_at_once_for_a_new_pod() {
             Action::EnsureImage { at: 1 }
         ]
     );
-    assert_eq!(decide(&m, at(0)), plan, "the same question has the same answer");
+    assert_eq!(decide(&m, at(0)), plan, "the decision is deterministic");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn restart_policies() {
 }
 
 #[test]
-fn a_crash_loop_waits_and_says_when() {
+fn a_crash_loop_backs_off_and_schedules_a_wake_up() {
     let mut m = prepared(json!({"containers": [{"name": "a", "image": "i"}]}));
     put(&mut m, 0, State::Exited, 1);
     m.containers[0].backoff.next(at(1), at(1));
@@ -160,7 +160,7 @@ fn a_lost_sandbox_is_rebuilt() {
     put(&mut m, 1, State::Exited, 0);
     m.sandbox.as_mut().unwrap().ready = false;
     let plan = decide(&m, at(2));
-    assert_eq!(plan.actions, [Action::Kill { at: 0, deadline: at(32), why: Why::SandboxChanged }]);
+    assert_eq!(plan.actions, [Action::Kill { at: 0, deadline: at(32), why: KillReason::SandboxChanged }]);
     put(&mut m, 0, State::Exited, 137);
     assert_eq!(decide(&m, at(3)).actions, [Action::StopSandbox]);
     m.sandbox.as_mut().unwrap().stopped = true;
@@ -174,29 +174,35 @@ fn a_lost_sandbox_is_rebuilt() {
 }
 
 #[test]
-fn probes_and_changes_kill() {
+fn failed_probes_and_spec_changes_kill_containers() {
     let mut m = prepared(json!({"terminationGracePeriodSeconds": 7, "containers": [
         {"name": "a", "image": "i", "livenessProbe": {"terminationGracePeriodSeconds": 3}}]}));
     put(&mut m, 0, State::Running, 0);
     assert!(decide(&m, at(0)).actions.is_empty());
     m.containers[0].health.failed = Some(FailedProbe::Liveness);
-    assert_eq!(decide(&m, at(0)).actions, [Action::Kill { at: 0, deadline: at(3), why: Why::Liveness }]);
+    assert_eq!(
+        decide(&m, at(0)).actions,
+        [Action::Kill { at: 0, deadline: at(3), why: KillReason::Liveness }]
+    );
     m.containers[0].health.failed = None;
     m.containers[0].current.as_mut().unwrap().spec_hash = 1;
-    assert_eq!(decide(&m, at(0)).actions, [Action::Kill { at: 0, deadline: at(7), why: Why::SpecChanged }]);
+    assert_eq!(
+        decide(&m, at(0)).actions,
+        [Action::Kill { at: 0, deadline: at(7), why: KillReason::SpecChanged }]
+    );
     m.containers[0].op = Some(Op::Killing { deadline: at(7) });
     assert!(decide(&m, at(1)).actions.is_empty(), "once is enough");
 }
 
 #[test]
-fn the_end_in_order() {
+fn termination_happens_in_order() {
     let spec = two(json!({"initContainers": [{"name": "s", "image": "i", "restartPolicy": "Always"}]}));
     let mut m = prepared(spec);
     for i in 0..3 {
         put(&mut m, i, State::Running, 0);
     }
     m.stop = Some(Stop { kind: StopKind::Deleted, deadline: at(30) });
-    let kill = |at_: usize, deadline| Action::Kill { at: at_, deadline, why: Why::PodEnds };
+    let kill = |at_: usize, deadline| Action::Kill { at: at_, deadline, why: KillReason::PodEnds };
     assert_eq!(decide(&m, at(0)).actions, [kill(1, at(30)), kill(2, at(30))]);
     m.containers[1].op = Some(Op::Killing { deadline: at(30) });
     put(&mut m, 2, State::Exited, 0);
@@ -242,7 +248,7 @@ struct World {
     m: PodModel,
     now: i64,
     pending: Vec<Pending>,
-    /// What really runs: instance id by container.
+    /// The instances that are actually running, by container.
     running: BTreeMap<usize, Vec<Box<str>>>,
     sandboxes: u32,
 }
@@ -324,7 +330,7 @@ impl World {
                 Action::Finish => self.stop(StopKind::Finished),
                 Action::FailDeadline => self.stop(StopKind::Failed),
                 Action::Forget => {
-                    self.m.farewell = Farewell::Busy;
+                    self.m.removal = Removal::Busy;
                     self.pending.push(Pending::Forget);
                 }
             }
@@ -430,18 +436,18 @@ impl World {
             Pending::RemoveSandbox(id) => {
                 self.m.dead_sandboxes.iter_mut().for_each(|(d, busy)| *busy &= *d != id);
             }
-            Pending::Forget => self.m.farewell = Farewell::Done,
+            Pending::Forget => self.m.removal = Removal::Done,
         }
     }
 
-    /// Lets everything end well until nothing is left to do.
+    /// Completes all operations successfully until nothing is left to do.
     fn settle(&mut self) {
         for _ in 0..400 {
             let acted = self.act();
             while let Some(op) = self.pending.pop() {
                 self.complete(op, true);
             }
-            // Init containers end well by themselves.
+            // Init containers exit successfully on their own.
             for i in 0..self.m.containers.len() {
                 if self.m.containers[i].role == Role::Init && self.m.containers[i].is_live() {
                     let id = self.m.containers[i].current.as_ref().unwrap().id.clone();
@@ -465,7 +471,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn never_two_instances_and_always_an_end(
+    fn never_two_instances_and_always_terminates(
         policy in prop_oneof!["Always", "OnFailure", "Never"],
         init in any::<bool>(),
         sidecar in any::<bool>(),
@@ -509,7 +515,7 @@ proptest! {
             }
             Some(stop) => {
                 prop_assert_eq!(live, 0);
-                prop_assert_eq!(w.m.farewell == Farewell::Done, stop.removes());
+                prop_assert_eq!(w.m.removal == Removal::Done, stop.removes());
             }
         }
     }

@@ -1,8 +1,8 @@
-//! GET as the kubelet's probes and hooks send it: own headers, redirects on the same host only.
+//! The HTTP GET of probes and hooks, with the kubelet's headers and with redirects to the same host only.
 //!
-//! Source of the rules: `pkg/probe/http`, and Go's `net/http` for what a redirect keeps.
+//! Source: `pkg/probe/http`, and Go's `net/http` for the headers that a redirect keeps.
 
-use super::{authority, connect, host_of, port_number};
+use super::{DialError, PortError, authority, connect, host_of, port_number};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
@@ -16,14 +16,65 @@ pub(crate) const PROBE: &str = "kube-probe/1.36";
 /// `User-Agent` of lifecycle hooks.
 pub(crate) const LIFECYCLE: &str = "kube-lifecycle/1.36";
 
-/// Bytes of an answer's body that are read.
-const BODY: usize = 10 * 1024;
-/// Requests of one probe, redirects included.
-const REQUESTS: usize = 10;
-/// Headers that say how a request is framed, which is not the user's to say.
+/// How much of a response body is read.
+const MAX_BODY_BYTES: usize = 10 * 1024;
+/// The maximum number of requests per probe, including redirects.
+const MAX_REQUESTS: usize = 10;
+/// The headers that frame a request. The user may not set them.
 const FRAMING: [&str; 4] = ["connection", "content-length", "transfer-encoding", "trailer"];
 
-/// The last answer.
+/// Why a probe or hook got no response. The messages are those of Go's client, which users know from events.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HttpError {
+    #[error(transparent)]
+    Port(#[from] PortError),
+    #[error("invalid URL for host {host:?}")]
+    Url {
+        host: String,
+        #[source]
+        source: url::ParseError,
+    },
+    #[error("Get \"{url}\"")]
+    Request {
+        url: String,
+        #[source]
+        source: RequestError,
+    },
+}
+
+/// Why one request of a probe or hook failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RequestError {
+    #[error("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")]
+    Timeout,
+    #[error("failed to parse Location header {location:?}")]
+    Location {
+        location: String,
+        #[source]
+        source: url::ParseError,
+    },
+    #[error("stopped after {MAX_REQUESTS} redirects")]
+    TooManyRedirects,
+    #[error("the URL has no port")]
+    NoPort,
+    #[error(transparent)]
+    Dial(#[from] DialError),
+    #[error(transparent)]
+    ServerName(#[from] rustls::pki_types::InvalidDnsNameError),
+    #[error(transparent)]
+    TlsConfig(Box<orlop_pki::PkiError>),
+    #[error(transparent)]
+    Tls(#[from] std::io::Error),
+    /// A header of the probe is invalid.
+    #[error(transparent)]
+    Header(#[from] http::Error),
+    #[error(transparent)]
+    Protocol(#[from] hyper::Error),
+    #[error("failed to read the response body")]
+    Body(#[source] hyper::Error),
+}
+
+/// The final response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Response {
     pub(crate) code: u16,
@@ -37,37 +88,32 @@ impl Response {
     }
 }
 
-/// Sends the request and follows redirects to the same host. One to another host is the answer.
+/// Sends the request and follows redirects to the same host. A redirect to another host is returned as the response.
 ///
 /// # Errors
-/// In the words of Go's client, which users know from events.
+/// Fails if no response arrives in time.
 pub(crate) async fn get(
     action: &HTTPGetAction,
     spec: &Container,
     pod_ip: Option<IpAddr>,
     agent: &str,
     timeout: Duration,
-) -> Result<Response, String> {
+) -> Result<Response, HttpError> {
     let port = port_number(&action.port, spec)?;
     let host = host_of(action.host.as_deref(), pod_ip);
     let scheme = action.scheme.as_deref().unwrap_or("HTTP").to_lowercase();
     let mut url = first_url(&scheme, &host, port, action.path.as_deref().unwrap_or_default())?;
     let headers = action.http_headers.as_deref().unwrap_or_default();
     let work = follow(&mut url, headers, agent, timeout);
-    match tokio::time::timeout(timeout, work).await {
-        Ok(result) => result,
-        Err(_) => {
-            Err("context deadline exceeded (Client.Timeout exceeded while awaiting headers)".to_owned())
-        }
-    }
-    .map_err(|why| format!("Get \"{url}\": {why}"))
+    let result = tokio::time::timeout(timeout, work).await.unwrap_or(Err(RequestError::Timeout));
+    result.map_err(|source| HttpError::Request { url: url.into(), source })
 }
 
-/// The path may have a query; whatever else it names, the host is ours.
-fn first_url(scheme: &str, host: &str, port: u16, path: &str) -> Result<Url, String> {
-    let wrong = |e: url::ParseError| format!("invalid URL for host {host:?}: {e}");
+/// Builds the URL. The path may have a query, but it cannot change the host.
+fn first_url(scheme: &str, host: &str, port: u16, path: &str) -> Result<Url, HttpError> {
+    let wrong = |source| HttpError::Url { host: host.to_owned(), source };
     let base = Url::parse(&format!("{scheme}://{}/", authority(host, port))).map_err(wrong)?;
-    // Slashes at the beginning would name another host.
+    // Two leading slashes would start another host name.
     base.join(&format!("/{}", path.trim_start_matches('/'))).map_err(wrong)
 }
 
@@ -76,25 +122,26 @@ async fn follow(
     headers: &[HTTPHeader],
     agent: &str,
     timeout: Duration,
-) -> Result<Response, String> {
+) -> Result<Response, RequestError> {
     let own = headers.iter().find(|h| h.name.eq_ignore_ascii_case("host")).map(|h| h.value.as_str());
     let mut own = own.filter(|host| !host.is_empty());
-    for _ in 0..REQUESTS {
+    for _ in 0..MAX_REQUESTS {
         let (response, location) = send(url, own, headers, agent, timeout).await?;
         let redirects = matches!(response.code, 301 | 302 | 303 | 307 | 308);
         let Some(location) = location.filter(|l| redirects && !l.is_empty()) else { return Ok(response) };
-        let next =
-            url.join(&location).map_err(|e| format!("failed to parse Location header {location:?}: {e}"))?;
+        let next = url
+            .join(&location)
+            .map_err(|source| RequestError::Location { location: location.clone(), source })?;
         if next.host_str() != url.host_str() || !matches!(next.scheme(), "http" | "https") {
             return Ok(response);
         }
-        // The user's own name of the host is for this host, as long as the answer names none.
+        // The user's `Host` header is kept only for relative redirects.
         if Url::parse(&location).is_ok() {
             own = None;
         }
         *url = next;
     }
-    Err(format!("stopped after {REQUESTS} redirects"))
+    Err(RequestError::TooManyRedirects)
 }
 
 async fn send(
@@ -103,16 +150,17 @@ async fn send(
     headers: &[HTTPHeader],
     agent: &str,
     timeout: Duration,
-) -> Result<(Response, Option<String>), String> {
-    let port = url.port_or_known_default().ok_or("the URL has no port")?;
+) -> Result<(Response, Option<String>), RequestError> {
+    let port = url.port_or_known_default().ok_or(RequestError::NoPort)?;
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     let request = request(url, own_host.unwrap_or(&authority(&host, port)), headers, agent)?;
     let stream = connect(&host, port, timeout).await?;
     if url.scheme() == "https" {
-        let name = rustls::pki_types::ServerName::try_from(host).map_err(|e| e.to_string())?;
-        let connector =
-            tokio_rustls::TlsConnector::from(orlop_pki::trust_anyone().map_err(|e| e.to_string())?);
-        let stream = connector.connect(name, stream).await.map_err(|e| e.to_string())?;
+        let name = rustls::pki_types::ServerName::try_from(host)?;
+        let connector = tokio_rustls::TlsConnector::from(
+            orlop_pki::trust_anyone().map_err(|e| RequestError::TlsConfig(Box::new(e)))?,
+        );
+        let stream = connector.connect(name, stream).await?;
         exchange(stream, request).await
     } else {
         exchange(stream, request).await
@@ -124,7 +172,7 @@ fn request(
     host: &str,
     headers: &[HTTPHeader],
     agent: &str,
-) -> Result<http::Request<Empty<Bytes>>, String> {
+) -> Result<http::Request<Empty<Bytes>>, RequestError> {
     let target = match url.query() {
         Some(query) => format!("{}?{query}", url.path()),
         None => url.path().to_owned(),
@@ -137,7 +185,7 @@ fn request(
     if named("Accept").is_none() {
         request = request.header("Accept", "*/*");
     }
-    // An empty Accept says that there is to be none.
+    // An empty `Accept` header means that none is sent.
     let silent = named("Accept").is_some_and(|h| h.value.is_empty());
     for header in headers {
         let name = header.name.to_ascii_lowercase();
@@ -146,41 +194,40 @@ fn request(
         }
         request = request.header(&header.name, &header.value);
     }
-    request.body(Empty::new()).map_err(|e| e.to_string())
+    Ok(request.body(Empty::new())?)
 }
 
-/// One request and its answer, and where that redirects to.
+/// Sends one request. Returns the response and its `Location` header.
 async fn exchange<S>(
     stream: S,
     request: http::Request<Empty<Bytes>>,
-) -> Result<(Response, Option<String>), String>
+) -> Result<(Response, Option<String>), RequestError>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 {
     let (mut sender, connection) = hyper::client::conn::http1::Builder::new()
         .title_case_headers(true)
         .handshake(TokioIo::new(stream))
-        .await
-        .map_err(|e| e.to_string())?;
-    let answer = async {
-        let response = sender.send_request(request).await.map_err(|e| e.to_string())?;
+        .await?;
+    let response = async {
+        let response = sender.send_request(request).await?;
         let code = response.status().as_u16();
         let location = response.headers().get(http::header::LOCATION);
         let location = location.map(|l| String::from_utf8_lossy(l.as_bytes()).into_owned());
-        Ok((Response { code, body: beginning(response.into_body()).await? }, location))
+        Ok((Response { code, body: read_body_prefix(response.into_body()).await? }, location))
     };
-    super::beside(answer, connection).await
+    super::drive_connection(response, connection).await
 }
 
-/// What is read of a body; the rest of a longer one is left.
-async fn beginning(mut body: Incoming) -> Result<Bytes, String> {
+/// Reads the start of a body and ignores the rest.
+async fn read_body_prefix(mut body: Incoming) -> Result<Bytes, RequestError> {
     let mut read = Vec::new();
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|e| format!("reading the answer: {e}"))?;
+        let frame = frame.map_err(RequestError::Body)?;
         if let Some(data) = frame.data_ref() {
-            let room = BODY - read.len();
-            read.extend_from_slice(data.get(..room).unwrap_or(data));
-            if read.len() >= BODY {
+            let remaining = MAX_BODY_BYTES - read.len();
+            read.extend_from_slice(data.get(..remaining).unwrap_or(data));
+            if read.len() >= MAX_BODY_BYTES {
                 break;
             }
         }

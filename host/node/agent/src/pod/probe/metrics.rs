@@ -1,8 +1,9 @@
-//! `/metrics/probes`. Each pod has its own series, which go with it.
+//! `/metrics/probes`. Each pod has its own series, which are dropped with it.
 
-use super::{Answer, ProbeKind};
-use crate::server::exposition::{Exposition, Histogram, labels};
+use super::{ProbeKind, ProbeResult};
+use crate::histogram::Histogram;
 use k8s_openapi::api::core::v1::Pod;
+use orlop_telemetry::metrics::Exposition;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -14,40 +15,43 @@ pub(crate) struct ProbeMetrics(BTreeMap<(String, &'static str), Series>);
 
 struct Series {
     results: BTreeMap<&'static str, u64>,
-    /// Of those that did not fail, as the kubelet has it.
+    /// Only probes that did not fail are timed, as in the kubelet.
     durations: Histogram,
 }
 
 impl ProbeMetrics {
-    pub(crate) fn observe(&mut self, container: &str, kind: ProbeKind, answer: &Answer, took: Duration) {
+    pub(crate) fn observe(
+        &mut self,
+        container: &str,
+        kind: ProbeKind,
+        probe_result: &ProbeResult,
+        took: Duration,
+    ) {
         let new = || Series { results: BTreeMap::new(), durations: Histogram::new(BUCKETS) };
         let series = self.0.entry((container.to_owned(), kind.as_str())).or_insert_with(new);
-        let result = match answer {
-            Answer::Success | Answer::Warning(_) => "successful",
-            Answer::Failure(_) => "failed",
-            Answer::Unknown(_) => "unknown",
+        let result = match probe_result {
+            ProbeResult::Success | ProbeResult::Warning(_) => "successful",
+            ProbeResult::Failure(_) => "failed",
+            ProbeResult::Unknown(_) => "unknown",
         };
         *series.results.entry(result).or_default() += 1;
-        if !matches!(answer, Answer::Failure(_)) {
+        if !matches!(probe_result, ProbeResult::Failure(_)) {
             series.durations.observe(took);
         }
     }
 
     pub(crate) fn add(&self, out: &mut Exposition, pod: &Pod, uid: &str) {
         for ((container, kind), series) in &self.0 {
-            let of = labels(&[
-                ("container", container),
+            let of = [
+                ("container", container.as_str()),
                 ("namespace", pod.metadata.namespace.as_deref().unwrap_or_default()),
                 ("pod", pod.metadata.name.as_deref().unwrap_or_default()),
                 ("probe_type", kind),
-            ]);
-            out.add_histogram("prober_probe_duration_seconds", &of, &series.durations);
+            ];
+            series.durations.expose(out, "prober_probe_duration_seconds", &of);
             for (result, count) in &series.results {
-                out.add(
-                    "prober_probe_total",
-                    &(of.clone() + &labels(&[("pod_uid", uid), ("result", result)])),
-                    count,
-                );
+                let of = [&of[..], &[("pod_uid", uid), ("result", result)]].concat();
+                out.counter("prober_probe_total", "", &of, *count);
             }
         }
     }
@@ -62,8 +66,9 @@ mod tests {
         let pod =
             serde_json::from_value(serde_json::json!({"metadata": {"name": "p", "namespace": "n"}})).unwrap();
         let (mut metrics, mut out) = (ProbeMetrics::default(), Exposition::default());
-        for answer in [Answer::Success, Answer::Success, Answer::Failure(String::new())] {
-            metrics.observe("c", ProbeKind::Liveness, &answer, Duration::from_millis(20));
+        for probe_result in [ProbeResult::Success, ProbeResult::Success, ProbeResult::Failure(String::new())]
+        {
+            metrics.observe("c", ProbeKind::Liveness, &probe_result, Duration::from_millis(20));
         }
         metrics.add(&mut out, &pod, "u");
         let text = out.text().replace(r#"container="c",namespace="n",pod="p",probe_type="Liveness""#, "…");

@@ -135,7 +135,7 @@ fn a_crash_loop() {
 }
 
 #[test]
-fn ends() {
+fn terminal_phases() {
     // Policy, exit code, phase, reason of Ready.
     for (policy, code, phase, reason) in [
         ("Never", 0, "Succeeded", "PodCompleted"),
@@ -216,7 +216,7 @@ fn probes_gates_and_pulls() {
 }
 
 #[test]
-fn a_failed_start_says_why_and_then_waits() {
+fn a_failed_start_reports_its_reason_and_then_backs_off() {
     let mut m = model(one());
     sandbox(&mut m);
     put(&mut m, 0, 0, State::Exited, 128);
@@ -236,7 +236,7 @@ fn a_failed_start_says_why_and_then_waits() {
 }
 
 #[test]
-fn containers_whose_turn_never_came_go_on_waiting() {
+fn containers_that_were_never_due_stay_waiting() {
     let spec = |policy: &str| {
         json!({"restartPolicy": policy,
             "initContainers": [{"name": "a", "image": "i"}, {"name": "b", "image": "i"}],
@@ -257,14 +257,14 @@ fn containers_whose_turn_never_came_go_on_waiting() {
     assert_eq!(reason(&s, "initContainerStatuses", 1), "PodInitializing");
     assert_eq!(reason(&s, "containerStatuses", 0), "PodInitializing");
 
-    // Deleted before anything began: the first one had its turn.
+    // The pod is deleted before anything started. Only the first init container was due.
     let mut m = model(spec("Always"));
     m.stop = Some(Stop { kind: StopKind::Deleted, deadline: at(9) });
     let s = status(&m, &[], 3);
     assert_eq!(reason(&s, "initContainerStatuses", 0), "ContainerStatusUnknown");
     assert_eq!(reason(&s, "initContainerStatuses", 1), "PodInitializing");
 
-    // All init containers are done: the main one had its turn, too.
+    // All init containers are done, so the main container was due too.
     let mut m = model(spec("Never"));
     sandbox(&mut m);
     put(&mut m, 0, 0, State::Exited, 0);

@@ -1,7 +1,9 @@
-//! How operations that ended change the model.
+//! Applies the outcomes of finished operations to the model.
 
 use super::*;
-use crate::api::is_for_good;
+use crate::api::is_permanent;
+use crate::pod::lifecycle::HookError;
+use crate::volumes::error::VolumeError;
 
 impl Worker {
     pub(super) fn take_outcome(&mut self, outcome: Outcome, now: Timestamp) {
@@ -14,7 +16,7 @@ impl Worker {
                     Ok(mounted) => self.mounted = Arc::new(mounted),
                     Err(e) => {
                         self.refresh_at = self.refresh_at.min(after(now, 30));
-                        self.warn("FailedMount", &e.message);
+                        self.warn("FailedMount", &ErrorChain(&e).to_string());
                     }
                 }
             }
@@ -22,8 +24,8 @@ impl Worker {
                 self.model.volumes = match result {
                     Ok(()) => Volumes::Gone,
                     Err(error) => {
-                        tracing::warn!(namespace = self.model.namespace(), name = self.model.name(), %error, "volumes could not be removed");
-                        Volumes::Stuck { retry_at: now.saturating_add(RETRY).unwrap_or(now) }
+                        tracing::warn!(namespace = self.model.namespace(), name = self.model.name(), %error, "cannot remove a pod's volumes");
+                        Volumes::Stuck { retry_at: now.saturating_add(RETRY_DELAY).unwrap_or(now) }
                     }
                 };
             }
@@ -37,10 +39,10 @@ impl Worker {
                         sandbox.stopped = true;
                     }
                     (Err(e), _) => {
-                        self.model.sandbox_retry_at = Some(now.saturating_add(RETRY).unwrap_or(now));
+                        self.model.sandbox_retry_at = Some(now.saturating_add(RETRY_DELAY).unwrap_or(now));
                         self.warn(
                             "FailedKillPod",
-                            &format!("error killing pod: failed to stop sandbox: {}", chain(&e)),
+                            &format!("error killing pod: failed to stop sandbox: {}", ErrorChain(&e)),
                         );
                     }
                     (Ok(()), None) => {}
@@ -56,7 +58,7 @@ impl Worker {
             },
             Outcome::SandboxSeen { id, result } => {
                 let ready = match result {
-                    Ok(status) => actions::sandbox_ready(&status),
+                    Ok(status) => sandboxes::is_ready(&status),
                     Err(e) if e.is_not_found() => false,
                     Err(_) => return,
                 };
@@ -75,11 +77,11 @@ impl Worker {
                     Ok(Some(instance)) => self.observe(at, instance, now),
                     Ok(None) => {}
                     Err(e) => {
-                        let error = chain(&e);
+                        let error = ErrorChain(&e);
                         tracing::warn!(
                             namespace = self.model.namespace(),
                             name = self.model.name(),
-                            error,
+                            %error,
                             "a container could not be stopped"
                         );
                     }
@@ -103,18 +105,18 @@ impl Worker {
                 Err(e) if e.is_not_found() => {
                     if let Some(at) = self.model.position_of_id(&id)
                         && let Some(c) = self.model.containers.get_mut(at)
-// Of a pod that is over it stays known how it ended.
+// Keep the exit status of a finished pod's containers.
 && (self.model.stop.is_none() || c.is_live())
                     {
                         c.forget(&id);
                     }
                 }
                 Err(e) => {
-                    let error = chain(&e);
+                    let error = ErrorChain(&e);
                     tracing::warn!(
                         namespace = self.model.namespace(),
                         name = self.model.name(),
-                        error,
+                        %error,
                         "a container's status could not be read"
                     );
                 }
@@ -127,30 +129,37 @@ impl Worker {
                     }
                 }
             }
-            Outcome::Probed { at, kind, id, answer } => self.probed(at, kind, &id, &answer, now),
+            Outcome::Probed { at, kind, id, probe_result } => self.probed(at, kind, &id, &probe_result, now),
             Outcome::StatusSent { patch, result } => self.status_sent(&patch, result, now),
             Outcome::Resized(result) => self.resized(result, now),
             Outcome::Forgotten(result) => match result {
-                Ok(()) => self.model.farewell = Farewell::Done,
+                Ok(()) => self.model.removal = Removal::Done,
                 Err(error) => {
                     tracing::warn!(
                         namespace = self.model.namespace(),
                         name = self.model.name(),
-                        error,
+                        error = %ErrorChain(&error),
                         "a pod could not be deleted from the API"
                     );
-                    self.model.farewell = Farewell::Open;
-                    self.model.sandbox_retry_at = Some(now.saturating_add(RETRY).unwrap_or(now));
+                    self.model.removal = Removal::Open;
+                    self.model.sandbox_retry_at = Some(now.saturating_add(RETRY_DELAY).unwrap_or(now));
                 }
             },
         }
     }
 
     fn warn(&self, reason: &'static str, message: &str) {
-        self.shared.event(&self.model.pod, &self.model.uid, None, Severity::Warning, reason, message);
+        self.deps.recorder.pod_event(
+            &self.model.pod,
+            &self.model.uid,
+            None,
+            Severity::Warning,
+            reason,
+            message,
+        );
     }
 
-    fn volumes_done(&mut self, result: Result<Mounted, crate::volumes::VolumeError>, now: Timestamp) {
+    fn volumes_done(&mut self, result: Result<Mounted, VolumeError>, now: Timestamp) {
         match result {
             Ok(mounted) => {
                 self.mounted = Arc::new(mounted);
@@ -158,9 +167,9 @@ impl Worker {
                 self.plan_refresh(now);
             }
             Err(e) => {
-                self.warn("FailedMount", &e.message);
-                // As upstream: half a second, doubling to two minutes; a change of what is missing
-                // ends the wait at once.
+                self.warn("FailedMount", &ErrorChain(&e).to_string());
+                // As upstream: half a second, doubling up to two minutes. A change of a missing object ends the wait
+                // at once.
                 self.volume_tries = (self.volume_tries + 1).min(8);
                 let wait = SignedDuration::from_millis((500_i64 << self.volume_tries).min(122_000));
                 self.model.volumes = Volumes::Failed { retry_at: now.saturating_add(wait).unwrap_or(now) };
@@ -171,7 +180,7 @@ impl Worker {
     fn sandbox_done(
         &mut self,
         attempt: u32,
-        result: Result<orlop_container::cri::PodSandboxStatus, orlop_container::RuntimeError>,
+        result: Result<orlop_container::cri::PodSandboxStatus, sandboxes::SandboxError>,
         now: Timestamp,
     ) {
         self.model.sandbox_op = None;
@@ -179,7 +188,7 @@ impl Worker {
             Ok(status) => {
                 self.model.sandbox_retry_at = None;
                 let fresh = Sandbox {
-                    ready: actions::sandbox_ready(&status),
+                    ready: sandboxes::is_ready(&status),
                     stopped: false,
                     attempt,
                     ips: status.ips,
@@ -190,9 +199,9 @@ impl Worker {
                 }
             }
             Err(e) => {
-                let message = format!("Failed to create pod sandbox: {}", chain(&e));
+                let message = format!("Failed to create pod sandbox: {}", ErrorChain(&e));
                 self.warn("FailedCreatePodSandBox", &message);
-                self.model.sandbox_retry_at = Some(now.saturating_add(RETRY).unwrap_or(now));
+                self.model.sandbox_retry_at = Some(now.saturating_add(RETRY_DELAY).unwrap_or(now));
             }
         }
     }
@@ -221,7 +230,7 @@ impl Worker {
             Err(f) => Image::Failed {
                 reason: f.reason,
                 message: f.message.into(),
-                retry_at: f.retry.then(|| now.saturating_add(RETRY).unwrap_or(now)),
+                retry_at: f.retry.then(|| now.saturating_add(RETRY_DELAY).unwrap_or(now)),
             },
         };
     }
@@ -239,8 +248,11 @@ impl Worker {
                 let (role, index) = (c.role, c.index);
                 self.observe(at, instance, now);
                 if let Some(id) = hook {
-                    let (shared, pod, ip) = (self.shared.clone(), self.model.pod.clone(), self.ip());
-                    self.ops.push(Box::pin(actions::post_start(shared, pod, at, role, index, id, ip)));
+                    let (deps, pod, ip) = (self.deps.clone(), self.model.pod.clone(), self.ip());
+                    self.ops.push(Box::pin(async move {
+                        let result = deps.containers.post_start(&pod, role, index, &id, ip).await;
+                        Outcome::Hook { at, id, result }
+                    }));
                 }
             }
             Err(e) => {
@@ -249,17 +261,17 @@ impl Worker {
                 let tries = c.start_failure.as_ref().map_or(0, |f| f.tries) + 1;
                 let message = e.message.as_str().into();
                 let retry_at = match (e.reason, &e.instance) {
-                    // What was made and did not start counts as a crash, whose own back-off follows; until
-                    // then the status says why.
+                    // A container that was created but did not start counts as a crash and gets the crash back-off.
+                    // Until then, the status shows the error.
                     (_, Some(_)) => after(now, 1),
-                    // What is missing may be there soon.
-                    ("CreateContainerConfigError", None) => now.saturating_add(RETRY).unwrap_or(now),
+                    // The missing object may appear soon.
+                    ("CreateContainerConfigError", None) => now.saturating_add(RETRY_DELAY).unwrap_or(now),
                     (_, None) => now.saturating_add(backoff::repeated(tries)).unwrap_or(now),
                 };
                 c.start_failure = Some(StartFailure { reason: e.reason, message, retry_at, tries });
                 let name = self.model.container_spec(at).map(|s| s.name.clone()).unwrap_or_default();
                 if !repeated || e.reason != "CreateContainerConfigError" {
-                    self.shared.event(
+                    self.deps.recorder.pod_event(
                         &self.model.pod,
                         &self.model.uid,
                         Some((about_role, &name)),
@@ -275,7 +287,7 @@ impl Worker {
         }
     }
 
-    fn hook_done(&mut self, at: usize, id: &str, result: Result<(), String>, now: Timestamp) {
+    fn hook_done(&mut self, at: usize, id: &str, result: Result<(), HookError>, now: Timestamp) {
         let name = self.model.container_spec(at).map(|s| s.name.clone()).unwrap_or_default();
         let Some(c) = self.model.containers.get_mut(at) else { return };
         let Some(current) = c.current.as_mut().filter(|i| i.id.as_ref() == id) else { return };
@@ -284,12 +296,12 @@ impl Worker {
             tracing::debug!(
                 namespace = self.model.pod.metadata.namespace,
                 name = self.model.pod.metadata.name,
-                error = why,
+                error = %ErrorChain(&why),
                 "postStart hook failed"
             );
             let about = Some((c.role, name.as_str()));
             let (pod, uid) = (&self.model.pod, &self.model.uid);
-            self.shared.event(
+            self.deps.recorder.pod_event(
                 pod,
                 uid,
                 about,
@@ -299,16 +311,16 @@ impl Worker {
             );
             if c.op.is_none() && c.is_live() {
                 let deadline = after(now, self.model.grace());
-                self.kill(at, deadline, Why::PodEnds);
+                self.kill(at, deadline, KillReason::PodEnds);
             }
         }
     }
 
-    /// Takes in a state of a container, and says so where it now waits to be restarted.
+    /// Records the state of a container, and emits an event if it enters restart back-off.
     fn observe(&mut self, at: usize, instance: Instance, now: Timestamp) {
         let Some(spec) = self.model.container_spec(at).cloned() else { return };
         let Some(c) = self.model.containers.get_mut(at) else { return };
-        measures::count_termination(c, &instance);
+        metrics::count_termination(c, &instance);
         c.observe(instance, &spec);
         let waits = super::super::decide::backoff_until(c, now).is_some();
         self.model.advance_epoch();
@@ -321,19 +333,19 @@ impl Worker {
                 let message = format!("Back-off restarting failed container {} in pod {pod_name}", spec.name);
                 let about = Some((c.role, spec.name.as_str()));
                 let (pod, uid) = (&self.model.pod, &self.model.uid);
-                self.shared.event(pod, uid, about, Severity::Warning, "BackOff", message);
+                self.deps.recorder.pod_event(pod, uid, about, Severity::Warning, "BackOff", message);
                 tracing::debug!(
                     namespace = self.model.namespace(),
                     name = self.model.name(),
                     message = crash_loop_message(&self.model, c, &spec.name),
                     phase = phase(&self.model).as_str(),
-                    "container waits to be restarted"
+                    "container is in restart back-off"
                 );
             }
         }
     }
 
-    fn probed(&mut self, at: usize, kind: ProbeKind, id: &str, answer: &Answer, now: Timestamp) {
+    fn probed(&mut self, at: usize, kind: ProbeKind, id: &str, probe_result: &ProbeResult, now: Timestamp) {
         let Some(spec) = self.model.container_spec(at).cloned() else { return };
         let Some(state) =
             self.probes.iter_mut().find(|p| p.at == at && p.kind == kind && p.container_id.as_ref() == id)
@@ -342,7 +354,7 @@ impl Worker {
         };
         let Some(probe) = kind.of(&spec) else { return };
         let Some(c) = self.model.containers.get_mut(at) else { return };
-        let verdict = state.answer(probe, answer, c.health.ready, now);
+        let verdict = state.record(probe, probe_result, c.health.ready, now);
         match (verdict.result, kind) {
             (Some(true), ProbeKind::Startup) => c.health.started = true,
             (Some(ok), ProbeKind::Readiness) => c.health.ready = ok,
@@ -352,7 +364,7 @@ impl Worker {
         if let Some((reason, message)) = verdict.event {
             let about = Some((c.role, spec.name.as_str()));
             let (pod, uid) = (&self.model.pod, &self.model.uid);
-            self.shared.event(pod, uid, about, Severity::Warning, reason, message);
+            self.deps.recorder.pod_event(pod, uid, about, Severity::Warning, reason, message);
         }
     }
 
@@ -363,7 +375,7 @@ impl Worker {
         now: Timestamp,
     ) {
         let Some(sent) = self.status_sent.take() else { return };
-        let (left, for_good, why) = match result {
+        let (left, permanent, why) = match result {
             Ok(object) => match object.parse::<Pod>() {
                 Ok(pod) => {
                     let status = pod.status.unwrap_or_default();
@@ -377,26 +389,26 @@ impl Worker {
                         api.status = status;
                     }
                     match left {
-                        None => return self.status_pace.taken(),
-                        Some(left) => (left, true, "it stored another one".to_owned()),
+                        None => return self.throttle.on_accepted(),
+                        Some(left) => (left, true, "the API server stored a different status".to_owned()),
                     }
                 }
-                Err(error) => (patch.clone(), true, format!("it answered with something else: {error}")),
+                Err(error) => (patch.clone(), true, format!("cannot decode the response: {error}")),
             },
-            // Where the object is gone, or another has its name, the source will say so.
+            // If the object is gone or was replaced, the pod's source will report that.
             Err(e) if e.is_not_found() || e.is_conflict() => {
-                self.status_pace.refused(patch, false, now);
+                self.throttle.on_rejected(patch, false, now);
                 return;
             }
-            Err(e) => (patch.clone(), is_for_good(&e), chain(&e)),
+            Err(e) => (patch.clone(), is_permanent(&e), ErrorChain(&e).to_string()),
         };
         let (namespace, name) = (self.model.namespace(), self.model.name());
-        if self.status_pace.refused(&left, for_good, now) {
+        if self.throttle.on_rejected(&left, permanent, now) {
             tracing::warn!(
                 namespace,
                 name,
                 error = why,
-                "the API refuses a pod's status, waiting ever longer"
+                "the API server rejects a pod's status, backing off"
             );
         } else {
             tracing::debug!(namespace, name, error = why, "a pod status could not be written");

@@ -1,7 +1,7 @@
 //! Stops a pod's containers because the host shuts down, without ending the pod.
 
 use super::{Worker, after};
-use crate::pod::actions::{self, KillInputs};
+use crate::pod::actions::containers::KillInputs;
 use crate::pod::model::{ContainerModel, Op, Role};
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
@@ -14,9 +14,8 @@ impl Worker {
         let limit = self.handle.suspend_within.get().copied().unwrap_or(0);
         let deadline = after(Timestamp::now(), self.model.grace().min(limit));
         let deadline = self.model.stop.map_or(deadline, |stop| stop.deadline.min(deadline));
-        let kill = |(at, c): (usize, &ContainerModel)| {
+        let kill = |c: &ContainerModel| {
             let inputs = KillInputs {
-                at,
                 role: c.role,
                 index: c.index,
                 id: c.current.as_ref().filter(|instance| instance.is_live())?.id.clone(),
@@ -24,10 +23,13 @@ impl Worker {
                 ip: self.ip(),
                 hook: !matches!(c.op, Some(Op::Killing { .. })),
             };
-            Some(actions::kill(self.shared.clone(), self.model.pod.clone(), self.model.uid.clone(), inputs))
+            let (containers, pod, uid) =
+                (self.deps.containers.clone(), self.model.pod.clone(), self.model.uid.clone());
+            // A failure is ignored: the host is going down.
+            Some(async move { drop(containers.kill(&pod, &uid, &inputs).await) })
         };
         let (sidecars, others): (Vec<_>, Vec<_>) =
-            self.model.containers.iter().enumerate().partition(|(_, c)| c.role == Role::Sidecar);
+            self.model.containers.iter().partition(|c| c.role == Role::Sidecar);
         let others: Vec<_> = others.into_iter().filter_map(kill).collect();
         let sidecars: Vec<_> = sidecars.into_iter().rev().filter_map(kill).collect();
         let suspended = self.handle.suspended.clone();

@@ -1,13 +1,13 @@
-//! Streams over SPDY/3.1: commands with `v4.channel.k8s.io`, connections with
-//! `portforward.k8s.io`, the latter also inside the binary messages of a WebSocket.
+//! Streams over SPDY/3.1: `v4.channel.k8s.io` for commands and `portforward.k8s.io` for connections. The latter can
+//! also be tunnelled through the binary messages of a WebSocket.
 //!
-//! Headers say what a stream is: `streamType` and, for a forwarded connection, `port` and
-//! `requestID`.
+//! Headers identify each stream: `streamType` and, for a forwarded connection, `port` and `requestID`.
 
-use super::{Forward, Forwarded, Input, Output, Wants, exit_status, join, terminal_size};
-use crate::pod::actions::chain;
+use super::{Forward, Forwarded, Input, Output, StreamOptions, exit_status, join, terminal_size};
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt, stream};
+use orlop_apimachinery::ErrorChain;
+use orlop_container::RuntimeError;
 use orlop_container::cri::ExecSession;
 use orlop_spdy::{Connection, Event, Headers, Reset, SpdyError, data, end, reset};
 use std::collections::{HashMap, VecDeque};
@@ -27,14 +27,14 @@ use tokio_util::sync::CancellationToken;
 mod tests;
 
 /// How long a client may take to open the streams of a command, as in the kubelet.
-const CREATION: Duration = Duration::from_secs(30);
-/// What a client may send before it has opened all streams, in events.
-const EARLY: usize = 64;
-/// Longest line with a terminal's size, in bytes.
+const STREAM_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many events a client may send before it has opened all streams.
+const MAX_EARLY_EVENTS: usize = 64;
+/// The maximum length of a line with a terminal size, in bytes.
 const MAX_SIZE: usize = 1024;
-/// Forwarded connections of one client at a time.
-const CONNECTIONS: usize = 512;
-/// Longest message of a tunnel, in bytes.
+/// The maximum number of concurrent forwarded connections per client.
+const MAX_CONNECTIONS: usize = 512;
+/// The maximum size of a tunnel message, in bytes.
 const MAX_MESSAGE: usize = 4 * 1024 * 1024;
 
 /// Writes frames until their senders are gone.
@@ -49,7 +49,7 @@ async fn write(mut writer: impl AsyncWrite + Unpin, mut frames: mpsc::Receiver<B
         writer.shutdown().await
     };
     if let Err(error) = written.await {
-        tracing::trace!(%error, "a SPDY client has gone");
+        tracing::trace!(%error, "a SPDY client disconnected");
     }
 }
 
@@ -58,8 +58,8 @@ async fn write(mut writer: impl AsyncWrite + Unpin, mut frames: mpsc::Receiver<B
 /// Serves an exec or attach.
 pub(super) async fn command<S>(
     io: S,
-    wants: Wants,
-    open: impl Future<Output = Result<ExecSession, String>>,
+    options: StreamOptions,
+    open: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<(), SpdyError>
 where
     S: AsyncRead + AsyncWrite,
@@ -67,11 +67,12 @@ where
     let (reader, writer) = tokio::io::split(io);
     let (out, frames) = mpsc::channel(8);
     let connection = Connection::new(reader, out)?;
-    let (result, ()) = futures::future::join(talk(connection, wants, open), write(writer, frames)).await;
+    let (result, ()) =
+        futures::future::join(run_session(connection, options, open), write(writer, frames)).await;
     result
 }
 
-/// Numbers of a command's streams.
+/// The IDs of a command's streams.
 #[derive(Clone, Copy, Debug, Default)]
 struct Ids {
     error: Option<u32>,
@@ -82,7 +83,7 @@ struct Ids {
 }
 
 impl Ids {
-    /// Takes a stream in; false where its type is unknown or there is one already.
+    /// Registers a stream. Returns `false` if its type is unknown or already registered.
     fn take(&mut self, id: u32, kind: &str) -> bool {
         let place = match kind {
             "error" => &mut self.error,
@@ -95,12 +96,12 @@ impl Ids {
         place.is_none() && place.replace(id).is_none()
     }
 
-    const fn complete(&self, wants: Wants) -> bool {
+    const fn complete(&self, options: StreamOptions) -> bool {
         self.error.is_some()
-            && (self.stdin.is_some() || !wants.stdin)
-            && (self.stdout.is_some() || !wants.stdout)
-            && (self.stderr.is_some() || !wants.stderr)
-            && (self.resize.is_some() || !wants.sizes)
+            && (self.stdin.is_some() || !options.stdin)
+            && (self.stdout.is_some() || !options.stdout)
+            && (self.stderr.is_some() || !options.stderr)
+            && (self.resize.is_some() || !options.sizes)
     }
 
     fn frame(&self, output: Output, bytes: &[u8]) -> Bytes {
@@ -113,34 +114,35 @@ impl Ids {
     }
 }
 
-/// Waits for the streams of a command; with what the client sent on them meanwhile. `None` where
-/// the client goes, or sends much too early.
+/// Waits until all streams of a command are open. Returns them with the events that arrived meanwhile, or `None` if the
+/// client disconnects or sends too many events.
 async fn streams<R: AsyncRead + Unpin>(
     connection: &mut Connection<R>,
-    wants: Wants,
+    options: StreamOptions,
 ) -> Result<Option<(Ids, VecDeque<Event>)>, SpdyError> {
     let mut ids = Ids::default();
     let mut early = VecDeque::new();
-    while !ids.complete(wants) {
+    while !ids.complete(options) {
         match connection.next().await? {
             Some(Event::Open { id, headers }) => {
                 if !ids.take(id, headers.get("streamtype")) {
                     let _ = connection.out().send(reset(id, Reset::RefusedStream)).await;
                 }
             }
-            Some(event) if early.len() < EARLY => early.push_back(event),
+            Some(event) if early.len() < MAX_EARLY_EVENTS => early.push_back(event),
             _ => return Ok(None),
         }
     }
     Ok(Some((ids, early)))
 }
 
-async fn talk<R: AsyncRead + Unpin>(
+async fn run_session<R: AsyncRead + Unpin>(
     mut connection: Connection<R>,
-    wants: Wants,
-    open: impl Future<Output = Result<ExecSession, String>>,
+    options: StreamOptions,
+    open: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<(), SpdyError> {
-    let Ok(streams) = tokio::time::timeout(CREATION, streams(&mut connection, wants)).await else {
+    let Ok(streams) = tokio::time::timeout(STREAM_CREATION_TIMEOUT, streams(&mut connection, options)).await
+    else {
         tracing::debug!("timed out waiting for client to create streams");
         connection.close().await;
         return Ok(());
@@ -153,7 +155,7 @@ async fn talk<R: AsyncRead + Unpin>(
                 Incoming { connection: &mut connection, ids, early, sizes: Vec::new() },
                 |mut incoming| async move { incoming.next().await.map(|input| (input, incoming)) },
             ));
-            join(session, wants, input, out.clone(), |output, bytes| ids.frame(output, bytes)).await;
+            join(session, options, input, out.clone(), |output, bytes| ids.frame(output, bytes)).await;
         }
         Err(why) => {
             let _ = out.send(ids.frame(Output::Status, &exit_status(&Err(why)))).await;
@@ -171,7 +173,7 @@ struct Incoming<'a, R> {
     connection: &'a mut Connection<R>,
     ids: Ids,
     early: VecDeque<Event>,
-    /// The beginning of a terminal's size.
+    /// An incomplete line with a terminal size.
     sizes: Vec<u8>,
 }
 
@@ -183,7 +185,7 @@ impl<R: AsyncRead + Unpin> Incoming<'_, R> {
                 None => match self.connection.next().await {
                     Ok(event) => event?,
                     Err(error) => {
-                        tracing::debug!(error = chain(&error), "a SPDY stream ended early");
+                        tracing::debug!(error = %ErrorChain(&error), "a SPDY stream ended early");
                         return None;
                     }
                 },
@@ -206,7 +208,7 @@ impl<R: AsyncRead + Unpin> Incoming<'_, R> {
         }
     }
 
-    /// Sizes come as JSON, one per line, cut anywhere; only the latest matters.
+    /// Parses terminal sizes, which are JSON lines split at arbitrary points. Only the latest size matters.
     fn size(&mut self, bytes: &[u8]) -> Option<Input> {
         self.sizes.extend_from_slice(bytes);
         let mut latest = None;
@@ -265,20 +267,20 @@ where
     result
 }
 
-/// The streams of a connection that is to be forwarded, until both are there.
+/// The streams of a forwarded connection, until both are open.
 #[derive(Debug, Default)]
 struct Pair {
     data: Option<u32>,
     error: Option<u32>,
 }
 
-/// A forwarded connection, as its client's side sees it.
+/// The handle of an active forwarded connection.
 struct Live {
     input: mpsc::Sender<Bytes>,
     cancel: CancellationToken,
 }
 
-/// Pairs a client's streams and forwards each pair until the client goes.
+/// Pairs a client's streams and forwards each pair until the client disconnects.
 async fn connections<R: AsyncRead + Unpin>(
     mut connection: Connection<R>,
     pod: &Forward,
@@ -295,7 +297,7 @@ async fn connections<R: AsyncRead + Unpin>(
         while tasks.try_join_next().is_some() {}
         match event {
             Event::Open { id, headers } => {
-                let paired = if pairs.len() + tasks.len() < CONNECTIONS {
+                let paired = if pairs.len() + tasks.len() < MAX_CONNECTIONS {
                     pair(&mut pairs, id, &headers)
                 } else {
                     Err(())
@@ -350,8 +352,8 @@ async fn connections<R: AsyncRead + Unpin>(
     result
 }
 
-/// Takes a stream in: port, data stream and error stream once both are there. An error where its
-/// headers are not those of a forwarded connection.
+/// Registers a stream. Returns the port, data stream and error stream once both streams are open. Fails if the headers
+/// are not those of a forwarded connection.
 fn pair(
     pairs: &mut HashMap<String, Pair>,
     id: u32,

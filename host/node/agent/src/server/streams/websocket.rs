@@ -1,14 +1,14 @@
 //! Streams over WebSocket: `v5.channel.k8s.io`, `v4.channel.k8s.io`, `channel.k8s.io`, and the base64 variants of the
 //! latter two.
 //!
-//! A frame begins with its channel: 0 stdin, 1 stdout, 2 stderr, 3 the final `Status`, 4 terminal
-//! sizes; in v5, 255 closes the channel that its next byte names. Before v4, channel 3 brings only
-//! the text of a failure.
+//! A frame starts with its channel: 0 stdin, 1 stdout, 2 stderr, 3 the final `Status`, 4 terminal sizes. In v5, 255
+//! closes the channel in the next byte. Before v4, channel 3 carries only the message of a failure.
 
-use super::{Forward, Forwarded, Input, Output, Wants, exit_status, join, terminal_size};
+use super::{Forward, Forwarded, Input, Output, StreamOptions, exit_status, join, terminal_size};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::{SinkExt, StreamExt};
+use orlop_container::RuntimeError;
 use orlop_container::cri::ExecSession;
 use std::future::ready;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -28,7 +28,7 @@ const ERROR: u8 = 3;
 const RESIZE: u8 = 4;
 const CLOSE: u8 = 255;
 
-/// What this side speaks. No subprotocol at all means `channel.k8s.io`.
+/// The supported subprotocols. No subprotocol at all means `channel.k8s.io`.
 pub(super) const PROTOCOLS: [&str; 5] = [
     "v5.channel.k8s.io",
     "v4.channel.k8s.io",
@@ -37,18 +37,18 @@ pub(super) const PROTOCOLS: [&str; 5] = [
     "base64.channel.k8s.io",
 ];
 
-/// Longest message that is taken from a client, in bytes, as upstream: some send a whole file as one.
+/// The maximum size of a client's message in bytes, as upstream. Some clients send a whole file as one message.
 const MAX_MESSAGE: usize = 32 * 1024 * 1024;
 
 /// SPDY for port-forward inside the messages of a WebSocket.
 pub(super) const TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
 
-/// How frames look on the wire.
+/// The frame format of a subprotocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Wire {
     base64: bool,
     closes: bool,
-    /// Whether the end comes as a `Status` in JSON.
+    /// Whether the result of a command is sent as a JSON `Status`.
     status: bool,
 }
 
@@ -58,7 +58,7 @@ impl Wire {
         Self { base64: protocol.contains("base64"), closes, status: closes || protocol.starts_with("v4") }
     }
 
-    /// How a command ended; `None` where there is nothing to say.
+    /// Encodes the result of a command. Returns `None` if the protocol sends nothing for it.
     fn end(self, status: &[u8]) -> Option<Message> {
         if self.status {
             return Some(self.encode(ERROR, status));
@@ -80,7 +80,7 @@ impl Wire {
         Message::binary(frame)
     }
 
-    /// Channel and data; `None` for what is no frame.
+    /// Returns the channel and data, or `None` if the message is not a valid frame.
     fn decode(self, message: &Message) -> Option<(u8, Vec<u8>)> {
         match message {
             Message::Binary(b) if !self.base64 => b.split_first().map(|(c, rest)| (*c, rest.to_vec())),
@@ -94,7 +94,7 @@ impl Wire {
         }
     }
 
-    /// What a message means to a command.
+    /// Decodes a message as input for a command.
     fn input(self, message: &Message) -> Option<Input> {
         match self.decode(message)? {
             (STDIN, data) => Some(Input::Stdin(data.into())),
@@ -109,7 +109,7 @@ fn limits() -> WebSocketConfig {
     WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE))
 }
 
-fn goodbye() -> Message {
+fn close_frame() -> Message {
     Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))
 }
 
@@ -117,8 +117,8 @@ fn goodbye() -> Message {
 pub(super) async fn command<S>(
     io: S,
     protocol: &str,
-    wants: Wants,
-    open: impl Future<Output = Result<ExecSession, String>>,
+    options: StreamOptions,
+    open: impl Future<Output = Result<ExecSession, RuntimeError>>,
 ) -> Result<(), WsError>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
@@ -126,22 +126,22 @@ where
     let mut socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(limits())).await;
     let wire = Wire::of(protocol);
     match open.await {
-        Ok(session) => serve(socket, wire, wants, session).await,
+        Ok(session) => serve(socket, wire, options, session).await,
         Err(why) => {
             if let Some(end) = wire.end(&exit_status(&Err(why))) {
                 socket.send(end).await?;
             }
-            socket.send(goodbye()).await?;
+            socket.send(close_frame()).await?;
             socket.flush().await
         }
     }
 }
 
-/// Joins a session with a socket until the command ends or the client goes.
+/// Connects a session to a socket until the command exits or the client disconnects.
 async fn serve<S>(
     socket: WebSocketStream<S>,
     wire: Wire,
-    wants: Wants,
+    options: StreamOptions,
     session: ExecSession,
 ) -> Result<(), WsError>
 where
@@ -149,9 +149,9 @@ where
 {
     let (mut sink, frames) = socket.split();
     // Tells the client that the streams are open.
-    let first = if wants.stdout {
+    let first = if options.stdout {
         STDOUT
-    } else if wants.stderr {
+    } else if options.stderr {
         STDERR
     } else {
         ERROR
@@ -161,7 +161,7 @@ where
     let input = frames
         .take_while(|m| ready(m.as_ref().is_ok_and(|m| !m.is_close())))
         .filter_map(|m| ready(m.ok().and_then(|m| wire.input(&m))));
-    let talk = join(session, wants, input, tx, |output, data| match output {
+    let run_session = join(session, options, input, tx, |output, data| match output {
         Output::Stdout => Some(wire.encode(STDOUT, data)),
         Output::Stderr => Some(wire.encode(STDERR, data)),
         Output::Status => wire.end(data),
@@ -172,12 +172,12 @@ where
                 sink.send(message).await?;
             }
         }
-        sink.send(goodbye()).await?;
+        sink.send(close_frame()).await?;
         sink.flush().await
     };
-    let ((), sent) = futures::future::join(talk, send).await;
+    let ((), sent) = futures::future::join(run_session, send).await;
     match sent {
-        // The client was the first to go.
+        // The client disconnected first.
         Err(WsError::ConnectionClosed | WsError::AlreadyClosed | WsError::Protocol(_)) => Ok(()),
         other => other,
     }
@@ -226,7 +226,7 @@ where
             let Some((channel, data)) = wire.decode(&message) else { continue };
             let input = inputs.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0);
             if let Some(input) = input {
-                // A connection that has ended takes no more.
+                // Input for a closed connection is dropped.
                 let _ = input.send(data.into()).await;
             }
         }

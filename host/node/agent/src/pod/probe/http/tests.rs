@@ -1,4 +1,4 @@
-//! Against a server on loopback that answers by path and keeps what it was asked.
+//! Tests against a loopback server that responds by path and records its requests.
 
 use super::*;
 use parking_lot::Mutex;
@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 
 struct Mock {
     port: u16,
-    /// Heads of requests, as sent.
+    /// The request heads, as they were sent.
     seen: Arc<Mutex<Vec<String>>>,
     task: tokio::task::JoinHandle<()>,
 }
@@ -20,7 +20,7 @@ impl Drop for Mock {
 }
 
 /// Status line and headers by path.
-fn answer(path: &str) -> String {
+fn response(path: &str) -> String {
     let to = |location: &str| format!("302 Found\r\nLocation: {location}");
     match path {
         "/" | "/page?a=b" => "200 OK".into(),
@@ -52,18 +52,18 @@ impl Mock {
                 let head = match path.as_str() {
                     "/absolute" => format!("302 Found\r\nLocation: http://127.0.0.1:{port}/"),
                     "/big" => "200 OK".into(),
-                    path => answer(path),
+                    path => response(path),
                 };
                 let body = if path == "/big" { "x".repeat(1 << 20) } else { "hi".into() };
                 let text = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-                // Whoever asks for a part of a big page leaves before its end.
+                // A client that reads only part of a large page disconnects early.
                 let _ = socket.write_all(text.as_bytes()).await;
             }
         });
         Self { port, seen, task }
     }
 
-    async fn get(&self, path: &str, headers: serde_json::Value) -> Result<Response, String> {
+    async fn get(&self, path: &str, headers: serde_json::Value) -> Result<Response, HttpError> {
         let action: HTTPGetAction =
             serde_json::from_value(json!({"port": self.port, "path": path, "httpHeaders": headers})).unwrap();
         let spec: Container = serde_json::from_value(json!({"name": "c"})).unwrap();
@@ -78,8 +78,8 @@ impl Mock {
 #[tokio::test]
 async fn headers() {
     let mock = Mock::start().await;
-    let answer = mock.get("page?a=b", json!([])).await.unwrap();
-    assert_eq!((answer.code, answer.text().as_str()), (200, "hi"));
+    let response = mock.get("page?a=b", json!([])).await.unwrap();
+    assert_eq!((response.code, response.text().as_str()), (200, "hi"));
     let head = mock.take().remove(0);
     assert!(head.starts_with("GET /page?a=b HTTP/1.1\r\n"), "{head}");
     for line in [
@@ -115,14 +115,14 @@ async fn redirects() {
     }
     assert_eq!(mock.get("/absolute", own()).await.unwrap().code, 200);
     let second = mock.take().remove(1);
-    assert!(second.contains("Host: 127.0.0.1:"), "the answer has named the host: {second}");
+    assert!(second.contains("Host: 127.0.0.1:"), "the redirect has an absolute URL: {second}");
     for (path, code, requests) in
         [("/away", 302, 1), ("/nowhere", 302, 1), ("/down", 503, 2), ("/broken", 503, 1)]
     {
         assert_eq!(mock.get(path, own()).await.unwrap().code, code, "{path}");
         assert_eq!(mock.take().len(), requests, "{path}");
     }
-    let error = mock.get("/loop", own()).await.unwrap_err();
+    let error = orlop_apimachinery::ErrorChain(&mock.get("/loop", own()).await.unwrap_err()).to_string();
     assert_eq!(error, format!("Get \"http://127.0.0.1:{}/loop\": stopped after 10 redirects", mock.port));
     assert_eq!(mock.take().len(), 10);
 }
@@ -136,7 +136,7 @@ async fn bodies_are_bounded_and_errors_are_named() {
     while !mock.task.is_finished() {
         tokio::task::yield_now().await;
     }
-    let error = mock.get("/ok", json!([])).await.unwrap_err();
+    let error = orlop_apimachinery::ErrorChain(&mock.get("/ok", json!([])).await.unwrap_err()).to_string();
     assert_eq!(
         error,
         format!("Get \"http://127.0.0.1:{port}/ok\": dial tcp 127.0.0.1:{port}: connect: connection refused")
@@ -144,7 +144,7 @@ async fn bodies_are_bounded_and_errors_are_named() {
 }
 
 #[test]
-fn a_path_names_no_host() {
+fn a_path_cannot_change_the_host() {
     for (path, url) in [
         ("", "http://10.0.0.1:80/"),
         ("x", "http://10.0.0.1:80/x"),

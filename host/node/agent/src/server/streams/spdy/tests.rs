@@ -1,4 +1,4 @@
-//! Pairing of forwarded streams, and a command against frames that were made by hand.
+//! Tests of stream pairing, and of a command with hand-built frames.
 
 use super::*;
 use orlop_container::RuntimeError;
@@ -12,7 +12,7 @@ fn streams_are_paired_by_request() {
     let mut pairs = HashMap::new();
     assert_eq!(pair(&mut pairs, 1, &of("error", "80", "0")), Ok(None));
     assert_eq!(pair(&mut pairs, 3, &of("error", "80", "1")), Ok(None));
-    assert_eq!(pair(&mut pairs, 5, &of("error", "80", "1")), Err(()), "there is one already");
+    assert_eq!(pair(&mut pairs, 5, &of("error", "80", "1")), Err(()), "the stream is a duplicate");
     assert_eq!(pair(&mut pairs, 7, &of("data", "80", "1")), Ok(Some((80, 7, 3))));
     assert_eq!(pair(&mut pairs, 9, &of("data", "80", "0")), Ok(Some((80, 9, 1))));
     assert_eq!(pair(&mut pairs, 11, &of("error", "81", "")), Ok(None));
@@ -23,7 +23,7 @@ fn streams_are_paired_by_request() {
     assert!(pairs.is_empty());
 }
 
-/// A command that answers its input, then its terminal's size, and exits with 3.
+/// A command that echoes its input and then its terminal size, and exits with code 3.
 fn session() -> ExecSession {
     let (stdin, mut input) = tokio::io::duplex(1024);
     let (mut output, stdout) = tokio::io::duplex(1024);
@@ -48,8 +48,9 @@ fn session() -> ExecSession {
 #[tokio::test]
 async fn a_command_with_a_terminal() {
     let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
-    let wants = Wants { stdin: true, stdout: true, stderr: false, tty: true, sizes: true, stays: false };
-    let server = command(ours, wants, async { Ok(session()) });
+    let options =
+        StreamOptions { stdin: true, stdout: true, stderr: false, tty: true, sizes: true, detaches: false };
+    let server = command(ours, options, async { Ok(session()) });
     let mut client = testing::Client::new();
     let mut bytes = Vec::new();
     for (id, kind) in [(1, "error"), (3, "stdin"), (5, "stdout"), (7, "resize")] {
@@ -74,8 +75,15 @@ async fn a_command_with_a_terminal() {
 #[tokio::test]
 async fn a_command_that_does_not_start() {
     let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
-    let wants = Wants { stdin: false, stdout: true, stderr: false, tty: false, sizes: false, stays: false };
-    let server = command(ours, wants, async { Err("no such file".to_owned()) });
+    let options = StreamOptions {
+        stdin: false,
+        stdout: true,
+        stderr: false,
+        tty: false,
+        sizes: false,
+        detaches: false,
+    };
+    let server = command(ours, options, async { Err(RuntimeError::InvalidArgument("no such file".into())) });
     let mut client = testing::Client::new();
     let bytes = [client.open(1, &[("streamtype", "error")]), client.open(3, &[("streamtype", "stdout")])];
     theirs.write_all(&bytes.concat()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Framing against a WebSocket client that we did not write.
+//! Tests of the framing against a third-party WebSocket client.
 
 use super::*;
 use orlop_container::RuntimeError;
@@ -33,20 +33,24 @@ fn shouting(code: i32) -> ExecSession {
     }
 }
 
-async fn run(protocol: &str, code: i32, talk: impl AsyncFnOnce(&mut Client) -> Vec<Message>) -> Vec<Message> {
+async fn run(
+    protocol: &str,
+    code: i32,
+    run_session: impl AsyncFnOnce(&mut Client) -> Vec<Message>,
+) -> Vec<Message> {
     let (ours, theirs) = tokio::io::duplex(64 * 1024);
     let socket = WebSocketStream::from_raw_socket(ours, Role::Server, None).await;
     let mut client = WebSocketStream::from_raw_socket(theirs, Role::Client, None).await;
-    let wants = Wants {
+    let options = StreamOptions {
         stdin: true,
         stdout: true,
         stderr: false,
         tty: false,
         sizes: false,
-        stays: protocol.ends_with("stays"),
+        detaches: protocol.ends_with("stays"),
     };
-    let server = serve(socket, Wire::of(protocol), wants, shouting(code));
-    let (_, seen) = tokio::join!(server, talk(&mut client));
+    let server = serve(socket, Wire::of(protocol), options, shouting(code));
+    let (_, seen) = tokio::join!(server, run_session(&mut client));
     seen
 }
 
@@ -74,7 +78,7 @@ async fn v5_closes_stdin_and_reports_success() {
         .iter()
         .filter_map(|m| if let Message::Binary(b) = m { Some(b.as_ref()) } else { None })
         .collect();
-    assert_eq!(frames.first(), Some(&[1_u8].as_ref()), "an empty frame says that it is open");
+    assert_eq!(frames.first(), Some(&[1_u8].as_ref()), "an empty frame signals that the stream is open");
     assert_eq!(frames.get(1), Some(&b"\x01HI".as_ref()));
     let status: serde_json::Value = serde_json::from_slice(&frames.last().unwrap()[1..]).unwrap();
     assert_eq!((frames.last().unwrap()[0], &status["status"]), (3, &json!("Success")));
@@ -96,7 +100,7 @@ async fn exit_codes_are_causes() {
 }
 
 #[tokio::test]
-async fn base64_frames_and_a_client_that_goes() {
+async fn base64_frames_and_a_client_that_disconnects() {
     let seen = run("v4.base64.channel.k8s.io", 0, async |client| {
         client.send(Message::text(format!("0{}", STANDARD.encode("hi")))).await.unwrap();
         let mut seen = Vec::new();
@@ -110,7 +114,7 @@ async fn base64_frames_and_a_client_that_goes() {
     assert_eq!(seen[1], Message::text(format!("1{}", STANDARD.encode("HI"))));
 }
 
-/// The frames of a session that ends with `code`, without a goodbye.
+/// Returns the frames of a session that exits with `code`, without the close frame.
 async fn frames(protocol: &str, code: i32) -> Vec<Vec<u8>> {
     let seen = run(protocol, code, async |client| {
         client.send(Message::binary(vec![0, b'h', b'i'])).await.unwrap();
@@ -123,14 +127,14 @@ async fn frames(protocol: &str, code: i32) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn a_client_leaves_a_process_that_keeps_its_stdin() {
+async fn a_client_detaches_from_a_process_that_keeps_its_stdin() {
     let seen = frames("v5.channel.k8s.io+stays", 3).await;
     let status: serde_json::Value = serde_json::from_slice(&seen.last().unwrap()[1..]).unwrap();
     assert_eq!(status["status"], "Success", "the process has not ended");
 }
 
 #[test]
-fn before_v4_only_a_failure_is_told_and_as_text() {
+fn before_v4_only_failures_are_reported_as_text() {
     for (protocol, base64) in [("channel.k8s.io", false), ("", false), ("base64.channel.k8s.io", true)] {
         let wire = Wire::of(protocol);
         assert_eq!(wire.end(&exit_status(&Ok(0))), None);

@@ -1,35 +1,36 @@
-//! Which pods end so that a critical one fits: as few as possible, guaranteed ones last, and of equals the smallest.
+//! Chooses the pods to preempt for a critical pod: as few as possible, Guaranteed pods last, and the smallest among
+//! equals.
 //!
 //! Source: `pkg/kubelet/preemption`.
 
-use super::predicates::{Misfit, request};
+use super::predicates::{AdmissionFailure, request};
 use crate::pod::model::spec_of;
 use crate::qos::{QosClass, class_of};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 
-/// A pod that runs.
+/// A running pod.
 #[derive(Clone, Copy)]
 pub(super) struct Candidate<'a> {
     pub(super) pod: &'a Pod,
     pub(super) critical: bool,
 }
 
-/// What is still missing, by resource.
+/// The amounts that are still missing, by resource.
 #[derive(Clone)]
 struct Missing<'a>(Vec<(&'a str, i64)>);
 
 impl<'a> Missing<'a> {
-    fn of(lacking: &'a [Misfit]) -> Self {
+    fn of(lacking: &'a [AdmissionFailure]) -> Self {
         let amounts = lacking.iter().filter_map(|m| match m {
-            Misfit::Shortage { resource, requested, used, capacity } => {
+            AdmissionFailure::InsufficientResource { resource, requested, used, capacity } => {
                 Some((resource.as_ref(), requested.saturating_add(*used).saturating_sub(*capacity)))
             }
-            Misfit::Predicate { .. } => None,
+            AdmissionFailure::Predicate { .. } => None,
         });
         Self(amounts.collect())
     }
 
-    /// What is missing once these have ended.
+    /// Returns what is still missing after `pods` have stopped.
     fn without<'b>(&self, pods: impl Iterator<Item = &'b PodSpec> + Clone) -> Self {
         let left = self.0.iter().map(|(name, amount)| {
             let freed = pods.clone().fold(0_i64, |sum, pod| sum.saturating_add(request(pod, name)));
@@ -38,8 +39,8 @@ impl<'a> Missing<'a> {
         Self(left.filter(|(_, amount)| *amount > 0).collect())
     }
 
-    /// How far a pod is from giving all: each resource counts the same, whatever its unit.
-    #[expect(clippy::cast_precision_loss, reason = "a measure of how near, not an amount")]
+    /// Measures how far a pod is from freeing everything. All resources have the same weight, whatever their unit.
+    #[expect(clippy::cast_precision_loss, reason = "only used to compare distances")]
     fn distance(&self, pod: &PodSpec) -> f64 {
         let rest =
             self.0.iter().map(|(name, amount)| (amount - request(pod, name)).max(0) as f64 / *amount as f64);
@@ -47,25 +48,32 @@ impl<'a> Missing<'a> {
     }
 }
 
-impl std::fmt::Display for Missing<'_> {
+/// Preempting all eligible pods would not free enough resources.
+#[derive(Debug, thiserror::Error)]
+pub(super) struct NotEnoughVictims {
+    /// The amount of each resource that would still be missing.
+    missing: Vec<(String, i64)>,
+}
+
+impl std::fmt::Display for NotEnoughVictims {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("[")?;
-        for (name, amount) in &self.0 {
+        f.write_str("no set of running pods found to reclaim resources: [")?;
+        for (name, amount) in &self.missing {
             write!(f, "(res: {name}, q: {amount}), ")?;
         }
         f.write_str("]")
     }
 }
 
-/// Positions in `pods` of those that end, in their order.
+/// Returns the indexes in `pods` of the victims, in eviction order.
 ///
 /// # Errors
-/// What is missing even without all that may end.
+/// Fails if preempting all eligible pods would not be enough.
 pub(super) fn victims(
     preemptor: &PodSpec,
-    lacking: &[Misfit],
+    lacking: &[AdmissionFailure],
     pods: &[Candidate<'_>],
-) -> Result<Vec<usize>, String> {
+) -> Result<Vec<usize>, NotEnoughVictims> {
     let missing = Missing::of(lacking);
     let spec = |at: &usize| pods.get(*at).map(|c| spec_of(c.pod));
     let class = |wanted: QosClass| -> Vec<usize> {
@@ -80,9 +88,10 @@ pub(super) fn victims(
     let all = best_effort.iter().chain(&burstable).chain(&guaranteed);
     let never = missing.without(all.filter_map(spec));
     if !never.0.is_empty() {
-        return Err(format!("no set of running pods found to reclaim resources: {never}"));
+        let missing = never.0.into_iter().map(|(name, amount)| (name.to_owned(), amount)).collect();
+        return Err(NotEnoughVictims { missing });
     }
-    // Each class gives only what those that go more easily cannot.
+    // Each QoS class frees only what the lower classes cannot.
     let guaranteed =
         nearest(missing.without(best_effort.iter().chain(&burstable).filter_map(spec)), guaranteed, pods);
     let burstable =
@@ -92,7 +101,7 @@ pub(super) fn victims(
     Ok([best_effort, burstable, guaranteed].concat())
 }
 
-/// Of `from`, those that together give what is missing: time and again the one that gives most of it.
+/// Greedily picks pods from `from` until nothing is missing, each time the one that frees the most.
 fn nearest(mut missing: Missing<'_>, mut from: Vec<usize>, pods: &[Candidate<'_>]) -> Vec<usize> {
     let mut chosen = Vec::new();
     while !missing.0.is_empty() {
@@ -114,7 +123,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// A pod with these requests, guaranteed where they are limits, too.
+    /// Returns a pod with these requests. If `guaranteed`, they are also its limits.
     fn pod(cpu: &str, memory: &str, guaranteed: bool, priority: i32) -> Pod {
         let requests = json!({"cpu": cpu, "memory": memory});
         let mut resources = json!({"requests": requests});
@@ -126,24 +135,24 @@ mod tests {
     }
 
     fn choose(lacking: &[(&str, i64)], pods: &[Pod]) -> Result<Vec<usize>, String> {
-        let lacking: Vec<Misfit> = lacking
+        let lacking: Vec<AdmissionFailure> = lacking
             .iter()
-            .map(|(name, amount)| Misfit::Shortage {
+            .map(|(name, amount)| AdmissionFailure::InsufficientResource {
                 resource: (*name).into(),
                 requested: *amount,
                 used: 7,
                 capacity: 7,
             })
             .collect();
-        let critical = |p: &Pod| spec_of(p).priority >= Some(super::super::CRITICAL);
+        let critical = |p: &Pod| spec_of(p).priority >= Some(crate::pod::model::CRITICAL_PRIORITY);
         let pods: Vec<Candidate<'_>> =
             pods.iter().map(|pod| Candidate { pod, critical: critical(pod) }).collect();
         let preemptor = PodSpec { priority: Some(2_000_000_000), ..PodSpec::default() };
-        victims(&preemptor, &lacking, &pods)
+        victims(&preemptor, &lacking, &pods).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn as_few_as_possible_end() {
+    fn as_few_pods_as_possible_are_preempted() {
         let pods = [
             pod("1", "10", true, 0),
             pod("500m", "10", false, 0),

@@ -1,45 +1,46 @@
-//! What a pod wants of its node beside those that run there already: resources, labels, its name, ports, taints.
+//! Checks a pod against the node and its other pods: resources, labels, node name, host ports and taints.
 //!
-//! Source: `pkg/kubelet/lifecycle/predicate.go`, and the scheduler's plugins that it calls.
+//! Source: `pkg/kubelet/lifecycle/predicate.go` and the scheduler plugins that it calls.
 
 use crate::pod::model::spec_of;
 use crate::qos::{request_of, requests_of};
 use crate::quantity::{Resources, bytes_of, cpu_millis};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint, Toleration};
 use orlop_apimachinery::selector::NodeSelector;
+use orlop_apimachinery::{resources, toleration};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the node is to pods.
+/// The node as the predicates see it.
 #[derive(Clone, Copy)]
 pub(super) struct Host<'a> {
     pub(super) name: &'a str,
-    /// What the node itself has for pods.
+    /// The allocatable resources that the agent itself reports.
     pub(super) allocatable: &'a Resources,
-    /// Its object, where it is known: labels, taints, and resources that others gave it.
+    /// The Node object, if known. It has the labels, taints and extended resources.
     pub(super) node: Option<&'a Node>,
 }
 
 /// Why a pod does not fit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Misfit {
-    /// There is too little of a resource.
-    Shortage { resource: Box<str>, requested: i64, used: i64, capacity: i64 },
-    /// The node is another one than the pod asks for.
+pub(super) enum AdmissionFailure {
+    /// The node has too little of a resource.
+    InsufficientResource { resource: Box<str>, requested: i64, used: i64, capacity: i64 },
+    /// A predicate other than the resource check failed.
     Predicate { name: &'static str, why: &'static str },
 }
 
-impl Misfit {
+impl AdmissionFailure {
     /// `status.reason`
     pub(super) fn reason(&self) -> Box<str> {
         match self {
-            Self::Shortage { resource, .. } => format!("OutOf{resource}").into(),
+            Self::InsufficientResource { resource, .. } => format!("OutOf{resource}").into(),
             Self::Predicate { name, .. } => (*name).into(),
         }
     }
 
     pub(super) fn message(&self) -> String {
         match self {
-            Self::Shortage { resource, requested, used, capacity } => format!(
+            Self::InsufficientResource { resource, requested, used, capacity } => format!(
                 "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
             ),
             Self::Predicate { name, why } => format!("Predicate {name} failed: {why}"),
@@ -47,7 +48,7 @@ impl Misfit {
     }
 }
 
-/// What a pod requests of a resource: milli-units of `cpu`, whole ones of all others.
+/// Returns a pod's request of a resource: in thousandths for `cpu`, in whole units otherwise.
 pub(super) fn request(spec: &PodSpec, resource: &str) -> i64 {
     match resource {
         "pods" => 1,
@@ -57,12 +58,17 @@ pub(super) fn request(spec: &PodSpec, resource: &str) -> i64 {
     }
 }
 
-/// All reasons for which the pod cannot run beside `others`, the first of which counts.
-pub(super) fn misfits(pod: &Pod, is_static: bool, host: Host<'_>, others: &[&Pod]) -> Vec<Misfit> {
+/// Returns all reasons why the pod cannot run next to `others`. The first one is reported.
+pub(super) fn admission_failures(
+    pod: &Pod,
+    is_static: bool,
+    host: Host<'_>,
+    others: &[&Pod],
+) -> Vec<AdmissionFailure> {
     let spec = spec_of(pod);
     let mut found = shortages(spec, host, others);
-    let mut fails = |name, why| found.push(Misfit::Predicate { name, why });
-    if host.node.is_some_and(|node| !wants_node(spec, host.name, node)) {
+    let mut fails = |name, why| found.push(AdmissionFailure::Predicate { name, why });
+    if host.node.is_some_and(|node| !matches_node(spec, host.name, node)) {
         fails("NodeAffinity", "node(s) didn't match Pod's node affinity/selector");
     }
     if spec.node_name.as_ref().is_some_and(|name| !name.is_empty() && name != host.name) {
@@ -76,36 +82,33 @@ pub(super) fn misfits(pod: &Pod, is_static: bool, host: Host<'_>, others: &[&Pod
     let ends = |taint: &Taint| {
         taint.effect == "NoExecute" && !spec.tolerations.iter().flatten().any(|t| tolerates(t, taint))
     };
-    // Static pods run wherever their file is.
+    // Static pods ignore taints.
     if !is_static && taints.into_iter().flatten().any(ends) {
         fails("TaintToleration", "node(s) had taints that the pod didn't tolerate");
     }
     found
 }
 
-/// What there is too little of.
-pub(super) fn shortages(spec: &PodSpec, host: Host<'_>, others: &[&Pod]) -> Vec<Misfit> {
+/// Returns the insufficient resources.
+pub(super) fn shortages(spec: &PodSpec, host: Host<'_>, others: &[&Pod]) -> Vec<AdmissionFailure> {
     let given = host.node.and_then(|n| n.status.as_ref()?.allocatable.as_ref());
     let capacity = |name: &str| match name {
         "cpu" => cpu_millis(Some(host.allocatable)),
         _ => bytes_of(Some(host.allocatable), name).or_else(|| bytes_of(given, name)),
     };
-    let names = ["pods", "cpu", "memory", "ephemeral-storage"];
+    let names = [resources::PODS, resources::CPU, resources::MEMORY, resources::EPHEMERAL_STORAGE];
     let more: BTreeSet<&str> = resource_names(spec).filter(|name| !names.contains(name)).collect();
     let lacks = |name: &str| {
         let capacity = match capacity(name) {
             Some(capacity) => capacity,
-            // One that the node has never heard of may be the cluster's.
-            None if is_extended(name) => return None,
+            // An extended resource that the node does not advertise may be a cluster-level resource.
+            None if !resources::is_native(name) => return None,
             None => 0,
         };
         let requested = request(spec, name);
         let used = others.iter().fold(0_i64, |sum, other| sum.saturating_add(request(spec_of(other), name)));
-        (requested > 0 && used.saturating_add(requested) > capacity).then(|| Misfit::Shortage {
-            resource: name.into(),
-            requested,
-            used,
-            capacity,
+        (requested > 0 && used.saturating_add(requested) > capacity).then(|| {
+            AdmissionFailure::InsufficientResource { resource: name.into(), requested, used, capacity }
         })
     };
     names.into_iter().chain(more).filter_map(lacks).collect()
@@ -117,13 +120,8 @@ fn resource_names(spec: &PodSpec) -> impl Iterator<Item = &str> {
     requests.chain(&spec.overhead).flatten().map(|(name, _)| name.as_str())
 }
 
-/// Whether a resource is nobody's of Kubernetes' own, such as `example.com/gpu`.
-fn is_extended(name: &str) -> bool {
-    name.contains('/') && !name.contains("kubernetes.io/")
-}
-
-/// `spec.nodeSelector` and the required part of the affinity.
-fn wants_node(spec: &PodSpec, name: &str, node: &Node) -> bool {
+/// Checks `spec.nodeSelector` and the required node affinity.
+fn matches_node(spec: &PodSpec, name: &str, node: &Node) -> bool {
     static NONE: BTreeMap<String, String> = BTreeMap::new();
     let labels = node.metadata.labels.as_ref().unwrap_or(&NONE);
     let affinity = spec.affinity.as_ref().and_then(|a| a.node_affinity.as_ref());
@@ -136,18 +134,20 @@ fn wants_node(spec: &PodSpec, name: &str, node: &Node) -> bool {
         })
 }
 
+/// Applies the shared matcher to the API's types.
 pub(super) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let is = |wanted: &Option<String>, own: &str| wanted.as_ref().is_none_or(|w| w.is_empty() || w == own);
-    let value = toleration.value.as_deref().unwrap_or_default();
-    let matches = match toleration.operator.as_deref().unwrap_or_default() {
-        "" | "Equal" => value == taint.value.as_deref().unwrap_or_default(),
-        "Exists" => true,
-        _ => false,
+    let [key, operator, value, effect] =
+        [&toleration.key, &toleration.operator, &toleration.value, &toleration.effect]
+            .map(|field| field.as_deref().unwrap_or_default());
+    let taint = toleration::Taint {
+        key: &taint.key,
+        value: taint.value.as_deref().unwrap_or_default(),
+        effect: &taint.effect,
     };
-    matches && is(&toleration.key, &taint.key) && is(&toleration.effect, &taint.effect)
+    toleration::Toleration { key, operator, value, effect }.tolerates(&taint)
 }
 
-/// A port of the node itself.
+/// A host port.
 struct HostPort<'a> {
     address: &'a str,
     protocol: &'a str,
@@ -187,7 +187,7 @@ mod tests {
         serde_json::from_value(json!({"spec": spec})).unwrap()
     }
 
-    /// Reasons and messages on a node with 2 processors, 3 pods, a label, a taint and 4 GPUs.
+    /// Returns the reasons and messages on a node with 2 CPUs, 3 pods, a label, a taint and 4 GPUs.
     fn ask(spec: Value, others: &[Value]) -> Vec<(String, String)> {
         let node: Node = serde_json::from_value(json!({
             "metadata": {"name": "n", "labels": {"disk": "ssd"}},
@@ -207,7 +207,7 @@ mod tests {
             spec["tolerations"] = json!([{"key": "out", "value": "now"}]);
         }
         let others: Vec<Pod> = others.iter().cloned().map(pod).collect();
-        let found = misfits(&pod(spec), false, host, &others.iter().collect::<Vec<_>>());
+        let found = admission_failures(&pod(spec), false, host, &others.iter().collect::<Vec<_>>());
         found.iter().map(|m| (m.reason().into_string(), m.message())).collect()
     }
 
@@ -232,18 +232,14 @@ mod tests {
             )]
         );
         let none = json!({});
-        assert_eq!(
-            reasons(none.clone(), &[cpu("9"), cpu("9")]),
-            [""; 0],
-            "what requests nothing needs nothing"
-        );
+        assert_eq!(reasons(none.clone(), &[cpu("9"), cpu("9")]), [""; 0], "a pod without requests fits");
         assert_eq!(reasons(none.clone(), &[none.clone(), none.clone(), none]), ["OutOfpods"]);
         let storage = requests(json!({"ephemeral-storage": "11", "memory": "101"}));
         assert_eq!(reasons(storage, &[]), ["OutOfmemory", "OutOfephemeral-storage"]);
     }
 
     #[test]
-    fn resources_of_others_count_where_the_node_has_them() {
+    fn extended_resources_count_if_the_node_advertises_them() {
         let gpus = |n: &str| requests(json!({"example.com/gpu": n}));
         assert_eq!(reasons(gpus("3"), &[gpus("1")]), [""; 0]);
         assert_eq!(reasons(gpus("3"), &[gpus("2")]), ["OutOfexample.com/gpu"]);
@@ -252,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_taken_once() {
+    fn host_ports_conflict() {
         let port = |port: Value| json!({"containers": [{"name": "c", "ports": [port]}]});
         let plain = port(json!({"containerPort": 80, "hostPort": 80}));
         assert_eq!(
@@ -280,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_is_the_one_that_is_asked_for() {
+    fn node_name_selector_and_taints_are_checked() {
         let affinity = |values: Value| {
             let expressions = json!([{"key": "disk", "operator": "In", "values": values}]);
             let terms = json!([{"matchExpressions": expressions}]);

@@ -1,6 +1,7 @@
-//! The outside of a pod worker: what others tell it, and what it tells them.
+//! The interface of a pod worker: an inbox for notifications, and a snapshot of its state.
 
 use crate::pod::probe::metrics::ProbeMetrics;
+use crate::volumes::mounted::Mounted;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use parking_lot::Mutex;
@@ -10,33 +11,41 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
-/// A pod as its source says.
+/// A new version of a pod from its source.
 #[derive(Clone, Debug)]
 pub(crate) struct Update {
-    /// Without status.
+    /// The pod without its status.
     pub(crate) pod: Arc<Pod>,
     /// The API object that carries the status: the pod itself, or a static pod's mirror.
-    pub(crate) api: Option<ApiSide>,
+    pub(crate) api: Option<ApiObject>,
+}
+
+impl Update {
+    /// Returns whether the API object has a terminal phase.
+    pub(crate) fn has_ended(&self) -> bool {
+        let phase = self.api.as_ref().and_then(|api| api.status.phase.as_deref());
+        matches!(phase, Some("Succeeded" | "Failed"))
+    }
 }
 
 /// The API object of a pod, as last seen.
 #[derive(Clone, Debug)]
-pub(crate) struct ApiSide {
+pub(crate) struct ApiObject {
     pub(crate) uid: String,
     pub(crate) resource_version: u64,
     pub(crate) status: PodStatus,
 }
 
-/// The node ends a pod, or never begins it.
+/// The node rejects or terminates a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     /// `status.reason`
     pub(crate) reason: Box<str>,
     /// `status.message`
     pub(crate) message: Box<str>,
-    /// What the condition `DisruptionTarget` says, where the pod is not at fault.
+    /// The message of the `DisruptionTarget` condition, if the pod is not at fault.
     pub(crate) disruption: Option<Box<str>>,
-    /// Most seconds in which it may end; `None` for one that is refused.
+    /// The maximum grace period in seconds; `None` for a rejected pod.
     pub(crate) grace: Option<i64>,
 }
 
@@ -50,20 +59,20 @@ pub(super) struct Inbox {
     pub(super) failure: Option<Failure>,
 }
 
-/// What the worker tells others.
+/// The state that a worker publishes.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Published {
+pub(crate) struct PodSnapshot {
     pub(crate) pod: Arc<Pod>,
     pub(crate) status: Option<Arc<PodStatus>>,
     pub(crate) sandbox_id: Option<Box<str>>,
-    pub(crate) containers: Vec<PublishedContainer>,
-    pub(crate) mounted: Arc<crate::volumes::Mounted>,
-    /// The pod is over: all its containers are done for good.
-    pub(crate) over: bool,
+    pub(crate) containers: Vec<ContainerSnapshot>,
+    pub(crate) mounted: Arc<Mounted>,
+    /// All containers have stopped and will not restart.
+    pub(crate) is_finished: bool,
 }
 
-impl Published {
-    /// Those of all three kinds of containers.
+impl PodSnapshot {
+    /// Iterates over the statuses of regular, init and ephemeral containers.
     pub(crate) fn container_statuses(&self) -> impl Iterator<Item = &ContainerStatus> {
         self.status.iter().flat_map(|s| {
             s.container_statuses
@@ -82,41 +91,41 @@ impl Published {
     }
 }
 
-/// One container of a [`Published`] pod.
+/// One container of a [`PodSnapshot`].
 #[derive(Clone, Debug)]
-pub(crate) struct PublishedContainer {
+pub(crate) struct ContainerSnapshot {
     pub(crate) name: String,
     pub(crate) tty: bool,
-    /// Newest instance: id, attempt, whether it runs.
+    /// The newest instance: its ID, its attempt, and whether it is running.
     pub(crate) current: Option<(Box<str>, u32, bool)>,
-    /// The one before.
+    /// The attempt of the previous instance.
     pub(crate) previous: Option<u32>,
 }
 
-/// The outside of a worker.
+/// A handle to a pod worker.
 pub(crate) struct Handle {
     pub(crate) uid: Box<str>,
     pub(crate) is_static: bool,
     pub(super) inbox: Mutex<Inbox>,
     pub(super) wake: Notify,
-    pub(crate) published: watch::Sender<Published>,
+    pub(crate) published: watch::Sender<PodSnapshot>,
     pub(crate) probes: Mutex<ProbeMetrics>,
     left: AtomicBool,
     /// Set when the host shuts down: the longest grace period, in seconds.
     pub(super) suspend_within: OnceLock<i64>,
-    /// Cancelled when the worker has stopped its containers for that, or has ended.
+    /// Cancelled when the worker has stopped its containers for the shutdown, or has exited.
     pub(super) suspended: CancellationToken,
 }
 
 impl Handle {
-    /// `over`: the pod had ended before its worker began.
-    pub(crate) fn new(uid: &str, is_static: bool, pod: Arc<Pod>, over: bool) -> Arc<Self> {
+    /// `is_finished` is true if the pod had already finished before its worker started.
+    pub(crate) fn new(uid: &str, is_static: bool, pod: Arc<Pod>, is_finished: bool) -> Arc<Self> {
         Arc::new(Self {
             uid: uid.into(),
             is_static,
             inbox: Mutex::default(),
             wake: Notify::new(),
-            published: watch::Sender::new(Published { pod, over, ..Published::default() }),
+            published: watch::Sender::new(PodSnapshot { pod, is_finished, ..PodSnapshot::default() }),
             probes: Mutex::default(),
             left: AtomicBool::new(false),
             suspend_within: OnceLock::new(),
@@ -140,19 +149,19 @@ impl Handle {
         self.post(|inbox| inbox.gone = true);
     }
 
-    /// Whether the source no longer has the pod, or the node has ended it: what is left of it is about to end.
-    pub(crate) fn is_leaving(&self) -> bool {
+    /// Returns whether the pod was removed from its source or failed by the node.
+    pub(crate) fn is_terminating(&self) -> bool {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// The runtime has something to say about a container.
+    /// The runtime reported a change of a container.
     pub(crate) fn container_changed(&self, id: &str) {
         self.post(|inbox| {
             inbox.containers.insert(id.into());
         });
     }
 
-    /// The runtime has something to say about a sandbox.
+    /// The runtime reported a change of a sandbox.
     pub(crate) fn sandbox_changed(&self, id: &str) {
         self.post(|inbox| {
             inbox.sandboxes.insert(id.into());
@@ -164,7 +173,7 @@ impl Handle {
         self.post(|inbox| inbox.sources = true);
     }
 
-    /// The node refuses or evicts the pod.
+    /// The node rejects or evicts the pod.
     pub(crate) fn fail(&self, failure: Failure) {
         self.left.store(true, Ordering::Relaxed);
         self.post(|inbox| inbox.failure = Some(failure));
@@ -177,8 +186,8 @@ impl Handle {
         self.suspended.cancelled().await;
     }
 
-    /// What the worker last told.
-    pub(crate) fn published(&self) -> Published {
+    /// Returns the worker's latest snapshot.
+    pub(crate) fn published(&self) -> PodSnapshot {
         self.published.borrow().clone()
     }
 
@@ -186,7 +195,7 @@ impl Handle {
     pub(crate) fn publish_for_tests(&self, container: &str, id: &str) {
         self.published.send_modify(|p| {
             p.sandbox_id = Some("sandbox".into());
-            p.containers = vec![PublishedContainer {
+            p.containers = vec![ContainerSnapshot {
                 name: container.to_owned(),
                 tty: false,
                 current: Some((id.into(), 0, true)),
@@ -195,8 +204,8 @@ impl Handle {
         });
     }
 
-    /// Follows what the worker tells.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Published> {
+    /// Subscribes to the worker's snapshots.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<PodSnapshot> {
         self.published.subscribe()
     }
 }

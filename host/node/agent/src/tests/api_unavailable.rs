@@ -1,4 +1,4 @@
-//! The API goes away, before or after the agent starts.
+//! The API server becomes unreachable, before or after the agent starts.
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn with_map(c: &Cluster) {
     c.api.put(&Gvr::new("", "v1", "configmaps"), map).unwrap();
 }
 
-/// The only container runs once more, as it did before.
+/// Checks that the only container restarts with the same configuration.
 async fn restarts(c: &Cluster, first: &str) {
     c.runtime.exit(first, 1);
     eventually("it runs again", || c.runtime.running("c").iter().any(|id| id != first)).await.unwrap();
@@ -36,7 +36,7 @@ async fn restarts(c: &Cluster, first: &str) {
 }
 
 #[tokio::test]
-async fn pods_go_on_while_the_api_is_away() {
+async fn pods_keep_running_while_the_api_is_unreachable() {
     let mut c = Cluster::new();
     with_map(&c);
     c.start();
@@ -46,7 +46,7 @@ async fn pods_go_on_while_the_api_is_away() {
     restarts(&c, &c.runtime.running("c").remove(0)).await;
     assert_eq!(c.pod("web").unwrap()["status"]["containerStatuses"][0]["restartCount"], 0);
     c.api.pass();
-    c.until("web", "the API learns of it", |p| {
+    c.until("web", "the status is written", |p| {
         p["status"]["containerStatuses"][0]["restartCount"] == 1 && ready(p)
     })
     .await;
@@ -54,7 +54,7 @@ async fn pods_go_on_while_the_api_is_away() {
 }
 
 #[tokio::test]
-async fn an_agent_that_starts_alone_knows_its_pods() {
+async fn an_agent_that_starts_offline_runs_its_checkpointed_pods() {
     let mut c = Cluster::new();
     with_map(&c);
     c.start();
@@ -76,10 +76,10 @@ async fn an_agent_that_starts_alone_knows_its_pods() {
     let again = c.runtime.calls().split_off(calls);
     assert!(!again.iter().any(|call| call.starts_with("run_pod") || call.starts_with("stop")), "{again:#?}");
     assert_eq!(std::fs::read_to_string(&token).unwrap(), before);
-    assert_eq!(c.runtime.running("g").len(), 1, "nobody has said that it is to end");
+    assert_eq!(c.runtime.running("g").len(), 1, "the pod is not known to be deleted");
 
     c.api.pass();
-    c.until("web", "the API learns of it", |p| {
+    c.until("web", "the status is written", |p| {
         p["status"]["containerStatuses"][0]["restartCount"] == 1 && ready(p)
     })
     .await;

@@ -1,8 +1,8 @@
-//! Small JSON files that survive a power cut whole or not at all.
+//! Small JSON files that are written atomically and survive a power failure.
 //!
-//! A JSON object has its format number in `version`. A file without one has format 1, which includes the files that hold
-//! a bare string, number or list. A file that is damaged or has a newer format is ignored with a warning: each caller
-//! can rebuild it.
+//! A JSON object has its format number in `version`. A file without one has format 1, which includes the files that
+//! hold a bare string, number or list. A file that is damaged or has a newer format is ignored with a warning, because
+//! each caller can rebuild it.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,7 +12,7 @@ use std::{fs, io};
 
 const VERSION: u64 = 1;
 
-/// Leaves a file that has these contents alone. Blocks.
+/// Writes the file, unless it already has these contents. Blocks.
 pub(crate) fn write(file: &Path, content: &impl Serialize) -> io::Result<()> {
     let mut value = serde_json::to_value(content)?;
     if let Some(fields) = value.as_object_mut() {
@@ -41,7 +41,7 @@ pub(crate) fn read<T: DeserializeOwned>(file: &Path) -> Option<T> {
         match value["version"].as_u64().unwrap_or(1) {
             ..=VERSION => Ok(serde_json::from_value(value)?),
             newer => Err(io::Error::other(format!(
-                "it has format {newer}, and this release reads format {VERSION}"
+                "the file has format {newer}, but this release reads only format {VERSION}"
             ))),
         }
     });
@@ -72,7 +72,7 @@ pub(crate) mod tests {
             "republishes":false,"published_in":"boot""#;
         for (version, is_read) in [("", true), (r#""version":1,"#, true), (r#""version":2,"#, false)] {
             assert_eq!(
-                parse::<crate::csi::Use>(&format!("{{{version}{used}}}")).is_some(),
+                parse::<crate::csi::Publication>(&format!("{{{version}{used}}}")).is_some(),
                 is_read,
                 "{version}"
             );

@@ -1,9 +1,10 @@
-//! What a worker tells of its work: `kubelet_*`, and the node's part of the pod's trace.
+//! The `kubelet_*` metrics of pod workers, and the node's spans in a pod's trace.
 
 use super::Worker;
-use crate::pod::actions::{Outcome, chain};
+use crate::pod::actions::Outcome;
 use crate::pod::model::{ContainerModel, Image, Instance, PodModel, Role, State, Volumes};
 use k8s_openapi::api::core::v1::PodStatus;
+use orlop_apimachinery::ErrorChain;
 use orlop_telemetry::metrics::{
     Histogram, HistogramVec, IntCounter, IntCounterVec, counter, counters, exponential, histogram, histograms,
 };
@@ -29,53 +30,64 @@ static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
         360.0, 480.0, 600.0, 900.0, 1200.0, 1800.0, 2700.0, 3600.0,
     ];
     Metrics {
-        operations: counters("kubelet_runtime_operations_total", "What the runtime was asked to do.", by),
-        errors: counters("kubelet_runtime_operations_errors_total", "What the runtime failed to do.", by),
+        operations: counters(
+            "kubelet_runtime_operations_total",
+            "Number of runtime operations, by type.",
+            by,
+        ),
+        errors: counters(
+            "kubelet_runtime_operations_errors_total",
+            "Number of failed runtime operations, by type.",
+            by,
+        ),
         took: histograms(
             "kubelet_runtime_operations_duration_seconds",
-            "How long the runtime took.",
+            "Duration of runtime operations in seconds, by type.",
             by,
             &exponential(0.005, 2.5, 14),
         ),
-        pods: counter("kubelet_started_pods_total", "Sandboxes that were to be started."),
-        pod_errors: counter("kubelet_started_pods_errors_total", "Sandboxes that did not start."),
+        pods: counter("kubelet_started_pods_total", "Number of attempts to start a pod sandbox."),
+        pod_errors: counter(
+            "kubelet_started_pods_errors_total",
+            "Number of failed attempts to start a pod sandbox.",
+        ),
         terminated: counters(
             "kubelet_terminated_containers_total",
-            "Containers that have terminated.",
+            "Number of terminated containers.",
             &["container_type", "exit_code", "reason"],
         ),
         syncs: histograms(
             "kubelet_pod_worker_duration_seconds",
-            "How long a pod's worker was busy until it had nothing more to do.",
+            "Duration in seconds of a pod worker's sync, until no operation is in progress.",
             by,
             &exponential(0.005, 2.5, 14),
         ),
         start: histogram(
             "kubelet_pod_start_duration_seconds",
-            "From the first sight of a pod until it runs.",
+            "Duration in seconds from when the node first sees a pod until it is running.",
             &buckets,
         ),
     }
 });
 
-/// A pod on its first way to readiness.
+/// Tracks a pod until it first becomes ready.
 #[derive(Default)]
 pub(super) struct Starting {
-    /// When it came; `None` once it has run.
-    came: Option<Instant>,
-    /// `None` once it was ready.
+    /// When the node first saw the pod; `None` once it has run.
+    first_seen: Option<Instant>,
+    /// The pod's trace; `None` once it has been ready.
     trace: Option<Context>,
 }
 
 impl Starting {
-    /// Of a pod of which nothing has run here yet. The API knows a static one by another uid.
+    /// For a pod that has not run on this node yet. A static pod is not traced, because its mirror has another UID.
     pub(super) fn new(uid: &str, is_static: bool) -> Self {
-        Self { came: Some(Instant::now()), trace: Context::of_pod(uid).filter(|_| !is_static) }
+        Self { first_seen: Some(Instant::now()), trace: Context::of_pod(uid).filter(|_| !is_static) }
     }
 
-    pub(super) fn see(&mut self, status: &PodStatus) {
-        if let Some(came) = self.came.take_if(|_| status.phase.as_deref() == Some("Running")) {
-            METRICS.start.observe(came.elapsed().as_secs_f64());
+    pub(super) fn observe_status(&mut self, status: &PodStatus) {
+        if let Some(first_seen) = self.first_seen.take_if(|_| status.phase.as_deref() == Some("Running")) {
+            METRICS.start.observe(first_seen.elapsed().as_secs_f64());
         }
         self.trace.take_if(|_| {
             status.conditions.iter().flatten().any(|c| c.type_ == "Ready" && c.status == "True")
@@ -85,10 +97,10 @@ impl Starting {
 
 /// Counts an instance that has exited since its container was last seen.
 pub(super) fn count_termination(c: &ContainerModel, seen: &Instance) {
-    let is_news = c.current.as_ref().is_none_or(|known| {
+    let is_new_exit = c.current.as_ref().is_none_or(|known| {
         known.attempt < seen.attempt || known.id == seen.id && known.state != State::Exited
     });
-    if seen.state != State::Exited || !is_news {
+    if seen.state != State::Exited || !is_new_exit {
         return;
     }
     let kind = match c.role {
@@ -99,9 +111,9 @@ pub(super) fn count_termination(c: &ContainerModel, seen: &Instance) {
     METRICS.terminated.with_label_values(&[kind, seen.exit_code.to_string().as_str(), &*seen.reason]).inc();
 }
 
-/// Times the periods in which a worker has operations on volumes, sandbox, images or containers under way.
+/// Times the periods in which a worker has operations on volumes, the sandbox, images or containers in progress.
 pub(super) struct Syncs {
-    /// Whether the next one creates the pod.
+    /// Whether the next period creates the pod.
     is_new: bool,
     since: Option<Instant>,
 }
@@ -128,17 +140,19 @@ impl Syncs {
     }
 }
 
-/// The kubelet's name for what the runtime did, if it has one, and why it failed.
-fn judge(outcome: &Outcome) -> (Option<&'static str>, Option<String>) {
-    let failure = |error: Option<&orlop_container::RuntimeError>| error.map(|error| chain(error));
+/// Returns the kubelet's name for the runtime operation, if it has one, and the error message, if it failed.
+fn classify(outcome: &Outcome) -> (Option<&'static str>, Option<String>) {
+    fn failure(error: Option<&impl std::error::Error>) -> Option<String> {
+        error.map(|error| ErrorChain(error).to_string())
+    }
     match outcome {
-        Outcome::Volumes(result) => (None, result.as_ref().err().map(|error| error.message.clone())),
+        Outcome::Volumes(result) => (None, failure(result.as_ref().err())),
         Outcome::Image { result, .. } => (None, result.as_ref().err().map(|error| error.reason.to_owned())),
         Outcome::Sandbox { result, .. } => (Some("run_podsandbox"), failure(result.as_ref().err())),
         Outcome::SandboxStopped(result) => (Some("stop_podsandbox"), failure(result.as_ref().err())),
         Outcome::Removed { result, .. } => (Some("remove_container"), failure(result.as_ref().err())),
         Outcome::Killed { result, .. } => (Some("stop_container"), failure(result.as_ref().err())),
-        // The runtime was not asked. The message may quote the pod's environment.
+        // The runtime was not called. The message is left out because it may quote the pod's environment.
         Outcome::Started { result: Err(error), .. } if error.reason == "CreateContainerConfigError" => {
             (None, Some(error.reason.to_owned()))
         }
@@ -150,7 +164,7 @@ fn judge(outcome: &Outcome) -> (Option<&'static str>, Option<String>) {
 }
 
 impl Worker {
-    /// Begins an operation that is measured; `at` is the container that it is for.
+    /// Starts an operation with metrics and a span. `at` is the index of its container.
     pub(super) fn measure(
         &self,
         name: &str,
@@ -158,7 +172,7 @@ impl Worker {
         work: impl Future<Output = Outcome> + Send + 'static,
     ) {
         let mut span = Span::under(self.starting.trace.filter(|_| self.model.stop.is_none()), name);
-        span.set("k8s.node.name", &self.shared.config.node_name);
+        span.set("k8s.node.name", &self.deps.facts.name);
         if let Some(spec) = at.and_then(|at| self.model.container_spec(at)) {
             span.set("k8s.container.name", &spec.name);
             span.set("container.image.name", spec.image.as_deref().unwrap_or_default());
@@ -167,7 +181,7 @@ impl Worker {
         self.ops.push(Box::pin(async move {
             let began = Instant::now();
             let outcome = work.await;
-            let (operation, failure) = judge(&outcome);
+            let (operation, failure) = classify(&outcome);
             let failed = u64::from(failure.is_some());
             if let Some(operation) = operation {
                 METRICS.operations.with_label_values(&[operation]).inc();

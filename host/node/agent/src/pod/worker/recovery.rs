@@ -1,4 +1,4 @@
-//! What a worker begins with: what the runtime already has of the pod.
+//! Initializes a worker from the sandboxes and containers that the runtime already has.
 
 use super::{BackOff, Instance, Sandbox, State, Stop, StopKind, Timestamp, Worker};
 use crate::pod::model::{Health, Image, spec_hash};
@@ -6,31 +6,31 @@ use k8s_openapi::api::core::v1::ContainerStatus;
 
 /// Sandboxes and containers of one pod, as found when the agent started.
 #[derive(Debug, Default)]
-pub(crate) struct Seed {
+pub(crate) struct RecoveredPod {
     /// Newest last.
     pub(crate) sandboxes: Vec<Sandbox>,
-    /// Name and instance.
+    /// Each instance with its container's name.
     pub(crate) containers: Vec<(String, Instance)>,
 }
 
-impl Seed {
+impl RecoveredPod {
     pub(crate) fn is_empty(&self) -> bool {
         self.sandboxes.is_empty() && self.containers.is_empty()
     }
 }
 
 impl Worker {
-    /// Takes over what runs, so that nothing restarts and readiness does not flap.
-    pub(super) fn adopt(&mut self, seed: Seed) {
+    /// Adopts the running containers, so that nothing restarts and readiness does not flap.
+    pub(super) fn adopt(&mut self, recovered: RecoveredPod) {
         let now = Timestamp::now();
         let known = self.api.as_ref().map(|a| a.status.clone()).unwrap_or_default();
         self.model.start_time = Some(known.start_time.as_ref().map_or(now, |t| t.0));
-        let fresh = seed.containers.is_empty();
-        let mut sandboxes = seed.sandboxes;
+        let fresh = recovered.containers.is_empty();
+        let mut sandboxes = recovered.sandboxes;
         sandboxes.sort_by_key(|s| s.attempt);
         self.model.sandbox = sandboxes.pop();
         self.model.dead_sandboxes.extend(sandboxes.into_iter().map(|s| (s.id, false)));
-        let mut containers = seed.containers;
+        let mut containers = recovered.containers;
         containers.sort_by_key(|(_, i)| (i.attempt, i.started_at));
         for (name, instance) in containers {
             let Some(at) = self.model.position(&name) else { continue };
@@ -46,13 +46,13 @@ impl Worker {
         for at in 0..self.model.containers.len() {
             let Some(spec) = self.model.container_spec(at).cloned() else { continue };
             let Some(status) = reported().find(|s| s.name == spec.name) else {
-                self.settle(at, &spec, None);
+                self.restore_health(at, &spec, None);
                 continue;
             };
             if fresh {
-                self.recall(at, &spec, status, now);
+                self.restore_from_status(at, &spec, status, now);
             }
-            self.settle(at, &spec, Some(status));
+            self.restore_health(at, &spec, Some(status));
         }
         if matches!(known.phase.as_deref(), Some("Succeeded" | "Failed")) {
             self.frozen = true;
@@ -60,8 +60,8 @@ impl Worker {
         }
     }
 
-    /// Readiness and back-off of an instance that was there before us.
-    fn settle(
+    /// Restores the probe results and the back-off of an instance that predates this agent.
+    fn restore_health(
         &mut self,
         at: usize,
         spec: &k8s_openapi::api::core::v1::Container,
@@ -69,7 +69,7 @@ impl Worker {
     ) {
         let Some(c) = self.model.containers.get_mut(at) else { return };
         let Some(instance) = &mut c.current else { return };
-        // A hook that was under way when the agent went is not run again.
+        // A hook that was running when the agent stopped is not run again.
         instance.hook_done = true;
         let same = status
             .is_some_and(|s| s.container_id.as_deref().is_some_and(|id| id.ends_with(instance.id.as_ref())));
@@ -87,9 +87,9 @@ impl Worker {
         }
     }
 
-    /// The runtime has nothing of a container that the API says has run: it is over, and how it
-    /// ended is not known.
-    fn recall(
+    /// Restores a container that has run according to the API, but that the runtime does not have. It is treated as
+    /// exited, with an unknown status unless the API has one.
+    fn restore_from_status(
         &mut self,
         at: usize,
         spec: &k8s_openapi::api::core::v1::Container,
