@@ -62,11 +62,11 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
                 &remedy,
             );
         }
-        if let Ok(said) = serde_json::from_str::<orlop_join::follow::Report>(text(
+        if let Ok(reported) = serde_json::from_str::<orlop_join::follow::Report>(text(
             node,
             "/metadata/annotations/orlop.dev~1certificates",
         )) {
-            for (file, it) in &said.certificates {
+            for (file, it) in &reported.certificates {
                 crate::machine::certificate(
                     &format!("certificate {file} of {name}"),
                     it,
@@ -109,17 +109,17 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
         report.not_examined.push(format!("ports and clocks of more than {MAX_PROBED} nodes"));
     }
     let look = async |(name, (own, among_pods)): (_, (SocketAddr, Option<SocketAddr>))| {
-        let (knocked, ahead) = clock(&own.to_string()).await;
-        let inner = match among_pods.filter(|_| from.network.is_some() && knocked == ProbeResult::Open) {
+        let (probed, ahead) = clock(&own.to_string()).await;
+        let inner = match among_pods.filter(|_| from.network.is_some() && probed == ProbeResult::Open) {
             Some(address) => Some(probe(&address.to_string()).await),
             None => None,
         };
-        (name, own, knocked, ahead, inner)
+        (name, own, probed, ahead, inner)
     };
     let seen: Vec<_> =
         futures::stream::iter(all).take(MAX_PROBED).map(look).buffered(CONCURRENT_PROBES).collect().await;
     let mut unread = 0;
-    for (name, address, knocked, ahead, inner) in seen {
+    for (name, address, probed, ahead, inner) in seen {
         let subject = format!("node {name}");
         let is_known = report.findings.iter().any(|it| {
             matches!(&*it.code, "master-down" | "master-unresponsive")
@@ -129,7 +129,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
             Some(ahead) => check_clock(name, ahead, report),
             None => unread += 1,
         }
-        match knocked {
+        match probed {
             _ if is_known => {}
             ProbeResult::Unresponsive => {
                 let cause = format!(

@@ -261,10 +261,10 @@ async fn record(client: &HttpsClient, changes: &BTreeMap<String, Option<Record>>
 }
 
 async fn wait(look: impl AsyncFn() -> Result<Option<String>>) -> Result<Value> {
-    let begun = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     loop {
         match look().await? {
-            Some(_) if begun.elapsed() < MAX_WAIT => tokio::time::sleep(POLL_INTERVAL).await,
+            Some(_) if started_at.elapsed() < MAX_WAIT => tokio::time::sleep(POLL_INTERVAL).await,
             missing => return Ok(missing.into()),
         }
     }

@@ -32,7 +32,7 @@ pub struct Options {
 pub(crate) struct Fleet<'a> {
     pub(crate) machines: Vec<Machine<'a>>,
     pub(crate) options: &'a Options,
-    begun: Instant,
+    started_at: Instant,
     /// The master that responded last.
     preferred_master: Cell<usize>,
     /// Machines that the file does not list as masters, but that still have a store.
@@ -46,12 +46,12 @@ impl<'a> Fleet<'a> {
             file.machines.iter().map(|wanted| Machine { ssh: &file.ssh, wanted: wanted.clone() }).collect();
         let (preferred_master, former_masters, queries) =
             (Cell::new(0), Default::default(), Semaphore::new(MAX_CONCURRENT_QUERIES));
-        Self { machines, options, begun: Instant::now(), preferred_master, former_masters, queries }
+        Self { machines, options, started_at: Instant::now(), preferred_master, former_masters, queries }
     }
 
     /// Prints a progress line.
     pub(crate) fn report(&self, who: &str, what: &str) {
-        print_line!("{:>6.1}s  {who}: {what}", self.begun.elapsed().as_secs_f32());
+        print_line!("{:>6.1}s  {who}: {what}", self.started_at.elapsed().as_secs_f32());
     }
 
     /// Runs `work` for each item, `width` at a time, and returns the results in input order.
@@ -133,7 +133,7 @@ impl<'a> Fleet<'a> {
         timeout: Duration,
         check_progress: impl AsyncFn(&str) -> Result<()>,
     ) -> Result<()> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             let missing = match self.query::<Option<String>>(query).await {
                 Ok(None) => return Ok(()),
@@ -141,8 +141,8 @@ impl<'a> Fleet<'a> {
                 Err(error) => ErrorChain(&error).to_string(),
             };
             check_progress(&missing).await?;
-            if begun.elapsed() > timeout {
-                return Err(Error::Timeout { seconds: begun.elapsed().as_secs(), missing });
+            if started_at.elapsed() > timeout {
+                return Err(Error::Timeout { seconds: started_at.elapsed().as_secs(), missing });
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }

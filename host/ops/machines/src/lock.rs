@@ -17,7 +17,7 @@ pub(crate) async fn with_lock(
     command: &str,
     work: impl Future<Output = Result<()>>,
 ) -> Result<()> {
-    let user = std::env::var("USER").unwrap_or_else(|_| "somebody".to_owned());
+    let user = std::env::var("USER").unwrap_or_else(|_| "an unknown user".to_owned());
     let script =
         format!("mark={} holder={}\n{SCRIPT}", quote(MARK), quote(&format!("`orlop {command}` of {user}")));
     let masters = file.machines.iter().filter(|machine| machine.is_master);

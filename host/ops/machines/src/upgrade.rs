@@ -168,11 +168,11 @@ async fn execute(
         print_line!("Nothing was changed.");
         return Ok(());
     }
-    let mut begun = 0;
+    let mut finished = 0;
     for group in staged.chunk_by(|one, next| one.machine.wanted.is_master == next.machine.wanted.is_master) {
         let is_masters = group.iter().any(|one| one.machine.wanted.is_master);
         for batch in group.chunks(if is_masters { 1 } else { upgrade.width.max(1) }) {
-            let done = Fleet::each(batch.len(), (begun + 1..).zip(batch), async |(number, one)| {
+            let done = Fleet::each(batch.len(), (finished + 1..).zip(batch), async |(number, one)| {
                 let who = format!("{} ({number} of {})", one.machine.name(), staged.len());
                 replace(fleet, one, &who, upgrade.drain && !is_masters)
                     .await
@@ -181,10 +181,10 @@ async fn execute(
             let done = done.await.into_iter().collect::<Result<()>>();
             done.map_err(|error| Error::UpgradeInterrupted {
                 error: error.into(),
-                done: begun,
+                done: finished,
                 total: staged.len(),
             })?;
-            begun += batch.len();
+            finished += batch.len();
         }
     }
     // Uncordon the nodes that an interrupted run left drained.

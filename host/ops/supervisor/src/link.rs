@@ -237,14 +237,14 @@ impl Link {
     }
 
     pub(crate) async fn follow_masters(&self, cancel: CancellationToken) {
-        let (tell, mut told) = tokio::sync::watch::channel(Vec::new());
-        let tell = move |masters: &[ServerAddress]| {
-            drop(tell.send_replace(masters.iter().map(ToString::to_string).collect()))
+        let (publish, mut updates) = tokio::sync::watch::channel(Vec::new());
+        let publish = move |masters: &[ServerAddress]| {
+            drop(publish.send_replace(masters.iter().map(ToString::to_string).collect()))
         };
         let keep = async {
-            while told.changed().await.is_ok() {
+            while updates.changed().await.is_ok() {
                 let mut state = self.state.lock();
-                let current: Vec<String> = told.borrow_and_update().clone();
+                let current: Vec<String> = updates.borrow_and_update().clone();
                 state.former_masters =
                     former_masters(state.masters.iter().chain(&state.former_masters), &current);
                 state.masters = current;
@@ -256,7 +256,7 @@ impl Link {
                 }
             }
         };
-        tokio::join!(self.client.follow_masters(tell, cancel), keep);
+        tokio::join!(self.client.follow_masters(publish, cancel), keep);
     }
 }
 

@@ -131,12 +131,12 @@ async fn answer(own: Arc<Supervisor>, from: Option<IpAddr>, request: Request<Inc
     {
         return text(403, "text/plain", "this form was submitted from another site".to_owned());
     }
-    let asked = WebRequest {
+    let incoming = WebRequest {
         fields: form_urlencoded::parse(&form).into_owned().collect(),
         headers: parts.headers,
         from,
     };
-    match route(&own, is_post, path, &asked).await {
+    match route(&own, is_post, path, &incoming).await {
         Ok(answer) => answer,
         Err(Refusal(code, why)) if path == LOGIN_PATH => text(code, "text/plain; charset=utf-8", why),
         Err(Refusal(code, why)) => text(code, page::HTML, page::login(&own, &why)),
@@ -147,16 +147,22 @@ async fn route(
     own: &Supervisor,
     is_post: bool,
     path: &str,
-    asked: &WebRequest,
+    incoming: &WebRequest,
 ) -> Result<WebResponse, Refusal> {
-    let by_password =
-        || own.by_password(asked.field("user"), asked.field("password"), asked.field("code"), asked.from);
+    let by_password = || {
+        own.by_password(
+            incoming.field("user"),
+            incoming.field("password"),
+            incoming.field("code"),
+            incoming.from,
+        )
+    };
     let to_page = |identity: Identity| {
-        own.begin_session(identity, asked.from).map(|secret| with_cookie(redirect("/"), SESSION, &secret))
+        own.begin_session(identity, incoming.from).map(|secret| with_cookie(redirect("/"), SESSION, &secret))
     };
     let back = format!("{}{CALLBACK_PATH}", own.url);
     Ok(match (is_post, path) {
-        (false, "/") => match own.session(asked.cookie(SESSION)) {
+        (false, "/") => match own.session(incoming.cookie(SESSION)) {
             Ok(identity) => text(200, page::HTML, page::overview(own, &identity).await),
             Err(_) => text(200, page::HTML, page::login(own, "")),
         },
@@ -165,43 +171,44 @@ async fn route(
         (false, "/ca.crt") => text(200, "text/plain", own.link.authorities()),
         (true, "/login") => to_page(by_password().await?)?,
         (true, "/logout") => {
-            own.logins.sessions.take(asked.cookie(SESSION));
+            own.logins.sessions.take(incoming.cookie(SESSION));
             with_cookie(redirect("/"), SESSION, "")
         }
         (true, "/kubeconfig") => {
             let file = text(
                 200,
                 "application/yaml",
-                own.kubeconfig(&own.session(asked.cookie(SESSION))?, asked.from).await?,
+                own.kubeconfig(&own.session(incoming.cookie(SESSION))?, incoming.from).await?,
             );
             with(file, header::CONTENT_DISPOSITION, "attachment; filename=orlop.kubeconfig")
         }
         (true, LOGIN_PATH) => {
-            let identity = match asked.field("ticket") {
+            let identity = match incoming.field("ticket") {
                 "" => by_password().await?,
-                ticket => own.by_ticket(ticket, asked.field("verifier"))?,
+                ticket => own.by_ticket(ticket, incoming.field("verifier"))?,
             };
-            text(200, "application/yaml", own.kubeconfig(&identity, asked.from).await?)
+            text(200, "application/yaml", own.kubeconfig(&identity, incoming.from).await?)
         }
         // The issuer redirects the browser to the first host name, so the cookie must be set there.
-        (false, OIDC_PATH) if asked.field("here").is_empty() => {
+        (false, OIDC_PATH) if incoming.field("here").is_empty() => {
             let mut query = form_urlencoded::Serializer::new(String::new());
-            let query = query.extend_pairs(["port", "challenge"].map(|name| (name, asked.field(name))));
+            let query = query.extend_pairs(["port", "challenge"].map(|name| (name, incoming.field(name))));
             redirect(&format!("{}{OIDC_PATH}?here=1&{}", own.url, query.finish()))
         }
         (false, OIDC_PATH) => {
-            let waiting = asked
+            let waiting = incoming
                 .field("port")
                 .parse()
                 .ok()
-                .map(|port| WaitingCli { port, challenge: asked.field("challenge").to_owned() });
+                .map(|port| WaitingCli { port, challenge: incoming.field("challenge").to_owned() });
             let (url, state) = own.begin_oidc(&back, waiting).await?;
             with_cookie(redirect(&url), STATE, &state)
         }
         (false, CALLBACK_PATH) => {
-            let state =
-                Some(asked.field("state")).filter(|state| *state == asked.cookie(STATE)).unwrap_or_default();
-            match own.by_oidc(&back, state, asked.field("code"), asked.from).await? {
+            let state = Some(incoming.field("state"))
+                .filter(|state| *state == incoming.cookie(STATE))
+                .unwrap_or_default();
+            match own.by_oidc(&back, state, incoming.field("code"), incoming.from).await? {
                 (identity, None) => to_page(identity)?,
                 (identity, Some(WaitingCli { port, challenge })) => redirect(&format!(
                     "http://127.0.0.1:{port}/?ticket={}",

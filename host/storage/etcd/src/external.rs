@@ -35,7 +35,7 @@ impl EtcdStore {
     /// Connects to etcd. Watches run on `tracker` until `cancel` fires.
     ///
     /// # Errors
-    /// Fails if no member responds; [`Cluster::trouble`] gives the reason.
+    /// Fails if no member responds; [`Cluster::last_error`] gives the reason.
     pub async fn open(
         cluster: Arc<Cluster>,
         prefix: &str,

@@ -117,7 +117,7 @@ async fn announce(replica: &Arc<Replica>, node: &Node) {
     let (name, address) = (node.name.clone(), node.address.clone());
     let me = Member { id: replica.me.member, name, address, voter: false, leader: false, lag: None };
     let ask = PeerRequest::Announce(me);
-    match replica.ask_leader(ask.clone()).await {
+    match replica.request_leader(ask.clone()).await {
         Ok(_) => tracing::info!(address = node.address, "announced this member's address"),
         Err(MembershipError::Busy | MembershipError::Unavailable) => {
             // The others may reach a leader that this member does not.

@@ -90,8 +90,8 @@ pub(crate) fn claim(directory: &Directory, join: Option<Invitation>) -> Result<I
         };
     }
     let founder = Identity { cluster: ClusterId(rand::random()), member: FIRST_MEMBER };
-    let begun = path.join("log").exists();
-    let identity = if begun { founder } else { join.unwrap_or(founder) };
+    let has_log = path.join("log").exists();
+    let identity = if has_log { founder } else { join.unwrap_or(founder) };
     write_atomically(path, FILE, &format!("member {} of cluster {}\n", identity.member, identity.cluster))
         .map_err(io(&file))?;
     if join.is_some_and(|wanted| wanted != identity) {

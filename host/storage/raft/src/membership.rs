@@ -63,12 +63,15 @@ fn voters(membership: &Membership) -> BTreeSet<MemberId> {
 
 impl Replica {
     /// Sends a membership request to the current leader.
-    pub(crate) async fn ask_leader(
+    pub(crate) async fn request_leader(
         self: &Arc<Self>,
         ask: PeerRequest,
     ) -> Result<PeerResponse, MembershipError> {
-        let begun = Instant::now();
-        while begun.elapsed() < TIMEOUT && !self.cancel.is_cancelled() && self.published.poison().is_none() {
+        let started_at = Instant::now();
+        while started_at.elapsed() < TIMEOUT
+            && !self.cancel.is_cancelled()
+            && self.published.poison().is_none()
+        {
             let answer = match self.leader() {
                 Leader::Me => Ok(self.manage(ask.clone()).await),
                 Leader::Other(peer) => peer.request(&ask).await,
@@ -198,17 +201,17 @@ impl Replica {
     /// Waits until a new member has nearly caught up.
     async fn caught_up(&self, id: MemberId, node: &Node) -> Result<(), CatchUpError> {
         let peer = self.peers.get(id, node);
-        let begun = Instant::now();
+        let started_at = Instant::now();
         loop {
             if self.lag(id).is_some_and(|lag| lag <= MAX_PROMOTION_LAG) {
                 return Ok(());
             }
             let (last_error, refused) = peer.place.last_error();
-            let silent = begun.elapsed() > MAX_SILENCE && !peer.place.is_reachable(MAX_SILENCE);
+            let silent = started_at.elapsed() > MAX_SILENCE && !peer.place.is_reachable(MAX_SILENCE);
             if refused || silent {
                 return Err(last_error.map_or(CatchUpError::NoResponse, CatchUpError::Unreachable));
             }
-            if begun.elapsed() > CATCH_UP {
+            if started_at.elapsed() > CATCH_UP {
                 return Err(CatchUpError::TimedOut);
             }
             if !matches!(self.leader(), Leader::Me) {

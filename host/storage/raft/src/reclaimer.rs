@@ -123,9 +123,9 @@ impl Reclaimer {
     fn merge(&self, keyspace: &Keyspace) -> fjall::Result<bool> {
         // Flush the deletions that are still in memory.
         keyspace.rotate_memtable()?;
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while keyspace.tree.sealed_memtable_count() > 0 {
-            if self.state.is_closed() || begun.elapsed() > FLUSH {
+            if self.state.is_closed() || started_at.elapsed() > FLUSH {
                 return Ok(false);
             }
             std::thread::sleep(Duration::from_millis(20));

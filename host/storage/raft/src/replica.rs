@@ -119,8 +119,8 @@ impl Replica {
         work: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         let timed_out_last = self.timed_out_last.load(Ordering::Relaxed);
-        let patience = if timed_out_last { TIMEOUT_WITHOUT_QUORUM } else { TIMEOUT };
-        let result = tokio::time::timeout(patience, work).await;
+        let time_limit = if timed_out_last { TIMEOUT_WITHOUT_QUORUM } else { TIMEOUT };
+        let result = tokio::time::timeout(time_limit, work).await;
         if timed_out_last != result.is_err() {
             self.timed_out_last.store(result.is_err(), Ordering::Relaxed);
         }

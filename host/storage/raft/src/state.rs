@@ -110,7 +110,7 @@ pub(crate) struct StateMachine {
     /// Notified of each new snapshot.
     pub(crate) built: Arc<Notify>,
     /// Whether openraft has been told the applied position.
-    begun: bool,
+    has_started: bool,
 }
 
 /// Creates the state machine for an engine at `progress`. Snapshots are received into the directory `spool`.
@@ -127,7 +127,7 @@ pub(crate) fn new(
     published.lessor.lock().reset(leases, Instant::now());
     let (jobs, work) = mpsc::unbounded_channel();
     let machine =
-        StateMachine { jobs, progress: progress.clone(), spool, built: Arc::default(), begun: false };
+        StateMachine { jobs, progress: progress.clone(), spool, built: Arc::default(), has_started: false };
     Ok((
         machine,
         Worker { engine, work, progress, counters, published, collected: 0, owed: 0, superseded: 0 },
@@ -377,7 +377,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut builder = self.get_snapshot_builder().await;
         // The first snapshot tells openraft which entries the log no longer needs. Later ones are for other members,
         // and are requested repeatedly while those are offline.
-        builder.durable = !std::mem::replace(&mut self.begun, true);
+        builder.durable = !std::mem::replace(&mut self.has_started, true);
         Ok(Some(builder.build_snapshot().await?))
     }
 }

@@ -220,7 +220,7 @@ impl RaftStore {
 
     /// Lists the members. If the leader is unreachable, returns this member's view, without lag.
     pub async fn members(&self) -> Vec<Member> {
-        match self.replica.ask_leader(PeerRequest::Members).await {
+        match self.replica.request_leader(PeerRequest::Members).await {
             Ok(PeerResponse::Members(members)) => members,
             _ => self.replica.members(),
         }
@@ -232,7 +232,7 @@ impl RaftStore {
     /// # Errors
     /// [`MembershipError::Unavailable`]
     pub async fn invite(&self) -> Result<Invitation, MembershipError> {
-        match self.replica.ask_leader(PeerRequest::Invite).await? {
+        match self.replica.request_leader(PeerRequest::Invite).await? {
             PeerResponse::Invited(member) => Ok(Invitation { cluster: self.cluster(), member }),
             _ => Err(MembershipError::Unavailable),
         }
@@ -246,7 +246,7 @@ impl RaftStore {
     pub async fn add_member(&self, id: MemberId, name: &str, address: &str) -> Result<(), MembershipError> {
         let (name, address) = (name.to_owned(), address.to_owned());
         let member = Member { id, name, address, voter: false, leader: false, lag: None };
-        self.replica.ask_leader(PeerRequest::Add(member)).await.map(drop)
+        self.replica.request_leader(PeerRequest::Add(member)).await.map(drop)
     }
 
     /// Removes a member, whether or not it is running. It stops serving permanently, and its data directory cannot be
@@ -255,7 +255,7 @@ impl RaftStore {
     /// # Errors
     /// [`MembershipError`]
     pub async fn remove_member(&self, id: MemberId) -> Result<(), MembershipError> {
-        self.replica.ask_leader(PeerRequest::Remove(id)).await.map(drop)
+        self.replica.request_leader(PeerRequest::Remove(id)).await.map(drop)
     }
 
     /// Transfers leadership to another member.
@@ -263,7 +263,7 @@ impl RaftStore {
     /// # Errors
     /// [`MembershipError`]
     pub async fn move_leadership(&self, to: MemberId) -> Result<(), MembershipError> {
-        self.replica.ask_leader(PeerRequest::Move(to)).await.map(drop)
+        self.replica.request_leader(PeerRequest::Move(to)).await.map(drop)
     }
 }
 

@@ -61,7 +61,7 @@ impl Report {
 }
 
 /// Fetches the trusted CAs. Returns `None` if the masters do not respond or their release lacks the endpoint.
-pub async fn ask(client: &HttpsClient) -> Option<Trust> {
+pub async fn fetch_trust(client: &HttpsClient) -> Option<Trust> {
     let answer = client.raw(Method::GET, TRUST_PATH, Bytes::new()).await;
     serde_json::from_slice(
         &answer.inspect_err(|error| tracing::debug!(%error, "could not fetch the trusted CAs")).ok()?,
@@ -95,7 +95,7 @@ pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: Cancellati
                 }
                 // Accept an older generation if the cluster was restored, but not if a master is merely lagging.
                 if let Some(trust) =
-                    ask(&client).await.filter(|it| it.generation == said || it.generation > own)
+                    fetch_trust(&client).await.filter(|it| it.generation == said || it.generation > own)
                 {
                     let is_last = trust.generation >= said;
                     if let Err(error) = keys.follow(trust) {

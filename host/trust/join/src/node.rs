@@ -263,10 +263,10 @@ pub async fn keep(
         // A lagging master may have signed with the former CA.
         let is_done = BOTH.into_iter().all(|which| keys.is_outdated(which).is_ok_and(|is| !is));
         let report = Report::new(generation, keys.listing());
-        let is_told = is_done
+        let is_reported = is_done
             && report.certificates.len() == BOTH.len()
             && matches!(cancel.run_until_cancelled(report.publish(client, node)).await, Some(Ok(())));
-        if !is_told {
+        if !is_reported {
             wait = wait.min(RETRY);
         }
         tokio::select! {

@@ -159,23 +159,23 @@ impl Keys {
     ///
     /// # Errors
     /// Status 400 if the names are not valid in a certificate.
-    pub async fn issue(&self, wish: &CredentialsRequest) -> Result<Pair, Status> {
-        let mut texts = [&wish.name].into_iter().chain(&wish.groups).chain(&wish.hosts);
-        if wish.groups.len() + wish.hosts.len() > MAX_NAMES
+    pub async fn issue(&self, request: &CredentialsRequest) -> Result<Pair, Status> {
+        let mut texts = [&request.name].into_iter().chain(&request.groups).chain(&request.hosts);
+        if request.groups.len() + request.hosts.len() > MAX_NAMES
             || texts.any(|text| text.is_empty() || text.len() > MAX_NAMES)
         {
             return Err(Status::bad_request(format!(
                 "a certificate can have at most {MAX_NAMES} names, each of 1 to {MAX_NAMES} bytes"
             )));
         }
-        let (signing, life) = (self.pki.lock().await.signing(), Duration::from_secs(wish.seconds));
-        let pair = signing.issue(&wish.name, &wish.groups, &wish.hosts, life, SystemTime::now());
+        let (signing, life) = (self.pki.lock().await.signing(), Duration::from_secs(request.seconds));
+        let pair = signing.issue(&request.name, &request.groups, &request.hosts, life, SystemTime::now());
         let pair = pair.map_err(|error| match error {
             SignError::Pki(error) => refusal(error.into()),
             error => Status::bad_request(error.to_string()),
         })?;
         let id = describe(&pair.certificate).map(|it| it.id);
-        tracing::info!(name = wish.name, groups = ?wish.groups, hosts = ?wish.hosts, id, "a certificate was issued");
+        tracing::info!(name = request.name, groups = ?request.groups, hosts = ?request.hosts, id, "a certificate was issued");
         Ok(pair)
     }
 }

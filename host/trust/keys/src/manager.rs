@@ -206,21 +206,21 @@ impl Keys {
 
     /// Runs until `cancel` fires.
     pub async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let mut said = String::new();
+        let mut reported = String::new();
         let work = async {
             loop {
                 let (span, revision) = (Span::below(ALL.into()), self.store.revision());
                 let pause = match self.reconcile(SystemTime::now()).await {
                     Ok(waits) => {
-                        said.clear();
+                        reported.clear();
                         if waits { RETRY_DELAY } else { PERIOD }
                     }
                     Err(error) => {
                         let error = ErrorChain(&error).to_string();
-                        if error != said {
+                        if error != reported {
                             tracing::warn!(error, "could not update this master's keys; retrying");
                         }
-                        said = error;
+                        reported = error;
                         RETRY_DELAY
                     }
                 };

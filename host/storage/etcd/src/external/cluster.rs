@@ -18,7 +18,7 @@ pub struct Cluster {
     members: Vec<Client>,
     /// Increases with every failover; selects the current member.
     turn: watch::Sender<usize>,
-    trouble: watch::Sender<Option<String>>,
+    last_error: watch::Sender<Option<String>>,
     /// The newest revision seen in any response.
     revision: AtomicU64,
 }
@@ -37,13 +37,18 @@ impl Cluster {
             .map(|url| Endpoint::remote(url, tls).map(Client::of))
             .collect::<Result<Vec<_>, _>>()?;
         let turn = watch::Sender::new(rand::random_range(0..members.len().max(1)));
-        Ok(Arc::new(Self { members, turn, trouble: watch::Sender::new(None), revision: AtomicU64::new(0) }))
+        Ok(Arc::new(Self {
+            members,
+            turn,
+            last_error: watch::Sender::new(None),
+            revision: AtomicU64::new(0),
+        }))
     }
 
     /// Watches the error of the last request that got no response, or `None` if the last request got one.
     #[must_use]
-    pub fn trouble(&self) -> watch::Receiver<Option<String>> {
-        self.trouble.subscribe()
+    pub fn last_error(&self) -> watch::Receiver<Option<String>> {
+        self.last_error.subscribe()
     }
 
     pub(super) fn revision(&self) -> u64 {
@@ -64,7 +69,7 @@ impl Cluster {
 
     /// Fails over to the next member, unless another request has done so since `turn`.
     pub(super) fn failed(&self, member: &Client, turn: usize, status: &Status) {
-        let is_news = self.turn.send_if_modified(|now| {
+        let has_failed_over = self.turn.send_if_modified(|now| {
             let is_same = *now == turn;
             *now += usize::from(is_same);
             is_same
@@ -75,7 +80,7 @@ impl Cluster {
             member.socket().display(),
             cause.map_or_else(|| status.message().to_owned(), ToString::to_string)
         );
-        if is_news && self.trouble.send_replace(Some(why.clone())).is_none() {
+        if has_failed_over && self.last_error.send_replace(Some(why.clone())).is_none() {
             tracing::warn!(why, "an etcd member is not responding");
         }
     }
@@ -115,8 +120,8 @@ impl Cluster {
             }
             let status = match member.call(method, request, TIMEOUT).await {
                 Ok(answer) => {
-                    if self.trouble.borrow().is_some() {
-                        self.trouble.send_replace(None);
+                    if self.last_error.borrow().is_some() {
+                        self.last_error.send_replace(None);
                     }
                     return Ok(answer);
                 }

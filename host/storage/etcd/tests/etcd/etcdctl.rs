@@ -56,9 +56,9 @@ async fn expect(site: &Site, user: &str, all: &[(&str, &str)]) {
 }
 
 async fn until(site: &Site, line: &str, holds: impl Fn(&str) -> bool) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !holds(&run(site, ADMIN, line).await) {
-        assert!(begun.elapsed() < TIMEOUT, "{line}: {}", run(site, ADMIN, line).await);
+        assert!(started_at.elapsed() < TIMEOUT, "{line}: {}", run(site, ADMIN, line).await);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

@@ -38,9 +38,9 @@ mod on_orlop {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_member_of_etcd_may_die() {
-    let (mut etcd, begun) = (Etcd::start(3).await, Instant::now());
+    let (mut etcd, started_at) = (Etcd::start(3).await, Instant::now());
     let store = Arc::new(etcd.site.store(3).await);
-    let recorder = Arc::new(Recorder::new(store.revision(), move || begun.elapsed()));
+    let recorder = Arc::new(Recorder::new(store.revision(), move || started_at.elapsed()));
     let (watched, watcher) = (store.clone(), recorder.clone());
     let watch = tokio::spawn(async move { watcher.follow(&*watched, 0).await });
     for member in [0, 1, 2, 0] {
@@ -54,7 +54,7 @@ async fn each_member_of_etcd_may_die() {
         etcd.members[member] = etcd.spawn(member, 3);
     }
     while recorder.read(&*store).await.is_none() || !recorder.history().is_whole() {
-        assert!(!watch.is_finished() && begun.elapsed() < TIMEOUT * 8, "the watch does not go on");
+        assert!(!watch.is_finished() && started_at.elapsed() < TIMEOUT * 8, "the watch does not go on");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(recorder.history().check(Duration::ZERO), Ok(()));

@@ -62,13 +62,13 @@ impl Site {
     /// Opens the server as a store, once it responds.
     pub(crate) async fn store(&self, members: usize) -> EtcdStore {
         let urls: Vec<_> = (0..members).map(|member| self.url(member)).collect();
-        let (cluster, begun) = (Cluster::new(&urls, Some(&self.tls())).unwrap(), Instant::now());
+        let (cluster, started_at) = (Cluster::new(&urls, Some(&self.tls())).unwrap(), Instant::now());
         loop {
             match EtcdStore::open(cluster.clone(), "/prefix/", TaskTracker::new(), self.cancel.clone()).await
             {
                 Ok(store) => return store,
                 Err(error) => {
-                    assert!(begun.elapsed() < TIMEOUT, "{error}: {:?}", cluster.trouble().borrow())
+                    assert!(started_at.elapsed() < TIMEOUT, "{error}: {:?}", cluster.last_error().borrow())
                 }
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

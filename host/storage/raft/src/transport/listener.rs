@@ -47,7 +47,7 @@ pub(crate) async fn listen(
     cancel: CancellationToken,
 ) {
     let headroom = Arc::new(Semaphore::new(CONNECTIONS));
-    let strangers = Arc::new(RejectedPeers::default());
+    let rejected = Arc::new(RejectedPeers::default());
     loop {
         let accepted = tokio::select! {
             () = cancel.cancelled() => return,
@@ -58,7 +58,7 @@ pub(crate) async fn listen(
             continue;
         };
         let Ok(permit) = headroom.clone().try_acquire_owned() else { continue };
-        let (replica, strangers) = (replica.clone(), strangers.clone());
+        let (replica, rejected) = (replica.clone(), rejected.clone());
         let (tracker_for_calls, cancel) = (tracker.clone(), cancel.clone());
         tracker.spawn(async move {
             let _permit = permit;
@@ -69,7 +69,7 @@ pub(crate) async fn listen(
                         let _caller = Caller::new(&replica, hello.from);
                         serve(stream, &hello, &replica, &tracker_for_calls).await;
                     }
-                    Err(error) => strangers.note(from, &error),
+                    Err(error) => rejected.note(from, &error),
                 }
             };
             tokio::select! {

@@ -15,7 +15,7 @@ struct State {
     /// The address in the membership.
     listed: String,
     /// The address that the member announced when it connected, if different.
-    heard: Option<String>,
+    announced: Option<String>,
     /// Which address to try next: the announced one first, then alternating after each failure.
     try_listed: bool,
     rest: Duration,
@@ -38,7 +38,7 @@ impl PeerState {
     pub(crate) fn new(member: MemberId, address: &str) -> Self {
         let state = State {
             listed: address.to_owned(),
-            heard: None,
+            announced: None,
             try_listed: false,
             rest: INITIAL_BACKOFF,
             until: None,
@@ -51,7 +51,7 @@ impl PeerState {
 
     pub(crate) fn address(&self) -> String {
         let state = self.state.lock();
-        state.heard.as_ref().filter(|_| !state.try_listed).unwrap_or(&state.listed).clone()
+        state.announced.as_ref().filter(|_| !state.try_listed).unwrap_or(&state.listed).clone()
     }
 
     /// Updates the address from the membership.
@@ -59,7 +59,7 @@ impl PeerState {
         let mut state = self.state.lock();
         if state.listed != address {
             address.clone_into(&mut state.listed);
-            state.heard = None;
+            state.announced = None;
             state.until = None;
         }
     }
@@ -67,7 +67,7 @@ impl PeerState {
     /// Records the address that the member announced when it connected.
     pub(crate) fn called(&self, address: &str) {
         let mut state = self.state.lock();
-        state.heard = Some(address).filter(|a| !a.is_empty() && *a != state.listed).map(str::to_owned);
+        state.announced = Some(address).filter(|a| !a.is_empty() && *a != state.listed).map(str::to_owned);
         state.try_listed = false;
         state.until = None;
         state.rest = INITIAL_BACKOFF;

@@ -112,7 +112,7 @@ async fn count(
             };
             // The outcome is unknown.
             let Ok(result) = store.txn(txn).await else { break };
-            assert!(result.succeeded, "somebody else writes {writer}");
+            assert!(result.succeeded, "another client writes {writer}");
             (n, revision) = (n + 1, result.revision);
             last = n;
             acknowledged.fetch_add(1, Ordering::Relaxed);

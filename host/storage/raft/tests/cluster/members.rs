@@ -134,7 +134,7 @@ impl Cluster {
     pub(crate) async fn leader(&self, number: usize) -> usize {
         let mut status = self.store(number).status();
         let found = tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.leader.is_some())).await;
-        let id = found.expect("nobody leads").unwrap().leader.unwrap();
+        let id = found.expect("there is no leader").unwrap().leader.unwrap();
         self.number(id)
     }
 }
@@ -156,9 +156,9 @@ pub(crate) async fn try_get(store: &RaftStore, key: &str) -> Result<Option<Bytes
 
 /// Polls `holds` until it returns true.
 pub(crate) async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> F) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     while !holds().await {
-        assert!(begun.elapsed() < TIMEOUT, "in vain: {what}");
+        assert!(started_at.elapsed() < TIMEOUT, "timed out: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

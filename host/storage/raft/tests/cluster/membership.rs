@@ -160,9 +160,9 @@ async fn leadership_moves_without_a_refused_write() {
     }
     for round in 0..6 {
         let to = cluster.store(round % 3).member();
-        let begun = std::time::Instant::now();
+        let started_at = std::time::Instant::now();
         cluster.store((round + 1) % 3).move_leadership(to).await.unwrap();
-        println!("moved in {:?}", begun.elapsed());
+        println!("moved in {:?}", started_at.elapsed());
         let mut status = cluster.store(round % 3).status();
         tokio::time::timeout(TIMEOUT, status.wait_for(|s| s.role == Role::Leader)).await.unwrap().unwrap();
     }

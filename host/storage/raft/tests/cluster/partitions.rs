@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 /// Checks that requests that need a quorum fail without hanging, and that serializable reads continue.
 async fn has_no_quorum(store: &RaftStore) {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     assert!(matches!(store.txn(put("/a", "lost")).await, Err(StoreError::Unavailable)));
     assert!(matches!(try_get(store, "/a").await, Err(StoreError::Unavailable)));
-    assert!(begun.elapsed() < Duration::from_secs(10), "it took {:?}", begun.elapsed());
+    assert!(started_at.elapsed() < Duration::from_secs(10), "it took {:?}", started_at.elapsed());
     let cached = Range { start: "/a".into(), serializable: true, ..Range::default() };
     assert_eq!(store.range(cached).await.unwrap().kvs[0].value, "1");
 }
@@ -25,10 +25,10 @@ async fn the_majority_goes_on_without_the_leader() {
         assert_eq!(get(&cluster.store(n), "/a").await.unwrap(), "1");
     }
     cluster.links.split(&[&[old], &others]);
-    let begun = Instant::now();
+    let started_at = Instant::now();
     until("the majority writes", || async { cluster.store(others[0]).txn(put("/b", "2")).await.is_ok() })
         .await;
-    println!("writes went on after {:?}", begun.elapsed());
+    println!("writes went on after {:?}", started_at.elapsed());
     assert_eq!(get(&cluster.store(others[1]), "/b").await.unwrap(), "2");
     // The old leader must not serve its stale data as current.
     has_no_quorum(&cluster.store(old)).await;

@@ -9,7 +9,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const FOLDER: &str = "ORLOP_CRASH_TEST_FOLDER";
+const DIRECTORY_VARIABLE: &str = "ORLOP_CRASH_TEST_FOLDER";
 const WRITERS: u64 = 24;
 const ROUNDS: usize = 8;
 
@@ -27,7 +27,7 @@ fn report(line: &str) {
 /// The child: does nothing unless the test below started it.
 #[test]
 fn writes_until_it_is_killed() {
-    let Some(directory) = std::env::var_os(FOLDER) else { return };
+    let Some(directory) = std::env::var_os(DIRECTORY_VARIABLE) else { return };
     // The test runner leaves "test NAME ... " on the current line.
     report("");
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -49,7 +49,7 @@ fn writes_until_it_is_killed() {
                         failure: vec![],
                     };
                     let result = store.txn(txn).await.unwrap();
-                    assert!(result.succeeded, "somebody else wrote {writer}");
+                    assert!(result.succeeded, "another client wrote {writer}");
                     let [OpResult::Put(kv)] = result.results.as_slice() else { panic!("{result:?}") };
                     revision = kv.mod_revision;
                     report(&format!("ack {writer} {n} {revision}"));
@@ -72,7 +72,7 @@ async fn no_acknowledged_write_is_lost() {
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "crash::writes_until_it_is_killed", "--nocapture", "--test-threads=1"])
-            .env(FOLDER, &directory)
+            .env(DIRECTORY_VARIABLE, &directory)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

@@ -185,10 +185,10 @@ async fn compaction_reclaims_disk_space() {
         }
         assert!(store.size() > 40 << 20, "{}", store.size());
         store.compact(store.revision()).await.unwrap();
-        let begun = Instant::now();
+        let started_at = Instant::now();
         while store.size() > 4 << 20 || tables() > 4 << 20 {
             assert!(
-                begun.elapsed() < Duration::from_secs(60),
+                started_at.elapsed() < Duration::from_secs(60),
                 "{} bytes, {} in files",
                 store.size(),
                 tables()
